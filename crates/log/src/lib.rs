@@ -69,5 +69,5 @@ pub use producers::{
     AppendOrigin, BatchMetadata, ProducerError, ProducerState, VerificationGuard, read_snapshot,
 };
 pub use segment::RecordPosition;
-pub use unpacking::{large_batch_turn, unpack};
+pub use unpacking::unpack;
 pub use verify::{Finding, verify};

@@ -4,14 +4,14 @@
 //! more. That bounds the memory of records, and that of the codec's window where they are only streamed.
 
 use klamm_records::{DecompressLimits, RecordError};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::bounds::UNPACKED_FREELY_BYTES_MAX;
 
 static LARGE_BATCH: Mutex<()> = Mutex::new(());
 
 /// Runs `read`, which decompresses one batch within the limits that it is given. If the batch is large, it is run
-/// again in the [turn](large_batch_turn) for those. A thread that serves connections must not call this.
+/// again once no other large batch is being read. A thread that serves connections must not call this.
 ///
 /// # Errors
 /// Those of `read`.
@@ -24,16 +24,11 @@ pub fn unpack<T>(
     };
     match read(small) {
         Err(RecordError::BatchTooLarge { .. }) => {
-            let _turn = large_batch_turn();
+            let _turn = LARGE_BATCH.lock();
             read(DecompressLimits::default())
         }
         result => result,
     }
-}
-
-/// Waits until no other thread decompresses a large batch. The turn ends when the guard is dropped.
-pub fn large_batch_turn() -> MutexGuard<'static, ()> {
-    LARGE_BATCH.lock()
 }
 
 #[cfg(test)]

@@ -25,8 +25,8 @@ use klamm_protocol::messages::produce_response::{
 };
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_records::{
-    AcceptedBatch, BatchHeader, Compression, ProduceError, ProduceRules, RecordError,
-    RefusedRecord, validate_and_inspect, validate_produce,
+    AcceptedBatch, BatchHeader, Compression, DecompressLimits, ProduceError, ProduceRules,
+    RecordError, RefusedRecord, validate_and_inspect, validate_produce,
 };
 use klamm_security::acl::Operation;
 use tokio::time::Instant;
@@ -444,6 +444,27 @@ impl Work {
     }
 }
 
+/// The outcome of a batch's checks, and of its validation against schemas.
+type Validated<'r> = (Result<AcceptedBatch<'r>, ProduceError>, Verdict);
+
+/// Validates a batch within the process's memory for decompressing. Only one that proves large waits for others.
+fn within_budget<'r>(
+    rules: ProduceRules,
+    mut validate: impl FnMut(ProduceRules) -> Validated<'r>,
+) -> Validated<'r> {
+    let validated = klamm_log::unpack(|budget| {
+        let limits = DecompressLimits {
+            batch_bytes_max: rules.limits.batch_bytes_max.min(budget.batch_bytes_max),
+            ..rules.limits
+        };
+        match validate(ProduceRules { limits, ..rules }) {
+            (Err(ProduceError::Records(error)), _) => Err(error),
+            validated => Ok(validated),
+        }
+    });
+    validated.unwrap_or_else(|error| (Err(ProduceError::Records(error)), Verdict::Passed))
+}
+
 /// A batch that is ready for its partition.
 type Checked<'p, 'r> = Result<(&'p Arc<Partition>, AcceptedBatch<'r>), Refusal>;
 
@@ -632,13 +653,16 @@ impl<'p> Produce<'p> {
         }
 
         // The other threads have small shares, so only this one draws on the memory for large batches.
-        let may_be_large = self.thread == Thread::Heavy && work.decompresses;
-        let turn = may_be_large.then(klamm_log::large_batch_turn);
-        let (batch, verdict) = match validating {
+        let may_be_large = self.thread == Thread::Heavy;
+        let mut validate = |rules: ProduceRules| match &validating {
             None => (validate_produce(records, &rules), Verdict::Passed),
-            Some(config) => self.inspect(partition, &config, records, rules),
+            Some(config) => self.inspect(partition, config, records, rules),
         };
-        drop(turn);
+        let (batch, verdict) = if may_be_large {
+            within_budget(rules, validate)
+        } else {
+            validate(rules)
+        };
 
         // The batch may only have exceeded its share, so it is checked again where that is larger.
         let is_too_large = matches!(
@@ -692,7 +716,7 @@ impl<'p> Produce<'p> {
         config: &TopicConfig,
         records: &'r [u8],
         mut rules: ProduceRules,
-    ) -> (Result<AcceptedBatch<'r>, ProduceError>, Verdict) {
+    ) -> Validated<'r> {
         let broker = self.context.broker;
         let began_ms = *self
             .began_ms

@@ -17,7 +17,9 @@ use klamm_protocol::messages::offset_commit_request::{
 use klamm_protocol::messages::produce_request::ProduceRequest;
 use klamm_protocol::messages::{FetchResponse, FindCoordinatorRequest};
 use klamm_protocol::{ErrorCode, Records};
-use klamm_records::{BatchBuilder, BatchHeader, Compression, NewRecord, batches};
+use klamm_records::{
+    BatchBuilder, BatchHeader, Compression, DecompressLimits, NewRecord, RecordError, batches,
+};
 
 /// The batches of the topic `old`. Each has its offset as its timestamp.
 const OLD_BATCHES: i64 = 200;
@@ -88,6 +90,17 @@ fn with_old_records() -> Node {
         assert_eq!(client.produce("old", 0, &batch), Ok(timestamp));
     }
     node
+}
+
+/// Returns a small batch whose one record has so many bytes.
+fn packed_zeros(timestamp: i64, size: usize) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(0).codec(Compression::Zstd);
+    builder.append(&NewRecord {
+        timestamp,
+        value: Some(&vec![0; size]),
+        ..NewRecord::default()
+    });
+    builder.build()
 }
 
 fn headers(response: &FetchResponse<'_>) -> Vec<BatchHeader> {
@@ -176,13 +189,8 @@ fn batches_keep_their_order_wherever_they_are_compressed() {
 
     let mut producer = node.client();
     for (timestamp, size) in (0..).zip(sizes) {
-        let mut builder = BatchBuilder::new(0).codec(Compression::Zstd);
-        builder.append(&NewRecord {
-            timestamp,
-            value: Some(&vec![0; size]),
-            ..NewRecord::default()
-        });
-        producer.send(&requests::produce("packed", 0, &builder.build()), 9);
+        let batch = packed_zeros(timestamp, size);
+        producer.send(&requests::produce("packed", 0, &batch), 9);
     }
     for offset in 0..5 {
         let response = producer.receive::<ProduceRequest<'_>>(9);
@@ -198,6 +206,30 @@ fn batches_keep_their_order_wherever_they_are_compressed() {
         assert_eq!(header.max_timestamp, header.base_offset);
         assert_eq!(header.attributes.compression(), Some(Compression::Lz4));
     }
+}
+
+#[test]
+fn a_small_batch_of_a_heavy_request_waits_for_no_large_batch() {
+    let node = start(&[]);
+    node.create_topic("t", &[]);
+    let batch = packed_zeros(0, 1000);
+    // These bytes are refused, but make the request heavy.
+    let ballast = vec![0; 17 << 20];
+    let mut request = requests::produce("t", 0, &batch);
+    let other = requests::produce("missing", 0, &ballast);
+    request.topic_data.extend(other.topic_data);
+
+    // The test takes the turn as a large batch does: with its second attempt.
+    let response = klamm_log::unpack(|limits| {
+        if limits == DecompressLimits::default() {
+            Ok(node.ask(&request, 9))
+        } else {
+            let max = limits.batch_bytes_max;
+            Err(RecordError::BatchTooLarge { max })
+        }
+    });
+    let small = &response.unwrap().responses[0].partition_responses[0];
+    assert_eq!(small.error_code, ErrorCode::NONE);
 }
 
 /// Whether the topic's first record is gone.
