@@ -35,6 +35,7 @@ mod rescue;
 mod retention;
 mod scrub;
 mod sending;
+mod slice_end;
 mod snapshots;
 mod summary;
 mod tier;

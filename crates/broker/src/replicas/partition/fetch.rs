@@ -388,10 +388,22 @@ impl Partition {
 
         self.hints.put(&slice);
         fetched.has_more = slice.has_more;
-        fetched.next_offset = slice.end_offset;
+        fetched.next_offset = self.next_offset(&slice, reader);
         fetched.slice = slice.data.map(file_slice);
         let counts = fetched.slice.is_some() && matches!(reader, Reader::Consumer { .. });
         fetched.traffic = counts.then(|| self.traffic.clone());
+    }
+
+    /// Returns the offset behind a slice. For a follower it is where its log will end, since the answers that are sent
+    /// ahead count only if they continue exactly there.
+    fn next_offset(&self, slice: &Slice, reader: Reader) -> i64 {
+        if !slice.has_more || matches!(reader, Reader::Consumer { .. }) {
+            return slice.end_offset;
+        }
+
+        // An offset that is too high only costs the follower a new run.
+        let exact = self.log.load().offset_behind(slice);
+        exact.ok().flatten().unwrap_or(slice.end_offset)
     }
 
     fn take_error(&self, error: &ReadError, offset: i64, fetched: &mut FetchedPartition) {

@@ -14,7 +14,7 @@ use klamm_metadata::{MetadataImage, MetadataRecord, Provenance};
 use klamm_net::{BoxFuture, Listener, Network, Stream};
 use klamm_protocol::messages::register_broker_record::RegisterBrokerRecord;
 use klamm_records::{AcceptedBatch, BatchBuilder, NewRecord};
-use klamm_replica::FollowerFetch;
+use klamm_replica::{FollowerFetch, Wanted};
 use tokio::time::Instant;
 
 use super::following::FetchedRecords;
@@ -492,10 +492,44 @@ fn a_deletion_of_records_does_not_wait_for_who_is_fenced_meanwhile() {
 }
 
 /// Returns a batch of one record.
-fn fetched_at(offset: i64) -> Vec<u8> {
+pub(crate) fn fetched_at(offset: i64) -> Vec<u8> {
     let mut fetched = batch(1);
     fetched.stamp(offset, 5);
     fetched.into_bytes().to_vec()
+}
+
+#[test]
+fn a_follower_is_told_where_its_log_will_end_before_a_gap() {
+    // With an index entry for each batch, a read that is cut ends at the offset of the next batch.
+    let partition = partition("t");
+    let log = partition.log();
+    log.set_config(Arc::new(LogConfig {
+        index_interval_bytes: 1,
+        ..LogConfig::default()
+    }));
+    for offset in [0, 10, 20, 30, 40] {
+        log.append_as_follower(&fetched_at(offset), 5, 0).unwrap();
+    }
+    partition.follow(1, &led(6), &cluster(&[1, 2]).cluster);
+
+    let follower = Reader::Follower {
+        replica_id: 2,
+        broker_epoch: 100,
+    };
+    let wanted = Wanted {
+        fetch_offset: 0,
+        max_bytes: i32::MAX,
+        current_leader_epoch: 6,
+        last_fetched_epoch: -1,
+        log_start_offset: 0,
+        high_watermark: i64::MAX,
+    };
+    let batch_bytes = fetched_at(0).len();
+    for (batches, next_offset) in [(1, 1), (3, 21), (4, 31), (5, 41)] {
+        let fetched = partition.fetch(&wanted, batches * batch_bytes + 1, true, follower);
+        assert_eq!(fetched.record_bytes(), batches * batch_bytes);
+        assert_eq!(fetched.next_offset, next_offset);
+    }
 }
 
 #[test]
