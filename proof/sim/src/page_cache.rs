@@ -55,7 +55,7 @@ impl SegmentReads {
             return true;
         }
 
-        // A follower's or a marker's first append still loads the last segment's indexes and some of its headers.
+        // A first append reads the last segment's indexes and headers itself if its helper has failed to load them.
         let may_be_of_append = self.kind != FileKind::Log || !self.is_appended || position == 0;
         may_be_of_append && self.is_last_segment(disk, path)
     }

@@ -58,6 +58,13 @@ impl Replicas {
         }
     }
 
+    /// Does [`Partition::prepare_appends`], if the partition is here. The append reports it if it is not.
+    pub(crate) async fn prepare_appends(&self, topic: &str, index: i32) {
+        if let Ok(partition) = self.partition_by_name(topic, index) {
+            partition.prepare_appends().await;
+        }
+    }
+
     fn why_not_here(&self, topic: &Topic, index: i32) -> ErrorCode {
         match topic.partition(index) {
             None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,

@@ -431,6 +431,7 @@ impl Tier {
 
     async fn append(&self, home: &Home, batch: BatchBuilder) -> Result<(), TierError> {
         if let Some(led) = &home.led {
+            led.prepare_appends().await;
             let appended =
                 led.append_own(batch.finish(), TransactionRules::default(), self.now_ms());
             let appended = appended.map_err(|error| Metadata(error.error_code()))?;

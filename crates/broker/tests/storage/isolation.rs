@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, Condvar, Mutex};
 
-use klamm_harness::in_process::{Node, Resource, requests};
+use klamm_harness::in_process::{Cluster, Node, Resource, Role, requests};
 use klamm_harness::waiting::until;
 use klamm_log::disk::simulated::SimulatedDisk;
 use klamm_protocol::messages::fetch_request::FetchRequest;
@@ -15,7 +15,10 @@ use klamm_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use klamm_protocol::messages::produce_request::ProduceRequest;
-use klamm_protocol::messages::{FetchResponse, FindCoordinatorRequest};
+use klamm_protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
+use klamm_protocol::messages::{FetchResponse, FindCoordinatorRequest, WriteTxnMarkersRequest};
 use klamm_protocol::{ErrorCode, Records};
 use klamm_records::{
     BatchBuilder, BatchHeader, Compression, DecompressLimits, NewRecord, RecordError, batches,
@@ -92,6 +95,14 @@ fn with_old_records() -> Node {
     node
 }
 
+/// Starts the node again, and writes the first record of `live`. Other logs have not been appended to then.
+fn restarted(mut node: Node) -> Node {
+    node.stop();
+    node.start();
+    until("the node leads", || node.produce("live", "a"));
+    node
+}
+
 /// Returns a small batch whose one record has so many bytes.
 fn packed_zeros(timestamp: i64, size: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new(0).codec(Compression::Zstd);
@@ -157,11 +168,7 @@ fn a_cold_fetch_holds_no_producer() {
 
 #[test]
 fn the_first_append_after_a_start_holds_only_its_own_connection() {
-    let mut node = with_old_records();
-    node.stop();
-    node.start();
-    until("the node leads", || node.produce("live", "a"));
-
+    let node = restarted(with_old_records());
     let device = SlowDevice::of(&node);
     let batch = requests::batch(0, &["a"]);
     let mut producer = node.client();
@@ -172,6 +179,105 @@ fn the_first_append_after_a_start_holds_only_its_own_connection() {
 
     drop(device);
     for offset in [OLD_BATCHES, 2] {
+        let response = producer.receive::<ProduceRequest<'_>>(9);
+        assert_eq!(
+            response.responses[0].partition_responses[0].base_offset,
+            offset
+        );
+    }
+}
+
+#[test]
+fn the_first_marker_after_a_start_holds_no_producer() {
+    let node = restarted(with_old_records());
+    let device = SlowDevice::of(&node);
+    let abort = WritableTxnMarker {
+        producer_id: 7,
+        transaction_result: false,
+        topics: vec![WritableTxnMarkerTopic {
+            name: "old".into(),
+            partition_indexes: vec![0],
+        }],
+        ..Default::default()
+    };
+    let request = WriteTxnMarkersRequest {
+        markers: vec![abort],
+    };
+    let mut coordinator = node.client();
+    coordinator.send(&request, 1);
+
+    assert_eq!(device.holds(1), ["klamm-read"]);
+    assert_eq!(node.produce("live", "b"), Ok(1));
+
+    drop(device);
+    let response = coordinator.receive::<WriteTxnMarkersRequest<'_>>(1);
+    let written = &response.markers[0].topics[0].partitions[0];
+    assert_eq!(written.error_code, ErrorCode::NONE);
+    assert_eq!(node.produce("old", "a"), Ok(OLD_BATCHES + 1));
+}
+
+/// Returns two nodes. The first leads `t` and `live`. The second follows `t`, and has not appended since its start.
+fn with_restarted_follower() -> Cluster {
+    let roles = [Role::Both, Role::Broker];
+    let mut cluster = Cluster::started_with(&roles, &["log.retention.ms=-1"]);
+    let topics = [
+        requests::topic_on("t", 1, &[1, 2]),
+        requests::topic_on("live", 1, &[1]),
+    ];
+    for topic in topics {
+        assert_eq!(cluster.client(1).create(topic).error_code, ErrorCode::NONE);
+    }
+    let batch = requests::batch(0, &["a"]);
+    cluster.until("both have a record", || {
+        cluster.client(1).produce("t", 0, &batch)
+    });
+
+    let in_sync = |cluster: &Cluster| {
+        let topics = cluster.metadata(1).topics;
+        let followed = topics
+            .iter()
+            .find(|topic| topic.name.as_deref() == Some("t"));
+        followed.unwrap().partitions[0].isr_nodes.len()
+    };
+    cluster.stop(2);
+    cluster.until("the follower has left", || in_sync(&cluster) == 1);
+    cluster.start_all(&[2]);
+    cluster.until("the follower is back", || in_sync(&cluster) == 2);
+    cluster
+}
+
+#[test]
+fn the_first_append_of_a_follower_holds_no_client() {
+    let cluster = with_restarted_follower();
+    let device = SlowDevice::of(cluster.node(2));
+    let batch = requests::batch(0, &["b"]);
+    let mut producer = cluster.client(1);
+    producer.send(&requests::produce("t", 0, &batch), 9);
+
+    assert_eq!(device.holds(1), ["klamm-read"]);
+    assert_eq!(cluster.alive(2), [1, 2]);
+
+    drop(device);
+    let response = producer.receive::<ProduceRequest<'_>>(9);
+    assert_eq!(response.responses[0].partition_responses[0].base_offset, 1);
+}
+
+#[test]
+fn a_connection_waits_for_a_helpers_append_but_not_for_its_replication() {
+    let cluster = with_restarted_follower();
+    let device = SlowDevice::of(cluster.node(2));
+    let mut producer = cluster.client(1);
+    for (topic, size) in [("t", 2 << 20), ("live", 1)] {
+        producer.send(&requests::produce(topic, 0, &packed_zeros(0, size)), 9);
+    }
+
+    device.holds(1);
+    cluster.until("the second request is appended", || {
+        !headers(&cluster.ask(1, &requests::fetch("live", 0), 12)).is_empty()
+    });
+
+    drop(device);
+    for offset in [1, 0] {
         let response = producer.receive::<ProduceRequest<'_>>(9);
         assert_eq!(
             response.responses[0].partition_responses[0].base_offset,

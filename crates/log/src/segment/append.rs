@@ -84,7 +84,6 @@ impl Segment {
             return Err(self.log.error("append to", e));
         }
         self.log.note_change();
-        self.is_ready_for_appends.store(true, Ordering::Relaxed);
 
         let mut position = start;
         let before = self.max_timestamp_in_memory();
@@ -127,12 +126,13 @@ impl Segment {
         self.is_ready_for_appends.load(Ordering::Relaxed)
     }
 
-    /// Reads what the first append to an existing segment needs.
+    /// Reads what the first append to an existing segment needs, and what its first abort marker does.
     pub(crate) fn prepare_appends(&self) {
         let load = || {
             self.offset_index.len()?;
             self.time_index.len()?;
             self.max_timestamp()?;
+            self.transaction_index.seal()?;
             self.first_batch()
         };
 

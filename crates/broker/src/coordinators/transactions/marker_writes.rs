@@ -31,6 +31,8 @@ pub(crate) async fn write_here(
         for (topic_at, topic) in marker.topics.iter().enumerate() {
             let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
             for (at, &partition_index) in topic.partition_indexes.iter().enumerate() {
+                let replicas = coordinators.replicas();
+                replicas.prepare_appends(&topic.name, partition_index).await;
                 let (error_code, wait) =
                     match append(coordinators, marker, &topic.name, partition_index) {
                         Ok(wait) => (ErrorCode::NONE, wait),

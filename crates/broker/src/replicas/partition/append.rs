@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::{DueFlushes, Leadership, Partition};
+use crate::environment::Help;
 
 /// When a produce request is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -152,6 +153,18 @@ impl TransactionRules {
 }
 
 impl Partition {
+    /// Has a helper thread load what the first append after a start or a truncation reads. Otherwise returns at once.
+    pub(crate) async fn prepare_appends(&self) {
+        if self.log().is_ready_for_appends() {
+            return;
+        }
+
+        let log = self.log.load_full();
+        let prepare = move || log.prepare_appends();
+        // Only a stopping broker has no helper, and an append can load the same by itself.
+        let _ = self.environment.helped(Help::Read, prepare).await;
+    }
+
     /// Appends a batch from a client.
     pub(crate) fn append(
         self: &Arc<Self>,

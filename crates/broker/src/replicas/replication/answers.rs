@@ -94,6 +94,17 @@ struct LeaderRange {
     end_offset: i64,
 }
 
+/// Loads what the appends of [`take`] would have to read from the disk.
+pub(super) async fn prepare(followed: &BTreeMap<FetchKey, Followed>, response: &FetchResponse<'_>) {
+    for (key, data) in partitions(response) {
+        if !records_of(data).is_empty()
+            && let Some(known) = followed.get(&key)
+        {
+            known.partition.prepare_appends().await;
+        }
+    }
+}
+
 /// Appends the records of a response, and returns the work that is left for [`carry_out`].
 pub(super) fn take(
     replicas: &Arc<Replicas>,
@@ -183,6 +194,7 @@ pub(super) async fn take_section(
             continue;
         }
 
+        partition.prepare_appends().await;
         // Only a Fetch response moves the high watermark and the log start.
         let taken = partition.take_fetched(
             asked,

@@ -417,6 +417,7 @@ impl Task {
         let round_trip = sent_at.elapsed();
         let response = answer.decode::<FetchRequest<'_>>()?;
         let is_idle = response.responses.is_empty();
+        answers::prepare(&self.followed, &response).await;
         let duties = answers::take(
             &self.replicas,
             &mut self.fetcher,

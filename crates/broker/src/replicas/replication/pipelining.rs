@@ -301,6 +301,7 @@ impl Task {
         let lost_leaders = self.replicas.fetchers().lost_leaders();
         lost_leaders.find(self.slot.leader_id);
 
+        answers::prepare(&self.followed, &response).await;
         let duties = answers::take(
             &self.replicas,
             &mut self.fetcher,
