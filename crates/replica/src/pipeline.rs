@@ -165,6 +165,11 @@ impl Pipeline {
     /// That keeps an idle follower caught up. A position that a request has named counts only once, or the follower would
     /// pass for one that makes no progress.
     pub fn must_count(&mut self, key: &PartitionKey) -> bool {
+        // A request on another thread may have come since the turn began. The turn's position is then outdated.
+        if self.changes.contains_key(key) {
+            return false;
+        }
+
         self.runs.get_mut(key).is_some_and(|run| {
             let was_counted = std::mem::take(&mut run.is_counted);
             !was_counted && run.state == RunState::Acknowledged
@@ -361,6 +366,17 @@ mod tests {
         pipeline.take_changes();
         assert!(!pipeline.must_count(&KEY), "it has counted on its arrival");
         assert!(pipeline.must_count(&KEY));
+    }
+
+    #[test]
+    fn a_turn_does_not_count_a_position_that_the_follower_has_taken_back() {
+        let mut pipeline = ahead(at(1, 10));
+        pipeline.name(KEY, at(1, 20));
+        pipeline.take_changes();
+        assert!(!pipeline.must_count(&KEY));
+
+        pipeline.name(KEY, at(2, 7));
+        assert!(!pipeline.must_count(&KEY));
     }
 
     #[test]
