@@ -17,13 +17,13 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use klamm_net::{FrameError, Inbound, Outbound, Stream};
-use klamm_protocol::ApiKey;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
 use crate::connections::reset::Resetter;
 use crate::connections::seat::{Client, Seat};
+use crate::connections::send_buffer::SendBuffer;
 use crate::controller::dead_brokers;
 use crate::environment::Place;
 use crate::handlers::dispatch;
@@ -175,8 +175,7 @@ struct Connection {
     ready_bytes: usize,
     requests_in_flight_max: usize,
     unsent_bytes_max: usize,
-    /// `socket.send.buffer.bytes`, if it is set and has not been dealt with yet.
-    send_buffer_bytes: Option<usize>,
+    send_buffer: SendBuffer,
     idle: Pin<Box<Sleep>>,
     idle_limit: Duration,
     last_active: Instant,
@@ -226,7 +225,7 @@ impl Connection {
             ready_bytes: 0,
             requests_in_flight_max: bounds.requests_in_flight_max,
             unsent_bytes_max: bounds.unsent_bytes_max,
-            send_buffer_bytes: broker.socket_buffers().send,
+            send_buffer: SendBuffer::new(broker.socket_buffers().send),
             last_active: Instant::now(),
             last_read: Instant::now(),
             broker,
@@ -436,14 +435,18 @@ impl Connection {
             received_at,
             error_codes,
         } = response;
-        self.set_send_buffer(api);
+        let is_follower = self.peer.meter.is_follower();
+        if let Err(error) = self.send_buffer.prepare(&self.stream, api, is_follower) {
+            let peer = self.peer.address;
+            tracing::warn!("cannot set the send buffer of the connection from {peer}: {error}");
+        }
 
         self.broker
             .metrics()
             .answered(api, received_at.elapsed(), &error_codes);
         let record_bytes: usize = slices.iter().map(|(_, slice)| slice.length).sum();
         self.peer.meter.answered(bytes.len() + record_bytes);
-        if record_bytes > 0 && self.peer.meter.is_follower() {
+        if record_bytes > 0 && is_follower {
             self.broker
                 .replicas()
                 .counts()
@@ -458,23 +461,6 @@ impl Connection {
             sent = at;
         }
         self.outbound.push_bytes(&bytes[sent..]);
-    }
-
-    /// Applies `socket.send.buffer.bytes` at the first answer behind the login, but not to a follower. A fixed buffer
-    /// lets only so many bytes through in a round trip, and cannot be given back to the kernel's tuning.
-    fn set_send_buffer(&mut self, answered: ApiKey) {
-        let is_set_up = !matches!(
-            answered,
-            ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
-        );
-        if let Some(bytes) = self.send_buffer_bytes.take_if(|_| is_set_up)
-            && !self.peer.meter.is_follower()
-            && let Some(socket) = self.stream.socket()
-            && let Err(error) = klamm_net::fix_send_buffer(socket, bytes)
-        {
-            let peer = self.peer.address;
-            tracing::warn!("cannot set the send buffer of the connection from {peer}: {error}");
-        }
     }
 
     fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {

@@ -5,3 +5,4 @@ mod handshake;
 pub(crate) mod listener;
 mod reset;
 mod seat;
+mod send_buffer;
