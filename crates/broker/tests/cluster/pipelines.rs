@@ -1,5 +1,5 @@
 //! A follower with several fetches in flight gets each record once, and commits only what it names. Replicas that catch up
-//! have connections of their own.
+//! have connections of their own, and a transaction's requests are replicated at the same time.
 
 use std::sync::mpsc::channel;
 
@@ -11,11 +11,15 @@ use klamm_protocol::messages::alter_partition_reassignments_request::{
 };
 use klamm_protocol::messages::fetch_request::{KlammPipeline, ReplicaState};
 use klamm_protocol::messages::fetch_response::PartitionData;
-use klamm_protocol::messages::{AlterPartitionReassignmentsRequest, FetchRequest, FetchResponse};
+use klamm_protocol::messages::{
+    AlterPartitionReassignmentsRequest, FetchRequest, FetchResponse, FindCoordinatorRequest,
+    InitProducerIdRequest, ProduceRequest,
+};
 use klamm_protocol::{ApiKey, ErrorCode, Reader, Uuid, header};
-use klamm_records::batches;
+use klamm_records::{BatchBuilder, NewRecord, batches};
 
 use crate::cluster::replicated::{ALL, LEADER};
+use crate::cluster::transactions::accepted;
 
 const VERSION: i16 = 17;
 /// No fetch of these tests is answered because its time is over.
@@ -26,6 +30,9 @@ fn two_brokers() -> Cluster {
     let set = [
         "replica.socket.timeout.ms=3600000",
         "replica.lag.time.max.ms=3600000",
+        "transaction.state.log.num.partitions=1",
+        "transaction.state.log.replication.factor=1",
+        "transaction.state.log.min.isr=1",
     ];
     let cluster = Cluster::started_with(&[Role::Both, Role::Broker], &set);
     until("all brokers are alive", || cluster.alive(1) == [1, 2]);
@@ -249,6 +256,66 @@ fn a_follower_that_asks_for_no_pipeline_gets_kafkas_answers() {
         assert_eq!(base_offsets(data), [0]);
         assert_eq!(data.klamm_run, Default::default());
         assert_eq!(response.klamm_offer, Default::default());
+    }
+}
+
+/// Returns a batch for each of the first two records of the transaction `id`.
+fn transactional_batches(cluster: &Cluster) -> [Vec<u8>; 2] {
+    let find = FindCoordinatorRequest {
+        key: "id".into(),
+        key_type: 1,
+        ..Default::default()
+    };
+    until("broker 1 knows the coordinator", || {
+        cluster.ask(1, &find, 3).error_code == ErrorCode::NONE
+    });
+    let init = InitProducerIdRequest {
+        transactional_id: Some("id".into()),
+        transaction_timeout_ms: 600_000,
+        ..Default::default()
+    };
+    let (_, given) = accepted(cluster, &init, 5, |answer| answer.error_code);
+
+    [0, 1].map(|sequence| {
+        let mut batch = BatchBuilder::new(0)
+            .producer(given.producer_id, given.producer_epoch, sequence)
+            .transactional(true);
+        batch.append(&NewRecord {
+            timestamp: 1000,
+            ..NewRecord::default()
+        });
+        batch.build()
+    })
+}
+
+#[test]
+fn a_produce_that_adds_its_partition_holds_the_next_one_only_until_it_is_appended() {
+    let mut follower = Follower::begin(1 << 20);
+    let mut producer = follower.cluster.client(1);
+    for batch in transactional_batches(&follower.cluster) {
+        let request = ProduceRequest {
+            transactional_id: Some("id".into()),
+            timeout_ms: HOUR_MS,
+            ..requests::produce("t", 0, &batch)
+        };
+        producer.send(&request, 12);
+    }
+
+    // The follower acknowledges nothing until it has both records.
+    let mut offsets: Vec<i64> = Vec::new();
+    while offsets.len() < 2 {
+        follower.send(None, HOUR_MS);
+        let (_, received) = follower.receive_records().unwrap();
+        offsets.extend(received);
+    }
+    assert_eq!(follower.high_watermark(), 0);
+
+    follower.send(Some((1, 2)), HOUR_MS);
+    for offset in offsets {
+        let response = producer.receive::<ProduceRequest<'_>>(12);
+        let answer = &response.responses[0].partition_responses[0];
+        assert_eq!(answer.error_code, ErrorCode::NONE);
+        assert_eq!(answer.base_offset, offset);
     }
 }
 

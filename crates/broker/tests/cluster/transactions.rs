@@ -11,7 +11,7 @@ use klamm_records::{BatchBuilder, NewRecord};
 use crate::cluster::replicated::Replicated;
 
 /// Asks the running nodes until one accepts the request. Returns that node and its answer.
-fn accepted<R: Request>(
+pub(crate) fn accepted<R: Request>(
     cluster: &Cluster,
     request: &R,
     version: i16,
