@@ -350,13 +350,13 @@ pub(crate) const TIMER_WRITE_EXTRA_BYTES_MAX: usize = 1 << 20;
 /// second names every partition of a client.
 pub(crate) const LIGHT_RECORDS_BYTES_MAX: usize = 16 << 20;
 
-/// The same in the bytes that the compressed batches of a Produce request inflate to. More go to a helper thread.
+/// The same in the bytes that the compressed batches of a Produce or MirrorWrite request inflate to. More go to a helper thread.
 pub(crate) const LIGHT_INFLATED_BYTES_MAX: usize = 1 << 20;
 
 /// A compressed batch is expected to inflate by this factor, so that a worker seldom begins one that it must give up.
 pub(crate) const INFLATION_EXPECTED: usize = 4;
 
-/// The bytes that a Produce request may inflate to on a helper thread. More go to the thread for heavy requests.
+/// The bytes that a Produce or MirrorWrite request may inflate to on a helper thread. More go to the thread for heavy requests.
 pub(crate) const HELPED_INFLATED_BYTES_MAX: usize = 32 << 20;
 
 /// What a worker handles in array elements, or in batches of a mirror's writes. Long strings make elements count for more.

@@ -98,6 +98,11 @@ impl<'a> MirrorWrite<'a> {
         bytes.first() == Some(&PROBE)
     }
 
+    /// Returns whether [`decode`](Self::decode) has to inflate the bytes.
+    pub fn is_compressed(bytes: &[u8]) -> bool {
+        matches!(bytes, [APPEND, codec, ..] if *codec != Compression::None.id())
+    }
+
     /// Reads a write whose batches inflate to at most `bytes_max`.
     pub fn decode(mut bytes: &'a [u8], bytes_max: usize) -> Result<Self, MirrorWriteError> {
         let [action, codec] = take(&mut bytes)?;
@@ -179,6 +184,10 @@ mod tests {
         for compression in Compression::ALL {
             let bytes = append().encode(compression.into());
             assert_eq!(bytes.len() < 1000, compression != Compression::None);
+            assert_eq!(
+                MirrorWrite::is_compressed(&bytes),
+                compression != Compression::None
+            );
             assert_eq!(MirrorWrite::decode(&bytes, 4000), Ok(append()));
             assert_eq!(
                 MirrorWrite::decode(&bytes, 1000).is_err(),

@@ -2,6 +2,8 @@
 //!
 //! The answer has the log end offset, and leaves once that is committed. A mirror writes markers
 //! and removes records, so it needs the rights to write to the topic and to delete from it.
+//!
+//! A request that inflates to much, or whose log needs its indexes from the disk, leaves the worker as a Produce does.
 
 use std::convert::identity;
 use std::sync::Arc;
@@ -18,11 +20,18 @@ use klamm_records::{BatchHeader, MirrorAction, MirrorWrite};
 use klamm_security::acl::Operation;
 use tokio::time::{Instant, timeout_at};
 
-use crate::limits::{LIGHT_ELEMENTS_MAX, LIGHT_RECORDS_BYTES_MAX};
+use super::heavy;
+use super::produce::Thread;
+use crate::broker::Broker;
+use crate::environment::Help;
+use crate::limits::{
+    HELPED_INFLATED_BYTES_MAX, INFLATION_EXPECTED, LIGHT_ELEMENTS_MAX, LIGHT_INFLATED_BYTES_MAX,
+};
 use crate::replicas::partition::{MirrorEnd, Partition};
-use crate::requests::RequestContext;
-use crate::response::HandlerResult;
+use crate::requests::{RequestContext, request_quota};
+use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 use crate::security::client_quotas::Quota;
+use crate::security::peer::Peer;
 
 /// The part of a write that has to wait.
 enum Rest {
@@ -37,12 +46,16 @@ enum Rest {
     },
 }
 
-/// How many bytes the writes of one request may still inflate to, and how many bytes and batches
-/// they have so far.
+/// What the writes of one request may take, and what they have taken so far.
 struct Room {
+    /// The bytes of batches that the request may still have.
     bytes: usize,
+    /// The bytes that this thread may decompress.
+    inflated_max: usize,
     inflated: usize,
     batches: usize,
+    /// Whether a log has to load its indexes before it is appended to.
+    needs_disk: bool,
 }
 
 type Begun = Result<(Arc<Partition>, Rest), ErrorCode>;
@@ -68,11 +81,114 @@ fn serve<M: Encode + 'static>(
     request: &MirrorWriteRequest<'_>,
     spell: fn(MirrorWriteResponse) -> M,
 ) -> HandlerResult {
+    if let Some(started) = start(context, request, Thread::of(context)) {
+        return context.respond_later(async move { Ok(spell(started.end().await)) });
+    }
+
+    let moved = Moved {
+        broker: context.broker.clone(),
+        peer: context.peer.clone(),
+        client_id: context.client_id.to_owned(),
+        responder: context.responder(),
+        request: request.clone().into_static(),
+    };
+    Ok(Outcome::BlocksConnection(Box::pin(moved.answer(spell))))
+}
+
+/// A request that has left its worker before any effect. Later requests of its connection wait for its appends, and
+/// not for their replication.
+struct Moved {
+    broker: Arc<Broker>,
+    peer: Arc<Peer>,
+    client_id: String,
+    responder: Responder,
+    request: MirrorWriteRequest<'static>,
+}
+
+impl Moved {
+    async fn answer<M: Encode + 'static>(
+        self,
+        spell: fn(MirrorWriteResponse) -> M,
+    ) -> Result<Response, RequestError> {
+        let broker = self.broker.clone();
+        let responder = self.responder;
+        for topic in &self.request.topics {
+            for data in &topic.partitions {
+                let found = broker
+                    .replicas()
+                    .partition_by_id(topic.topic_id, data.index);
+                if let Ok(partition) = found {
+                    partition.prepare_appends().await;
+                }
+            }
+        }
+
+        let append = move || {
+            let started = self.start_on_helper();
+            (self, started)
+        };
+        let helped = broker.environment().helped(Help::Compute, append).await;
+        let (moved, started) = helped.map_err(|_| RequestError::Stopping)?;
+        let Some(started) = started else {
+            let handle = move || serve(&moved.context(), &moved.request, spell);
+            return heavy::run(&broker, responder.api, responder.received_at, handle).await;
+        };
+
+        // The copy of the request is freed before the wait, which many requests may be in at a time.
+        moved.peer.release_hold();
+        drop(moved);
+        responder.encode(&spell(started.end().await))
+    }
+
+    fn start_on_helper(&self) -> Option<Started> {
+        let context = self.context();
+        let began = Instant::now();
+        let started = start(&context, &self.request, Thread::Helper);
+        request_quota::charge(&context, began.elapsed());
+        started
+    }
+
+    fn context(&self) -> RequestContext<'_> {
+        let now_ms = self.broker.environment().clock.now_ms();
+        RequestContext::resume(
+            &self.broker,
+            &self.peer,
+            &self.client_id,
+            self.responder,
+            now_ms,
+        )
+    }
+}
+
+/// The writes of a request whose appends are done.
+struct Started {
+    /// The id of each topic, with the index and the write of each of its partitions.
+    topics: Vec<(Uuid, Vec<(i32, Begun)>)>,
+    deadline: Instant,
+    throttle_time_ms: i32,
+}
+
+/// Reads the writes and appends them. `None` if they are too much for this thread; nothing has had an effect then.
+fn start(
+    context: &RequestContext<'_>,
+    request: &MirrorWriteRequest<'_>,
+    thread: Thread,
+) -> Option<Started> {
     let mut room = Room {
         bytes: context.broker.config().socket_request_max_bytes.max(0) as usize,
+        inflated_max: match thread {
+            Thread::Worker => LIGHT_INFLATED_BYTES_MAX,
+            Thread::Helper => HELPED_INFLATED_BYTES_MAX,
+            Thread::Heavy => usize::MAX,
+        },
         inflated: 0,
         batches: 0,
+        needs_disk: false,
     };
+    let is_on_worker = thread == Thread::Worker;
+    if is_on_worker && expected_inflation(request) > room.inflated_max {
+        return None;
+    }
 
     // All writes are read before the first has an effect, because only then their weight is known.
     let mut writes = Vec::with_capacity(request.topics.len());
@@ -84,9 +200,11 @@ fn serve<M: Encode + 'static>(
                 data.index,
                 published.and_then(|epoch| read(context, topic.topic_id, epoch, data, &mut room)),
             ));
-            context.leave_worker_if(
-                room.inflated > LIGHT_RECORDS_BYTES_MAX || room.batches > LIGHT_ELEMENTS_MAX,
-            )?;
+
+            let holds_worker = room.batches > LIGHT_ELEMENTS_MAX || room.needs_disk;
+            if room.inflated > room.inflated_max || is_on_worker && holds_worker {
+                return None;
+            }
         }
         writes.push((topic.topic_id, partitions));
     }
@@ -102,14 +220,21 @@ fn serve<M: Encode + 'static>(
         topics.push((topic_id, begun.collect::<Vec<_>>()));
     }
 
-    let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
-    let throttle_time_ms = throttle(context, request);
-    context.respond_later(async move {
-        let mut responses = Vec::with_capacity(topics.len());
-        for (topic_id, partitions) in topics {
+    Some(Started {
+        topics,
+        deadline: Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64),
+        throttle_time_ms: throttle(context, request),
+    })
+}
+
+impl Started {
+    /// Waits until each write is committed or has failed.
+    async fn end(self) -> MirrorWriteResponse {
+        let mut responses = Vec::with_capacity(self.topics.len());
+        for (topic_id, partitions) in self.topics {
             let mut partition_responses = Vec::with_capacity(partitions.len());
             for (index, begun) in partitions {
-                partition_responses.push(answer(index, finish(begun, deadline).await));
+                partition_responses.push(answer(index, finish(begun, self.deadline).await));
             }
             responses.push(TopicResults {
                 topic_id,
@@ -117,11 +242,22 @@ fn serve<M: Encode + 'static>(
             });
         }
 
-        Ok(spell(MirrorWriteResponse {
-            throttle_time_ms,
+        MirrorWriteResponse {
+            throttle_time_ms: self.throttle_time_ms,
             topics: responses,
-        }))
-    })
+        }
+    }
+}
+
+/// Returns about how many bytes the compressed writes inflate to.
+fn expected_inflation(request: &MirrorWriteRequest<'_>) -> usize {
+    let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    let writes = partitions.filter_map(|data| data.write.as_ref()?.as_bytes());
+    let compressed = writes.filter(|bytes| MirrorWrite::is_compressed(bytes));
+    compressed
+        .map(<[u8]>::len)
+        .sum::<usize>()
+        .saturating_mul(INFLATION_EXPECTED)
 }
 
 /// Counts the writes' bytes against the client's quota for producing.
@@ -174,13 +310,11 @@ fn read<'r>(
         context.check_topic_id(Operation::Delete, topic_id)?;
     }
 
-    let bytes_max = if context.is_on_worker() {
-        room.bytes.min(LIGHT_RECORDS_BYTES_MAX)
-    } else {
-        room.bytes
-    };
+    let bytes_max = room
+        .bytes
+        .min(room.inflated_max.saturating_sub(room.inflated));
     let Ok(write) = MirrorWrite::decode(bytes, bytes_max) else {
-        // It may only have been too large for a worker.
+        // It may only have been too large for this thread.
         room.bytes = 0;
         room.inflated = usize::MAX;
         return Err(ErrorCode::INVALID_RECORD);
@@ -188,8 +322,11 @@ fn read<'r>(
 
     if let MirrorAction::Append { batches, .. } = &write.action {
         room.bytes = room.bytes.saturating_sub(batches.len());
-        room.inflated = room.inflated.saturating_add(batches.len());
+        if MirrorWrite::is_compressed(bytes) {
+            room.inflated = room.inflated.saturating_add(batches.len());
+        }
         room.batches += count_batches(batches);
+        room.needs_disk |= !partition.log().is_ready_for_appends();
     }
     if write.mirror_epoch == published_epoch {
         Ok((partition, write))

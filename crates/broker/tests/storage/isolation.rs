@@ -4,9 +4,11 @@
 
 use std::sync::{Arc, Condvar, Mutex};
 
-use klamm_harness::in_process::{Cluster, Node, Resource, Role, requests};
+use klamm_harness::in_process::{Client, Cluster, Node, Resource, Role, requests};
 use klamm_harness::waiting::until;
 use klamm_log::disk::simulated::SimulatedDisk;
+use klamm_protocol::extensions::MirrorWriteRequest;
+use klamm_protocol::extensions::mirror_write_request::{PartitionWrite, TopicWrites};
 use klamm_protocol::messages::fetch_request::FetchRequest;
 use klamm_protocol::messages::list_offsets_request::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
@@ -19,9 +21,10 @@ use klamm_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use klamm_protocol::messages::{FetchResponse, FindCoordinatorRequest, WriteTxnMarkersRequest};
-use klamm_protocol::{ErrorCode, Records};
+use klamm_protocol::{ErrorCode, Records, Uuid};
 use klamm_records::{
-    BatchBuilder, BatchHeader, Compression, DecompressLimits, NewRecord, RecordError, batches,
+    BatchBuilder, BatchHeader, Compression, DecompressLimits, MirrorAction, MirrorWrite, NewRecord,
+    RecordError, batches,
 };
 
 /// The batches of the topic `old`. Each has its offset as its timestamp.
@@ -336,6 +339,91 @@ fn a_small_batch_of_a_heavy_request_waits_for_no_large_batch() {
     });
     let small = &response.unwrap().responses[0].partition_responses[0];
     assert_eq!(small.error_code, ErrorCode::NONE);
+}
+
+/// Creates the copy of an exact mirror, and returns its id.
+fn create_copy(node: &Node) -> Uuid {
+    let state = "copy,1,AAAAAAAAAAAAAAAAAAAAAQ,other,other";
+    let settings = [("klamm.mirror.state", state)];
+    let created = node
+        .client()
+        .create(requests::topic("copy", 1, 1, &settings));
+    assert_eq!(created.error_code, ErrorCode::NONE);
+    created.topic_id
+}
+
+/// Sends a record of so many bytes to the copy, compressed. It is refused unless the log ends at `offset`.
+fn send_to_copy(mirror: &mut Client, topic_id: Uuid, offset: i64, size: usize) {
+    let mut builder = BatchBuilder::new(offset);
+    builder.append(&NewRecord {
+        value: Some(&vec![0; size]),
+        ..NewRecord::default()
+    });
+    let write = MirrorWrite {
+        mirror_epoch: 1,
+        action: MirrorAction::Append {
+            end_offset: offset,
+            log_start_offset: 0,
+            batches: builder.build().into(),
+        },
+    };
+
+    let bytes = write.encode(Compression::Zstd.into());
+    let partition = PartitionWrite {
+        index: 0,
+        write: Some(Records::Bytes(bytes.into())),
+    };
+    let request = MirrorWriteRequest {
+        timeout_ms: 10_000,
+        topics: vec![TopicWrites {
+            topic_id,
+            partitions: vec![partition],
+        }],
+    };
+    mirror.send(&request, 0);
+}
+
+/// Returns the copy's log end from the answer to the oldest write.
+fn end_of_copy(mirror: &mut Client) -> Result<i64, ErrorCode> {
+    let response = mirror.receive::<MirrorWriteRequest<'_>>(0);
+    let written = &response.topics[0].partitions[0];
+    written.error_code.check().map(|()| written.log_end_offset)
+}
+
+/// These sizes are decompressed on a helper thread, on the worker, and on the thread for heavy requests.
+#[test]
+fn writes_of_a_mirror_keep_their_order_wherever_they_are_decompressed() {
+    let node = start(&[]);
+    let topic_id = create_copy(&node);
+    let mut mirror = node.client();
+    for (offset, size) in (0..).zip([2 << 20, 1000, 33 << 20, 1000, 2 << 20]) {
+        send_to_copy(&mut mirror, topic_id, offset, size);
+    }
+    for end_offset in 1..=5 {
+        assert_eq!(end_of_copy(&mut mirror), Ok(end_offset));
+    }
+}
+
+#[test]
+fn the_first_write_of_a_mirror_after_a_start_holds_only_its_own_connection() {
+    let node = start(&[]);
+    node.create_topic("live", &[]);
+    let topic_id = create_copy(&node);
+    let mut mirror = node.client();
+    send_to_copy(&mut mirror, topic_id, 0, 1000);
+    assert_eq!(end_of_copy(&mut mirror), Ok(1));
+
+    let node = restarted(node);
+    let device = SlowDevice::of(&node);
+    let mut mirror = node.client();
+    send_to_copy(&mut mirror, topic_id, 1, 1000);
+    send_to_copy(&mut mirror, topic_id, 2, 1000);
+    assert_eq!(device.holds(1), ["klamm-read"]);
+    assert_eq!(node.produce("live", "b"), Ok(1));
+
+    drop(device);
+    assert_eq!(end_of_copy(&mut mirror), Ok(2));
+    assert_eq!(end_of_copy(&mut mirror), Ok(3));
 }
 
 /// Whether the topic's first record is gone.
