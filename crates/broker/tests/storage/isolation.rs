@@ -426,8 +426,30 @@ fn the_first_write_of_a_mirror_after_a_start_holds_only_its_own_connection() {
     assert_eq!(end_of_copy(&mut mirror), Ok(3));
 }
 
+/// Creates a topic whose closed segment has two large records of one key.
+pub(super) fn create_changelog(node: &Node, topic: &str) {
+    let mut builder = BatchBuilder::new(0);
+    builder.append(&NewRecord {
+        key: Some(b"key"),
+        value: Some(&vec![0; 400_000]),
+        ..NewRecord::default()
+    });
+    let batch = builder.build();
+
+    node.create_topic(topic, &[("segment.bytes", "1048576")]);
+    for offset in 0..3 {
+        assert_eq!(node.client().produce(topic, 0, &batch), Ok(offset));
+    }
+}
+
+pub(super) fn turn_compaction_on(node: &Node, topic: &str) {
+    let change = requests::change(Resource::Topic(topic), "cleanup.policy", Some("compact"));
+    let response = node.ask(&change, 1);
+    assert_eq!(response.responses[0].error_code, ErrorCode::NONE);
+}
+
 /// Whether the topic's first record is gone.
-fn is_compacted(node: &Node, topic: &str) -> bool {
+pub(super) fn is_compacted(node: &Node, topic: &str) -> bool {
     let stored = headers(&node.ask(&requests::fetch(topic, 0), 12));
     stored.first().is_some_and(|header| header.base_offset > 0)
 }
@@ -475,27 +497,13 @@ fn the_offsets_topic_is_compacted_while_all_cleaner_threads_are_busy() {
         "offsets.topic.segment.bytes=1048576",
     ]);
     let changelogs = ["a", "b", "c"];
-    let mut builder = BatchBuilder::new(0);
-    builder.append(&NewRecord {
-        key: Some(b"key"),
-        value: Some(&vec![0; 400_000]),
-        ..NewRecord::default()
-    });
-    let batch = builder.build();
     for topic in changelogs {
-        node.create_topic(topic, &[("segment.bytes", "1048576")]);
-        for offset in 0..3 {
-            assert_eq!(node.client().produce(topic, 0, &batch), Ok(offset));
-        }
+        create_changelog(&node, topic);
     }
 
     let device = SlowDevice::of(&node);
     for topic in changelogs {
-        let change = requests::change(Resource::Topic(topic), "cleanup.policy", Some("compact"));
-        assert_eq!(
-            node.ask(&change, 1).responses[0].error_code,
-            ErrorCode::NONE
-        );
+        turn_compaction_on(&node, topic);
     }
     device.holds(2);
 

@@ -7,4 +7,5 @@ mod idle_partitions;
 mod isolation;
 mod replicas;
 mod starts;
+mod throttled_cleaner;
 mod tiered;
