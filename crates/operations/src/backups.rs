@@ -24,6 +24,11 @@ const FETCH_BYTES: i32 = 1 << 20;
 const COMMIT_TIMEOUT_MS: i32 = 5000;
 /// At most this many reports are shown, whatever the topic holds.
 const BACKUPS_MAX: usize = 1000;
+/// A batch is read only so far, since the console reads the topic in a broker's process. Reports are small.
+const DECOMPRESSED: DecompressLimits = DecompressLimits {
+    record_bytes_max: 8 << 20,
+    batch_bytes_max: 8 << 20,
+};
 
 /// The last report of one backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -206,7 +211,7 @@ fn replay(bytes: &[u8], backups: &mut BTreeMap<Vec<u8>, Backup>) -> Option<i64> 
     let mut next = None;
     for batch in klamm_records::batches(bytes).flatten() {
         next = Some(batch.header().next_offset());
-        let Ok(mut records) = batch.records(DecompressLimits::default()) else {
+        let Ok(mut records) = batch.records(DECOMPRESSED) else {
             continue;
         };
 
@@ -277,4 +282,30 @@ fn refused(code: ErrorCode) -> Error {
         },
     }
     .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_records::Compression;
+
+    use super::*;
+
+    #[test]
+    fn a_huge_report_is_passed_over() {
+        let report = |offset: i64, key: &str, padding: usize| {
+            let value = "{}".to_owned() + &" ".repeat(padding);
+            let mut builder = BatchBuilder::new(offset).codec(Compression::Zstd);
+            builder.append(&NewRecord {
+                key: Some(key.as_bytes()),
+                value: Some(value.as_bytes()),
+                ..NewRecord::default()
+            });
+            builder.build()
+        };
+        let bytes = [report(0, "huge", 9 << 20), report(1, "small", 0)].concat();
+
+        let mut backups = BTreeMap::new();
+        assert_eq!(replay(&bytes, &mut backups), Some(2));
+        assert_eq!(Vec::from_iter(backups.into_keys()), [b"small"]);
+    }
 }
