@@ -644,3 +644,48 @@ async fn leader_range(
         end_offset,
     }))
 }
+
+#[cfg(test)]
+mod tests {
+    use klamm_log::LogConfig;
+
+    use super::*;
+    use crate::replicas::partition::tests::{fetched_at, partition};
+
+    #[test]
+    fn records_of_a_former_fetcher_are_flushed_before_they_are_named() {
+        let partition = partition("t");
+        let log = partition.log();
+        log.set_config(Arc::new(LogConfig {
+            flush_messages: 1,
+            ..LogConfig::default()
+        }));
+
+        let key = key_of(&partition);
+        let known = Followed {
+            partition: partition.clone(),
+            is_caught_up: true,
+            failures: 0,
+        };
+        let followed = BTreeMap::from([(key, known)]);
+        let mut fetcher = Fetcher::default();
+
+        // The partition comes from a fetcher that has not flushed its last answer.
+        log.append_as_follower(&fetched_at(0), 5, 0).unwrap();
+        let first = partition.position().unwrap();
+        fetcher.follow(key, first);
+        assert_eq!(unflushed(&mut fetcher, &followed, 0), [(key, first)]);
+
+        // That fetcher appends once more, too late for this flush. The next fetch names only the first record.
+        fulfil(&partition, first, Duty::Flush, None).unwrap();
+        log.append_as_follower(&fetched_at(1), 5, 0).unwrap();
+        assert!(unflushed(&mut fetcher, &followed, 0).is_empty());
+        assert_eq!(fetcher.next_request(0).unwrap().partitions, [(key, first)]);
+
+        // The answer is outdated, so the fetcher takes the log's position without having appended anything.
+        assert!(fetcher.answered(ErrorCode::NONE, 77, &BTreeSet::from([key])));
+        let second = partition.position().unwrap();
+        fetcher.advance(key, second, None);
+        assert_eq!(unflushed(&mut fetcher, &followed, 0), [(key, second)]);
+    }
+}
