@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from console import walk
-from harness.launcher import KLAMM, program, scratch
+from harness.launcher import KLAMM, program, scratch, volume_with_room
 
 
 def main() -> None:
@@ -18,7 +18,7 @@ def main() -> None:
     chromium = program("chromium", "apt install chromium")
     if not (Path(KLAMM).parent / "examples/word_count").exists():
         sys.exit("the Streams example is missing: cargo build -p klamm-streams --example word_count")
-    walk.run(options, chromium, scratch())
+    walk.run(options, chromium, scratch(volume_with_room()))
 
 
 if __name__ == "__main__":

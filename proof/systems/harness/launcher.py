@@ -27,6 +27,8 @@ CACHE = Path(os.environ.get("KLAMM_PEERS", Path.home() / ".cache/klamm-peers"))
 # These ports lie below those of outgoing connections, and below those of the launcher in proof/peers.
 PORT_RANGE = range(12_000, 19_000, 2)
 START_SECONDS_MAX = 300
+FREE_PERCENT_MIN = 8
+FREE_BYTES_MIN = 1 << 30
 
 # Python runs its exit handlers after SIGINT, but not after SIGTERM.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -73,9 +75,18 @@ def address() -> str:
     return f"127.0.0.1:{next(PORTS)}"
 
 
-def scratch() -> Path:
+def volume_with_room() -> str:
+    """Returns where to put nodes between which replicas move. Whatever is set, no move fills a volume beyond 94 %."""
+    for folder in (tempfile.gettempdir(), "/dev/shm"):
+        volume = shutil.disk_usage(folder)
+        if volume.free >= FREE_BYTES_MIN and volume.free * 100 >= volume.total * FREE_PERCENT_MIN:
+            return folder
+    raise AssertionError(f"set TMPDIR to a volume of which {FREE_PERCENT_MIN} % and 1 GiB are free")
+
+
+def scratch(volume: str | None = None) -> Path:
     """Returns a new folder."""
-    folder = tempfile.mkdtemp(prefix="klamm-systems-")
+    folder = tempfile.mkdtemp(prefix="klamm-systems-", dir=volume)
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     return Path(folder)
 

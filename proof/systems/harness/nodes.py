@@ -11,7 +11,17 @@ import unittest
 from pathlib import Path
 from typing import Any
 
-from harness.launcher import CACHE, KLAMM, Process, address, clean_environment, http, properties, start_node
+from harness.launcher import (
+    CACHE,
+    KLAMM,
+    Process,
+    address,
+    clean_environment,
+    http,
+    properties,
+    start_node,
+    volume_with_room,
+)
 from harness.waiting import until
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -29,7 +39,7 @@ SMALL = {
     "transaction.state.log.num.partitions": 2,
     "group.initial.rebalance.delay.ms": 0,
 }
-# The balancer then moves replicas also on a volume that other files have nearly filled.
+# Lets the balancer fill a volume as far as it ever does, so that a test does not need a nearly empty one.
 ANY_DISK = {"klamm.balance.disk.max.percent": 100}
 
 
@@ -64,9 +74,11 @@ class Case(unittest.TestCase):
     """A test with a folder of its own. All that it starts ends with it."""
 
     maxDiff = None
+    moves_replicas = False
 
     def setUp(self) -> None:
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        volume = volume_with_room() if self.moves_replicas else None
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory(dir=volume)))
         (self.folder / "klamm").symlink_to(KLAMM)
         self.environment = clean_environment()
         self.environment["PATH"] = f"{self.folder}:{os.environ['PATH']}"

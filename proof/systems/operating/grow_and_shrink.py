@@ -11,7 +11,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from harness.launcher import KLAMM, Process, address, program, properties, run, scratch, start_node
+from harness.launcher import KLAMM, Process, address, program, properties, run, scratch, start_node, volume_with_room
 from harness.waiting import until
 
 VOTERS = (1, 2, 3)
@@ -36,7 +36,7 @@ class Cluster:
     """The nodes, and a file of client settings for each user."""
 
     def __init__(self) -> None:
-        self.folder, self.id = scratch(), run(KLAMM, "random-uuid")
+        self.folder, self.id = scratch(volume_with_room()), run(KLAMM, "random-uuid")
         self.secure, self.open, self.controller = ({node: address() for node in NODES} for _ in range(3))
         self.nodes: dict[int, Process] = {}
         run(KLAMM, "cert", "dev", "certs", folder=self.folder)

@@ -18,6 +18,8 @@ PARTITIONS = 4
 
 
 class Drains(Case):
+    moves_replicas = True
+
     def start(self, name, count, more):
         """Starts brokers, of which the first is the only voter."""
         brokers, voter, cluster = [address() for _ in range(count)], address(), self.sh("klamm random-uuid").strip()

@@ -28,6 +28,8 @@ def read(broker, topic, partitions):
 
 
 class Migration(Case):
+    moves_replicas = True
+
     def fill(self, broker, first):
         settings = {"bootstrap.servers": broker, "transactional.id": "shop", "compression.type": "lz4"}
         producer = Producer(settings)

@@ -20,6 +20,8 @@ COMMITTED_OFFSET = 10
 
 
 class Clusters(Case):
+    moves_replicas = True
+
     def fill(self, broker):
         """Writes two committed transactions around an aborted one, and commits offsets of the group `billing`."""
         self.sh(f"klamm topic create orders --partitions {PARTITIONS} --config retention.ms=987654321 -b {broker}")

@@ -32,6 +32,8 @@ class Node:
 
 
 class Spellings(Case):
+    moves_replicas = True
+
     def cluster(self, name, *releases):
         """Starts a node of each release. The first is the only controller."""
         nodes, voter, cluster_id = [Node() for _ in releases], address(), run(KLAMM, "random-uuid")
