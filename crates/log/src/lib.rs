@@ -18,6 +18,7 @@ pub mod dump;
 mod epochs;
 mod error;
 mod files;
+mod forgiving;
 mod index;
 mod journal;
 mod log;

@@ -6,6 +6,7 @@ use std::path::Path;
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{Access, Disk};
 use klamm_log::{Claim, CreateError, LogDirs, MoveError, TrashKind};
+use klamm_protocol::Uuid;
 
 use crate::support::dirs::{
     append, claim, create, formatted, load, open, partition, restarted, trash_kinds,
@@ -152,4 +153,39 @@ fn a_name_that_is_taken_is_no_failed_disk() {
             .iter()
             .all(|directory| directory.is_online())
     );
+}
+
+#[test]
+fn a_folder_that_has_lost_its_topic_id_is_known_by_its_directorys_list() {
+    let later_topic = Claim {
+        topic_id: Uuid::from_u128(u128::MAX),
+        ..replicated()
+    };
+    for (is_listed, claim, records) in [
+        (true, replicated(), RECORDS),
+        (true, later_topic, 0),
+        (false, replicated(), 0),
+    ] {
+        let disk = SimulatedDisk::seeded(1);
+        let dirs = formatted(&disk, &["/a"]);
+        load(&dirs, 1);
+        let replica = create(&dirs, 0);
+        for number in 0..RECORDS {
+            append(&replica, &format!("value {number}"));
+        }
+        if is_listed {
+            dirs.checkpoint_high_watermarks().unwrap();
+        }
+        drop(replica);
+
+        disk.cut_short(Path::new("/a/topic-0/partition.metadata"), 20)
+            .unwrap();
+        let dirs = restarted(&disk, dirs, &["/a"]);
+        dirs.checkpoint_high_watermarks().unwrap();
+        assert_eq!(records_of(&dirs, &claim), records);
+
+        let dirs = restarted(&disk, dirs, &["/a"]);
+        let topic_id = dirs.get(&partition(0)).unwrap().topic_id;
+        assert_eq!(topic_id, Some(claim.topic_id));
+    }
 }

@@ -34,7 +34,11 @@ pub fn run(input: &[u8]) {
     if was_clean {
         return;
     }
-    assert!(read.is_some(), "what recovery keeps can be read");
+    assert!(
+        read.is_some(),
+        "what recovery keeps can be read: {:?}",
+        log.flaws()
+    );
     goes_on(&disk, log);
 }
 

@@ -110,9 +110,7 @@ class Cell:
         return True
 
     def worst_allowed(self) -> Outcome:
-        # These two are the limits that the manual names beside its table.
-        if self.role == Role.ALL and self.file == File.TOPIC_ID and self.damage in (Damage.ZEROED, Damage.CUT):
-            return Outcome.LOSS_NAMED
+        # No voter can lead, and so none can serve the others. `klamm quorum recover` joins their intact parts.
         if self.role == Role.ALL and self.file == File.METADATA and self.state == State.KILLED:
             return Outcome.REFUSED
 

@@ -229,6 +229,45 @@ fn static_voters_are_recovered_one_after_the_other() {
 }
 
 #[test]
+fn a_recovery_joins_the_intact_parts_of_voters_that_are_all_damaged() {
+    let roles = [
+        Role::Controller,
+        Role::Controller,
+        Role::Controller,
+        Role::Broker,
+    ];
+    let mut cluster = Cluster::started(&roles);
+    let names = ["first", "middle-1", "middle-2", "middle-3", "newest"];
+    for name in names {
+        create_everywhere(&cluster, 4, name);
+    }
+    for id in [4, 1, 2, 3] {
+        cluster.kill(id);
+    }
+
+    for id in 1..=3 {
+        let name = if id == 2 { "first" } else { names[id as usize] };
+        let node = cluster.node(id);
+        let damage = files(node).into_iter().find_map(|(path, bytes)| {
+            let position = bytes
+                .windows(name.len())
+                .position(|part| part == name.as_bytes())?;
+            Some((path, position as u64))
+        });
+        let (path, position) = damage.unwrap();
+        node.disk().corrupt(&path, position, b"?").unwrap();
+    }
+
+    let first = recover(&cluster, 1, &[2, 3]);
+    assert!(first.joined_offsets > 0);
+    recover(&cluster, 2, &[1]);
+    cluster.start_all(&[1, 2]);
+    cluster.start_all(&[3, 4]);
+    create_everywhere(&cluster, 4, "recovered");
+    assert_eq!(topics(&cluster, 4)[..5], names);
+}
+
+#[test]
 fn a_recovery_refuses_what_it_cannot_trust() {
     let mut cluster = young(&[]);
     let of_broker = copy_directory(&cluster, 2, 1);

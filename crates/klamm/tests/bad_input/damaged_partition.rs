@@ -14,7 +14,7 @@ enum Intact {
     All,
     /// Everything before the damage, which is at least this share, and new records go behind it.
     Before(usize),
-    /// Everything before the damage; a consumer is told of it, and what is behind can be read as well.
+    /// Everything but the damaged batch, whose offsets are named as lost.
     Around,
 }
 
@@ -203,7 +203,9 @@ fn what_is_intact_is_served() {
                 assert!((at_least..RECORDS).contains(&count), "{name}: {count}");
                 check(&broker, count, name);
             }
-            Intact::Around => check_around(&broker),
+            Intact::Around => {
+                check_around(&broker);
+            }
         }
         broker.stop();
     }
@@ -217,22 +219,19 @@ fn check(broker: &Broker, count: usize, name: &str) {
     assert_eq!(next, format!("0 {count}\n"), "{name}");
 }
 
-fn check_around(broker: &Broker) {
-    let consume = ["consume", "t", "--until-end", "--format", "%o %s\\n"];
-    let Run { code, out, err } = broker.klamm(&[&consume[..], &["--from-beginning"]].concat());
-    let before: Vec<String> = out.lines().map(str::to_owned).collect();
-    assert_eq!((code, numbers(&before)), (1, (0..before.len()).collect()));
-    let damaged = err
-        .split("the batch at offset ")
-        .nth(1)
-        .and_then(|rest| rest.split(' ').next());
-    let damaged: usize = damaged
-        .and_then(|offset| offset.parse().ok())
-        .unwrap_or_else(|| panic!("{err}"));
-    assert_eq!(before.len(), damaged);
-    let behind = (damaged + 20).to_string();
-    let out = broker.out(&[&consume[..], &["--from", &behind]].concat());
-    assert_eq!(out.lines().count(), RECORDS - damaged - 20);
+/// Returns the first offset that is lost.
+fn check_around(broker: &Broker) -> usize {
+    let read = numbers(&broker.consume("t"));
+    let first = (0..).zip(&read).position(|(offset, read)| offset != *read);
+    let lost = first.unwrap()..read[first.unwrap()];
+    assert!(lost.len() < 10, "one batch has {lost:?}");
+    let others = (0..RECORDS).filter(|offset| !lost.contains(offset));
+    assert_eq!(read, Vec::from_iter(others));
+
+    let Run { code, out, .. } = broker.klamm(&["cluster", "health"]);
+    let named = format!("offsets {} to {}", lost.start, lost.end - 1);
+    assert!(code == 1 && out.contains(&named), "{out}");
+    lost.start
 }
 
 /// The numbers of the records, whose offsets have to be the same.
@@ -247,7 +246,7 @@ fn numbers(lines: &[String]) -> Vec<usize> {
 }
 
 #[test]
-fn a_batch_without_bounds_is_told_and_not_asked_for_again_and_again() {
+fn a_batch_without_bounds_is_told_once_and_passed_over() {
     let data = tempfile::tempdir().unwrap();
     stopped(data.path());
     let second = &files(data.path(), ".log")[1];
@@ -255,15 +254,6 @@ fn a_batch_without_bounds_is_told_and_not_asked_for_again_and_again() {
     // The first byte of the first batch's length.
     flip(second, size - 8);
     let broker = Broker::start(data.path());
-    let consume = [
-        "consume",
-        "t",
-        "--from-beginning",
-        "--until-end",
-        "--format",
-        "%o\\n",
-    ];
-    let Run { code, out, err } = broker.klamm(&consume);
     let base_offset: usize = second
         .file_stem()
         .unwrap()
@@ -271,9 +261,8 @@ fn a_batch_without_bounds_is_told_and_not_asked_for_again_and_again() {
         .unwrap()
         .parse()
         .unwrap();
-    assert_eq!(code, 1, "{err}");
-    assert_eq!(out.lines().count(), base_offset);
-    assert!(err.contains("CORRUPT_MESSAGE"), "{err}");
+    assert_eq!(check_around(&broker), base_offset);
+
     let said = broker.stop();
     assert_eq!(said.matches("t-0 cannot be read").count(), 1, "{said}");
     assert!(said.contains(second.to_str().unwrap()), "{said}");

@@ -11,6 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::topic_ids::TopicIds;
 use crate::checkpoint::{
     CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, OWN_ENTRY, OffsetTable,
     RECOVERY_POINT_CHECKPOINT, REPLICATION_OFFSET_CHECKPOINT,
@@ -30,6 +31,8 @@ pub(super) struct Checkpoints {
     pub(super) compacted_to: Checkpoint,
     /// Deleted partitions that may still have entries. A start drops those of partitions without a folder.
     pub(super) deleted: BTreeSet<TopicPartition>,
+    /// The topic ids that this process has last written beside them.
+    pub(super) topic_ids: TopicIds,
 }
 
 /// A checkpoint file, which is read at most once.
@@ -127,6 +130,7 @@ impl Checkpoints {
             high_watermarks: file(REPLICATION_OFFSET_CHECKPOINT),
             compacted_to: file(CLEANER_OFFSET_CHECKPOINT),
             deleted: BTreeSet::new(),
+            topic_ids: TopicIds::new(),
         }
     }
 

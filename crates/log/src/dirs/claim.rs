@@ -21,6 +21,7 @@ use super::namesakes::is_prefix;
 use super::{CreateError, LogDirs, Replica};
 use crate::checkpoint::PartitionMetadata;
 use crate::config::LogConfig;
+use crate::error::StorageError;
 
 /// A replica that the metadata has on this broker.
 #[derive(Clone, Debug)]
@@ -40,8 +41,8 @@ pub struct Claim {
 impl Claim {
     /// Whether a folder with this id belongs to the topic.
     ///
-    /// A folder that has lost its id may be that of an earlier topic of the same name. It is trusted only if there is
-    /// no other replica to copy the records from.
+    /// A folder that has lost its id may be that of an earlier topic of the same name. Unless its directory's list
+    /// has given it back, it is trusted only if there is no other replica to copy the records from.
     fn owns(&self, known: Option<Uuid>) -> bool {
         match known {
             None => true,
@@ -68,6 +69,7 @@ impl LogDirs {
         if self.get(partition).is_some_and(is_offline) {
             return Err(CreateError::NoDirectory);
         }
+        self.restore_topic_id(claim)?;
         self.set_unusable_aside(claim, now_ms)?;
 
         let replica = match (self.get(partition), self.future(partition)) {
@@ -83,6 +85,19 @@ impl LogDirs {
             tracing::error!("cannot write the topic id: {error}");
         }
         Ok(replica)
+    }
+
+    /// Gives a replica that has lost its topic's id that id again, if its directory's list confirms it.
+    fn restore_topic_id(&self, claim: &Claim) -> Result<(), StorageError> {
+        let partition = &claim.partition;
+        let is_confirmed = self.get(partition).is_some_and(|replica| {
+            replica.topic_id == Some(Uuid::ZERO)
+                && self.had_topic(&replica.directory, &partition.topic, claim.topic_id)
+        });
+        if is_confirmed {
+            self.assign_topic_id(partition, claim.topic_id)?;
+        }
+        Ok(())
     }
 
     /// Makes strays of the folders that cannot be the replica.

@@ -24,6 +24,7 @@ mod scrub_schedule;
 mod stop;
 mod summaries;
 mod suspects;
+mod topic_ids;
 mod trash;
 
 use std::collections::{BTreeMap, BTreeSet};

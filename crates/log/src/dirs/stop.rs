@@ -325,6 +325,8 @@ impl LogDirs {
     }
 
     fn write_high_watermarks(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
+        self.save_topic_ids(directory);
+
         let checkpoint = &mut directory.checkpoints().high_watermarks;
         let mut offsets = self.offsets_in(directory, |log| Some(log.high_watermark()));
         let (own_name, own_index) = OWN_ENTRY;

@@ -16,7 +16,7 @@ use crate::checkpoint::PartitionMetadata;
 use crate::disk::{self, Access, Disk, File};
 use crate::error::{SYNC, StorageError};
 use crate::files::trash::KEPT_SUFFIX;
-use crate::segment::Forgiving;
+use crate::forgiving::Forgiving;
 use klamm_layout::names::{FileKind, TopicPartition, file_name, parse_file_name};
 
 /// The end of a batch's base offset and length. The length counts the bytes from there on.

@@ -71,9 +71,8 @@ pub struct RecoveryReport {
 
 /// A log was cut at its first batch that is not whole and intact.
 #[derive(Clone, Debug, PartialEq, Eq)]
-/// The log end after the truncation.
 pub struct Truncation {
-    /// The log end since.
+    /// The log end after the truncation.
     pub offset: i64,
     /// Bytes that were cut off, those of later segments included.
     pub bytes: u64,

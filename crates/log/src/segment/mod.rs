@@ -23,7 +23,7 @@ pub(crate) use recover::{RecoveryStart, Verified};
 pub(crate) use salvage::Replacements;
 pub use search::RecordPosition;
 pub(crate) use search::find_in_batch;
-pub(crate) use survey::{Forgiving, Surroundings, Survey};
+pub(crate) use survey::{Surroundings, Survey};
 pub(crate) use truncate::ShortenedCopy;
 pub(crate) use writer::SegmentWriter;
 

@@ -6,11 +6,12 @@
 use std::io;
 use std::sync::Arc;
 
-use super::survey::{Forgiving, Run, Survey};
+use super::survey::{Run, Survey};
 use super::{Segment, SegmentWriter};
 use crate::config::LogConfig;
 use crate::error::StorageError;
 use crate::files::{Home, Stage};
+use crate::forgiving::Forgiving;
 use crate::index::AbortedTransaction;
 use crate::scan::Batches;
 

@@ -3,19 +3,18 @@
 //! Behind damage it looks for the next batch byte by byte. A record's value may itself hold a batch, so a candidate
 //! counts only if the batches from there lead to the end of the file or to an entry of the offset index.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::ops::Range;
-use std::os::fd::BorrowedFd;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_records::BatchHeader;
 
 use super::Segment;
-use crate::bounds::{RECOVERY_READ_BYTES, SCAN_BYTES, UNREADABLE_ATTEMPTS};
+use crate::bounds::{RECOVERY_READ_BYTES, SCAN_BYTES};
 use crate::checkpoint::PARTITION_METADATA_FILE;
 use crate::disk::{self, File};
-use crate::error::{StorageError, is_shortage};
+use crate::error::StorageError;
 use crate::files::Home;
+use crate::forgiving::Forgiving;
 use crate::index::read_offset_index;
 use crate::scan::{BatchEntry, Batches, Headers, ScanError};
 
@@ -82,7 +81,7 @@ impl Segment {
             let handle = self.handle()?;
             let file = Forgiving::new(&*handle);
             self.walk(&file, size, &mut walk)?;
-            if file.has_forgiven.load(Ordering::Relaxed) {
+            if file.has_forgiven() {
                 check_disk(home)?;
             }
         }
@@ -111,7 +110,7 @@ impl Segment {
                 Ok(None) => return Ok(()),
                 Err(ScanError::Malformed { position, what }) => {
                     let name = self.log.name();
-                    let unreadable = file.has_forgiven.load(Ordering::Relaxed);
+                    let unreadable = file.has_forgiven();
                     let what = if unreadable {
                         "the disk cannot read it"
                     } else {
@@ -352,65 +351,4 @@ fn out_of_order(batch: &BatchEntry) -> String {
         "the batch at byte {} of its segment has the offset {} out of order",
         batch.position, batch.base_offset
     )
-}
-
-/// A file that reads zeros where its disk returns an error. The checksums then show which batches that has hit.
-#[derive(Debug)]
-pub(crate) struct Forgiving<'a> {
-    file: &'a dyn File,
-    has_forgiven: AtomicBool,
-}
-
-impl<'a> Forgiving<'a> {
-    pub(crate) fn new(file: &'a dyn File) -> Self {
-        Self {
-            file,
-            has_forgiven: AtomicBool::new(false),
-        }
-    }
-}
-
-impl File for Forgiving<'_> {
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        match self.file.read_at(buffer, position) {
-            Err(error) if !is_shortage(&error) => {}
-            read => return read,
-        }
-
-        // The caller goes on behind a short read, so only the first block is decided here.
-        let length = buffer
-            .len()
-            .min(SCAN_BYTES - (position % SCAN_BYTES as u64) as usize);
-        let block = &mut buffer[..length];
-        for _ in 0..UNREADABLE_ATTEMPTS {
-            match self.file.read_at(block, position) {
-                Err(error) if !is_shortage(&error) => {}
-                read => return read,
-            }
-        }
-
-        self.has_forgiven.store(true, Ordering::Relaxed);
-        block.fill(0);
-        Ok(length)
-    }
-
-    fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        self.file.write_vectored_at(parts, position)
-    }
-
-    fn size(&self) -> io::Result<u64> {
-        self.file.size()
-    }
-
-    fn set_size(&self, size: u64) -> io::Result<()> {
-        self.file.set_size(size)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
-    }
-
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        None
-    }
 }

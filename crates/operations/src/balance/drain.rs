@@ -10,7 +10,7 @@ use klamm_client::{Admin, Quorum};
 use klamm_metadata::broker_modes::{DRAINING, Listed};
 use tokio::time::{Instant, sleep};
 
-use super::bounds::{DRAIN_LOOK, DRAIN_OBSTACLE_TIME, DRAIN_THROTTLE, LOOK};
+use super::bounds::{DISK_PERCENT_LAST, DRAIN_LOOK, DRAIN_OBSTACLE_TIME, DRAIN_THROTTLE, LOOK};
 use super::execution::{Order, Overseer, choose_wave, finish_leftovers, fits};
 use super::picture::Partition;
 use super::wave::Wave;
@@ -434,6 +434,10 @@ impl Hindrance {
             }
             Self::Cordoned(id) => format!("the controller refuses a move while broker {id} is cordoned; remove its cordoned.log.dirs"),
             Self::Unregistered(id) => format!("a replica is on broker {id}, which is not registered; reassign it"),
+            Self::NoRoom if disk_percent_max >= DISK_PERCENT_LAST => format!(
+                "no other broker has room below {DISK_PERCENT_LAST} % of its disk, and no move fills one further; add a broker or \
+                 a disk"
+            ),
             Self::NoRoom => format!(
                 "no other broker has room below {disk_percent_max} % of its disk; see klamm.balance.disk.max.percent"
             ),

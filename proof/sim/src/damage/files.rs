@@ -16,7 +16,7 @@ pub(crate) type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 /// A kind of file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Target {
+pub(crate) enum Target {
     Segment,
     /// An offset, time or transaction index.
     Index,

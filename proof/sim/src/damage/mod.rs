@@ -6,16 +6,14 @@
 
 mod copies;
 mod files;
-mod steps;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use self::copies::Copies;
-pub(crate) use self::files::files_of;
-use self::files::{Files, METADATA_FOLDER, Target};
-pub(crate) use self::steps::{SCRUB_INTERVAL_MS_MAX, settings, steps};
+use self::files::{Files, METADATA_FOLDER};
+pub(crate) use self::files::{Target, files_of};
 use crate::machine::Machine;
 use crate::random::Dice;
 use crate::shape::LOG_DIRS;
@@ -25,6 +23,15 @@ const SECTOR_BYTES: usize = 512;
 
 /// How many files are tried before a damage is left out.
 const TRIES_MAX: usize = 8;
+
+/// The longest time between two scrubs.
+pub(crate) const SCRUB_INTERVAL_MS_MAX: u64 = 10_000;
+
+/// Returns the settings of all nodes. With rare scrubs, most damage is met by a reader or a start first.
+pub(crate) fn settings(seed: u64) -> Vec<String> {
+    let interval_ms = *Dice::new(seed, "scrub").pick(&[2000, SCRUB_INTERVAL_MS_MAX]);
+    vec![format!("klamm.scrub.interval.ms={interval_ms}")]
+}
 
 /// Which nodes a run damages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,14 +45,14 @@ pub(crate) enum Reach {
 /// One accident of one node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Damage {
-    accident: Accident,
-    reach: Reach,
+    pub(crate) accident: Accident,
+    pub(crate) reach: Reach,
     /// Chooses the file and the place in it.
-    seed: u64,
+    pub(crate) seed: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Accident {
+pub(crate) enum Accident {
     File(Target, Harm),
     /// Somebody removes all indexes of a partition, which is a common remedy on Apache Kafka.
     IndexesRemoved,
@@ -59,7 +66,7 @@ enum Accident {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Harm {
+pub(crate) enum Harm {
     BitFlipped,
     SectorZeroed,
     SectorUnreadable,

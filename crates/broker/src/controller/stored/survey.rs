@@ -15,7 +15,7 @@ use klamm_metadata::log_batch::{BatchContents, decode_batch};
 use klamm_metadata::snapshot::SnapshotId;
 use klamm_quorum::log_state::EpochStart;
 use klamm_quorum::{LogState, OffsetAndEpoch};
-use klamm_records::Batch;
+use klamm_records::{Batch, batches};
 
 use super::is_evidence;
 use super::scan::{Piece, scan};
@@ -44,7 +44,7 @@ impl fmt::Display for Damage {
 }
 
 /// The usable part of a copy, and its damage.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Survey {
     /// The newest intact snapshot and its file.
     pub(crate) snapshot: Option<(SnapshotId, PathBuf)>,
@@ -121,6 +121,47 @@ impl Survey {
         Ok(walk.survey)
     }
 
+    /// Returns this copy with the intact batches that follow its last one in another folder, which may be damaged
+    /// before them. Two logs that have the same batch have the same batches before it, so the result is that folder's
+    /// log as it was.
+    pub(crate) fn continued_from(
+        &self,
+        disk: &dyn Disk,
+        dir: &Path,
+    ) -> Result<Self, MetadataLogError> {
+        let Some(last) = batches(&self.batches).flatten().last() else {
+            return Ok(self.clone());
+        };
+        let mut walk = Walk {
+            survey: self.clone(),
+            epoch_max: i32::MAX,
+            next_offset: Some(self.end.offset),
+            epoch: Some(self.end.epoch),
+            before_epoch: None,
+        };
+
+        let mut stage = Stage::Searching;
+        for (_, path) in &Files::of(disk, dir)?.segments {
+            scan_file(disk, path, |piece| {
+                stage = match (stage, piece) {
+                    (Stage::Searching, Piece::Batch(batch)) if batch.bytes() == last.bytes() => {
+                        Stage::Taking
+                    }
+                    (Stage::Searching, _) => Stage::Searching,
+                    (Stage::Taking, Piece::Batch(batch)) => match walk.take_batch(&batch) {
+                        None => Stage::Taking,
+                        Some(_) => Stage::Done,
+                    },
+                    _ => Stage::Done,
+                };
+            })?;
+        }
+
+        // No election state limits the epochs here, so only a successor shows that a new one is right.
+        walk.drop_unconfirmed_epoch();
+        Ok(walk.survey)
+    }
+
     /// Returns what is wrong with a snapshot's file.
     pub(crate) fn check_snapshot(
         disk: &dyn Disk,
@@ -168,6 +209,16 @@ impl Survey {
     pub(crate) fn finding(&self) -> Option<&Damage> {
         self.damage.as_ref().or(self.tail.as_ref())
     }
+}
+
+/// How far another folder's batches have been read, to continue a copy with them.
+#[derive(Clone, Copy)]
+enum Stage {
+    /// The copy's last batch has not come yet.
+    Searching,
+    Taking,
+    /// A batch behind it was damaged or out of order.
+    Done,
 }
 
 /// The snapshots and segments of a folder, the oldest first.
@@ -475,6 +526,21 @@ mod tests {
         let found = survey(&[segment(5, log(5..9))]);
         assert_eq!((found.end.offset, found.named_offset), (0, 5));
         assert!(survey(&[segment(0, Vec::new())]).is_blank());
+    }
+
+    #[test]
+    fn another_copy_continues_one_only_from_the_same_batch_and_up_to_its_own_damage() {
+        let short = survey(&[segment(0, log(0..3))]);
+        for damaged in 0..9 {
+            let mut bytes = log(0..9);
+            bytes[log(0..damaged + 1).len() - 1] ^= 1;
+            let disk = disk_with(&[segment(0, bytes)]);
+            let continued = short.continued_from(&disk, Path::new(DIR)).unwrap();
+
+            let end = [9, 9, 3, 3, 3, 5, 6, 6, 8][damaged];
+            assert_eq!(continued.batches, log(0..end), "batch {damaged}");
+            assert_eq!(continued.end.offset, end as i64);
+        }
     }
 
     #[test]

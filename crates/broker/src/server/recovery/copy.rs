@@ -94,6 +94,51 @@ impl MetadataCopy {
         Ok(copy)
     }
 
+    /// Continues this copy with the batches that other folders have behind their own damage. Returns how many offsets
+    /// it has gained.
+    pub(super) fn complete(
+        &mut self,
+        disk: &dyn Disk,
+        folders: &[PathBuf],
+    ) -> Result<i64, DriverError> {
+        let own_end = self.survey.end;
+        loop {
+            let mut best = self.survey.clone();
+            for folder in folders {
+                let continued = self.survey.continued_from(disk, folder)?;
+                if continued.end > best.end {
+                    best = continued;
+                }
+            }
+            if best.end == self.survey.end {
+                break;
+            }
+            self.survey = best;
+        }
+
+        if self.survey.end != own_end {
+            self.epoch_max = self.epoch_max.max(self.survey.end.epoch);
+            self.contents = Contents::of(disk, &self.survey)?;
+            self.loader = MetadataLoader::default();
+            self.quorum = QuorumRecords::default();
+            self.batches.clear();
+            self.replay()?;
+        }
+        Ok(self.survey.end.offset - own_end.offset)
+    }
+
+    /// Returns this copy's folder, and those beside it in which a start has kept damaged files.
+    pub(super) fn folders(&self, disk: &dyn Disk) -> Vec<PathBuf> {
+        let mut folders = vec![self.dir.clone()];
+        let log_dir = self.dir.parent().unwrap_or(&self.dir);
+        for entry in disk.list(log_dir).unwrap_or_default() {
+            if parse_folder_name(&entry.name) == Some((metadata_name(), FolderKind::Stray)) {
+                folders.push(log_dir.join(&entry.name));
+            }
+        }
+        folders
+    }
+
     fn replay(&mut self) -> Result<(), DriverError> {
         if let Some((id, bytes)) = &self.contents.snapshot {
             let snapshot =

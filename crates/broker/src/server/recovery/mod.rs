@@ -37,6 +37,8 @@ pub struct Recovery {
     pub copies: Vec<CopySummary>,
     /// The index of the copy that the quorum goes on with.
     pub chosen: usize,
+    /// How many offsets at its end are taken from the intact parts of damaged copies.
+    pub joined_offsets: i64,
     /// The offset that some copy has reached, if the chosen one ends before it.
     pub former_end_offset: Option<i64>,
     /// Whether the node's own copy has another history, which is given up.
@@ -172,7 +174,12 @@ pub fn recover_quorum(
         copies.push(copy);
     }
 
-    let mut recovery = plan(node, &copies)?;
+    // Each copy may be damaged in another place. The best one then ends at its damage, and the others have the rest.
+    let chosen = choose(&copies)?;
+    let folders: Vec<PathBuf> = copies.iter().flat_map(|copy| copy.folders(disk)).collect();
+    let joined_offsets = copies[chosen].complete(disk, &folders)?;
+
+    let mut recovery = plan(node, &copies, chosen, joined_offsets)?;
     if execute {
         let target = Target {
             environment,
@@ -215,8 +222,12 @@ fn own_cluster(directory: &LogDirectory, node: &NodeConfig) -> Result<String, Re
     }
 }
 
-fn plan(node: &NodeConfig, copies: &[MetadataCopy]) -> Result<Recovery, RecoveryError> {
-    let chosen = choose(copies)?;
+fn plan(
+    node: &NodeConfig,
+    copies: &[MetadataCopy],
+    chosen: usize,
+    joined_offsets: i64,
+) -> Result<Recovery, RecoveryError> {
     let best = &copies[chosen];
     let gives_up_own = copies[0].contradicts(best) || copies[0].survey.end > best.survey.end;
 
@@ -250,6 +261,7 @@ fn plan(node: &NodeConfig, copies: &[MetadataCopy]) -> Result<Recovery, Recovery
     Ok(Recovery {
         copies: copies.iter().map(MetadataCopy::summary).collect(),
         chosen,
+        joined_offsets,
         former_end_offset: former_end_offset.filter(|offset| *offset > best.survey.end.offset),
         gives_up_own,
         unseen_nodes: unseen.into_iter().collect(),

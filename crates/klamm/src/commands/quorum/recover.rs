@@ -134,6 +134,12 @@ fn consequences(plan: &Recovery, node_id: i32) -> Vec<String> {
     let damage = plan.copies.iter().filter_map(|copy| copy.damage.as_ref());
     let mut lines: Vec<String> = damage.map(|damage| format!("Damage: {damage}")).collect();
 
+    if plan.joined_offsets > 0 {
+        lines.push(format!(
+            "From offset {} on, the chosen copy is continued with the intact parts of damaged copies.",
+            chosen.end_offset - plan.joined_offsets
+        ));
+    }
     lines.push(format!(
         "Controller {node_id} goes on from offset {} of the chosen copy, in epoch {}, which fences the old voters.",
         chosen.end_offset, plan.epoch

@@ -30,6 +30,17 @@ fn a_replica_goes_where_there_is_room_or_is_named() {
         remainder.obstacles[0]
             .starts_with("t000000-0: no other broker has room below 85 % of its disk")
     );
+
+    // The advice to raise the setting would lead nowhere.
+    let options = Options {
+        disk_percent_max: Some(100),
+        ..Options::default()
+    };
+    for broker in [2, 3] {
+        volume(&mut picture, broker, 0).total = 104 * MIB;
+    }
+    let obstacle = &drain(&picture, options, 0).1.obstacles[0];
+    assert!(obstacle.contains("below 94 %") && !obstacle.contains("disk.max.percent"));
 }
 
 #[test]

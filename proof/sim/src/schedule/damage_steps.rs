@@ -2,27 +2,17 @@
 
 use klamm_log::disk::simulated::Crash;
 
-use super::files::Target;
-use super::{Accident, Damage, Harm, Reach};
+use super::{Misfortune, Step};
+use crate::damage::{Accident, Damage, Harm, Reach, Target};
 use crate::network::Cut;
 use crate::random::Dice;
-use crate::schedule::{Misfortune, Step};
 use crate::shape::Shape;
 
 /// The first damage comes when there are closed segments and checkpoints.
 const FIRST_MS: u64 = 2000;
 
-/// The longest time between two scrubs.
-pub(crate) const SCRUB_INTERVAL_MS_MAX: u64 = 10_000;
-
-/// Returns the settings of all nodes. With rare scrubs, most damage is met by a reader or a start first.
-pub(crate) fn settings(seed: u64) -> Vec<String> {
-    let interval_ms = *Dice::new(seed, "scrub").pick(&[2000, SCRUB_INTERVAL_MS_MAX]);
-    vec![format!("klamm.scrub.interval.ms={interval_ms}")]
-}
-
 /// Returns the steps of a run that ends at `end_ms`.
-pub(crate) fn steps(seed: u64, shape: Shape, end_ms: u64) -> Vec<Step> {
+pub(super) fn steps(seed: u64, shape: Shape, end_ms: u64) -> Vec<Step> {
     let dice = Dice::new(seed, "damage");
     let is_scattered = shape != Shape::One && dice.percent(30);
     let reach = if is_scattered {

@@ -1,12 +1,14 @@
 //! What goes wrong, and when: drawn from the seed before a run begins, so that a run can be repeated without
 //! some of it.
 
+mod damage_steps;
+
 use std::fmt;
 use std::ops::Range;
 
 use klamm_log::disk::simulated::{Crash, Operation};
 
-use crate::damage::{self, Damage};
+use crate::damage::Damage;
 use crate::focus::{Focus, Kind};
 use crate::network::{Cut, LookUps, Party, Weather};
 use crate::overload::Cost;
@@ -216,7 +218,7 @@ impl Schedule {
             }
             if at_ms >= end_ms {
                 if has_damage {
-                    steps.extend(damage::steps(scenario.seed, scenario.shape, end_ms));
+                    steps.extend(damage_steps::steps(scenario.seed, scenario.shape, end_ms));
                 }
                 // What flaps comes between others.
                 steps.sort_by_key(|step: &Step| step.at_ms);

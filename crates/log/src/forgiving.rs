@@ -1,0 +1,75 @@
+//! Reads a file in spite of its unreadable blocks.
+
+use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::bounds::{SCAN_BYTES, UNREADABLE_ATTEMPTS};
+use crate::disk::File;
+use crate::error::is_shortage;
+
+/// A file that reads zeros where its disk returns an error. The checksums then show which batches that has hit.
+#[derive(Debug)]
+pub(crate) struct Forgiving<'a> {
+    file: &'a dyn File,
+    has_forgiven: AtomicBool,
+}
+
+impl<'a> Forgiving<'a> {
+    pub(crate) fn new(file: &'a dyn File) -> Self {
+        Self {
+            file,
+            has_forgiven: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether some bytes that were read are zeros in place of an error.
+    pub(crate) fn has_forgiven(&self) -> bool {
+        self.has_forgiven.load(Ordering::Relaxed)
+    }
+}
+
+impl File for Forgiving<'_> {
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        match self.file.read_at(buffer, position) {
+            Err(error) if !is_shortage(&error) => {}
+            read => return read,
+        }
+
+        // The caller goes on behind a short read, so only the first block is decided here.
+        let length = buffer
+            .len()
+            .min(SCAN_BYTES - (position % SCAN_BYTES as u64) as usize);
+        let block = &mut buffer[..length];
+        for _ in 0..UNREADABLE_ATTEMPTS {
+            match self.file.read_at(block, position) {
+                Err(error) if !is_shortage(&error) => {}
+                read => return read,
+            }
+        }
+
+        self.has_forgiven.store(true, Ordering::Relaxed);
+        block.fill(0);
+        Ok(length)
+    }
+
+    fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
+        self.file.write_vectored_at(parts, position)
+    }
+
+    fn size(&self) -> io::Result<u64> {
+        self.file.size()
+    }
+
+    fn set_size(&self, size: u64) -> io::Result<()> {
+        self.file.set_size(size)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
+}
