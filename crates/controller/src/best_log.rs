@@ -141,6 +141,16 @@ impl Controller {
         self.logs_of(broker_id)?.logs.as_ref()?.get(&id)
     }
 
+    /// Whether a replica's disk is gone for good, and another replica has had each of its committed records. A broker
+    /// makes an empty log in place of a lost one only if that disk is no longer among its directories.
+    fn is_given_up(&self, id: TopicIdPartition, partition: &Partition, broker_id: i32) -> bool {
+        let is_empty = |log: &KlammLog| log.end_offset == 0;
+        let topic = self.image.topics.by_id(id.topic_id);
+        self.reported_log(id, broker_id).is_some_and(is_empty)
+            && !self.may_lead(partition, broker_id, true)
+            && topic.is_some_and(|topic| self.effective_min_isr(topic) > 1)
+    }
+
     /// Whether a replica without a usable report may have records that the best log so far lacks.
     fn may_be_better(&self, partition: &Partition, broker_id: i32) -> bool {
         // The others had left the ISR before the last leader did, unless they have crashed with it.
@@ -164,10 +174,10 @@ impl Controller {
 impl Logs for Controller {
     fn is_short(&self, id: TopicIdPartition, partition: &Partition, broker_id: i32) -> bool {
         // An only replica has the best copy, whatever it lacks.
+        let ends_early = |log: &KlammLog| log.committed_offset > log.end_offset;
         partition.replicas.len() > 1
-            && self
-                .reported_log(id, broker_id)
-                .is_some_and(|log| log.committed_offset > log.end_offset)
+            && (self.reported_log(id, broker_id).is_some_and(ends_early)
+                || self.is_given_up(id, partition, broker_id))
     }
 
     fn is_damaged(&self, id: TopicIdPartition, broker_id: i32) -> bool {
@@ -217,9 +227,13 @@ impl Logs for Controller {
             .filter_map(|broker_id| log_of(*broker_id));
         let committed_offset = logs.map(|log| log.committed_offset).max();
         let lacks_records = best.is_some_and(|(_, best)| Some(best.end_offset) < committed_offset);
+        // Nobody knows any longer how far a log that is gone had come.
+        let is_given_up = |broker_id: &i32| self.is_given_up(id, partition, *broker_id);
+        let needs_all = lacks_records || partition.replicas.iter().any(is_given_up);
         let is_awaited = |broker_id: &i32| match log_of(*broker_id) {
             Some(log) => best.is_none_or(|(_, best)| is_longer(log, best)),
-            None => lacks_records || self.may_be_better(partition, *broker_id),
+            None if is_given_up(broker_id) => false,
+            None => needs_all || self.may_be_better(partition, *broker_id),
         };
 
         BestLog::Found {

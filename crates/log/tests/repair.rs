@@ -461,6 +461,28 @@ fn an_old_checkpoint_of_leader_epochs_is_rebuilt_after_a_clean_stop() {
 }
 
 #[test]
+fn a_wrong_leader_epoch_in_a_batch_is_corrected_by_the_recovery() {
+    let whole = Node::filled();
+    // The second batch of each segment, but not one at which an epoch begins or ends.
+    for path in files(&whole.disk, ".log") {
+        let content = disk::read_file(&whole.disk, &path, u64::MAX).unwrap();
+        let batches: Vec<_> = klamm_records::batches(&content).flatten().collect();
+        let epoch_of = |number: usize| Some(batches.get(number)?.header().partition_leader_epoch);
+        if epoch_of(0) != epoch_of(2) {
+            continue;
+        }
+
+        for mask in [1, 64] {
+            let disk = Node::filled().stop(false);
+            flip(&disk, &path, batches[0].bytes().len() as u64 + 15, mask);
+            let node = Node::start(disk);
+            assert_eq!(node.log().epochs(), whole.log().epochs(), "{path:?}");
+            assert!(node.consume() == whole.consume(), "{path:?}");
+        }
+    }
+}
+
+#[test]
 fn a_wrong_digit_in_the_checkpoint_of_log_starts_deletes_nothing() {
     let node = Node::filled();
     node.log().advance_log_start(10);

@@ -259,6 +259,10 @@ impl File for ProcessFile {
         })
     }
 
+    fn is_cached(&self, position: u64, length: usize) -> bool {
+        self.file.is_cached(position, length)
+    }
+
     fn size(&self) -> io::Result<u64> {
         self.view.run("measure", &self.path, || self.file.size())
     }

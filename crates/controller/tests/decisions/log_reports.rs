@@ -1,10 +1,11 @@
 //! Elections among logs that may be short or damaged.
 
+use klamm_metadata::MetadataRecord;
 use klamm_metadata::partition::NO_LEADER;
-use klamm_protocol::messages::ElectLeadersRequest;
 use klamm_protocol::messages::broker_heartbeat_request::KlammLog;
+use klamm_protocol::messages::{BrokerRegistrationRequest, ConfigRecord, ElectLeadersRequest};
 
-use crate::cluster::{Cluster, registration};
+use crate::cluster::{Cluster, directory, registration};
 
 fn three() -> Cluster {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
@@ -104,6 +105,32 @@ fn a_broker_that_was_out_of_sync_is_awaited_only_if_the_best_log_lacks_committed
         report(&mut cluster, 3, last_log);
         assert_eq!(awaited(&cluster) == [1], is_awaited);
         assert_eq!(leader(&cluster), if is_awaited { NO_LEADER } else { 3 });
+    }
+}
+
+#[test]
+fn a_last_leader_without_its_disk_is_awaited_only_if_it_may_have_committed_alone() {
+    for (min_isr, expected) in [("1", NO_LEADER), ("2", 2)] {
+        let mut cluster = crashed();
+        cluster.commit(&[MetadataRecord::Config(ConfigRecord {
+            resource_type: 2,
+            resource_name: "t".into(),
+            name: "min.insync.replicas".into(),
+            value: Some(min_isr.into()),
+        })]);
+        let epoch = cluster.epoch(3).unwrap();
+        cluster.controller.lose_contact(3, epoch);
+        let with_new_disk = BrokerRegistrationRequest {
+            log_dirs: vec![directory(9)],
+            ..registration(3, 77)
+        };
+        cluster.register(&with_new_disk).unwrap();
+
+        report(&mut cluster, 3, log(-1, 0));
+        report(&mut cluster, 1, log(0, 10));
+        assert!(awaited(&cluster).contains(&2));
+        report(&mut cluster, 2, log(0, 20));
+        assert_eq!(leader(&cluster), expected);
     }
 }
 

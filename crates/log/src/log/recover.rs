@@ -7,8 +7,11 @@
 //! files do not tell. Truncating there could destroy flushed records, so the records behind the
 //! hole are kept, as in Kafka.
 
+use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
+
+use klamm_layout::names::{FileKind, file_name};
 
 use super::flaws::{Flaw, FlawKind};
 use super::listing::Listing;
@@ -39,6 +42,37 @@ struct Cut {
     bytes: u64,
     /// What is wrong with the first batch that was not kept.
     reason: String,
+}
+
+/// Watches that leader epochs never fall. No checksum covers a batch's epoch.
+struct EpochOrder {
+    last_epoch: Option<i32>,
+    /// The base offset of the segment that has the last batch.
+    last_segment: Option<i64>,
+    /// The base offsets of the segments on both sides of each fall. Either batch may be the wrong one.
+    suspects: BTreeSet<i64>,
+}
+
+impl EpochOrder {
+    fn behind(last_epoch: Option<i32>) -> Self {
+        Self {
+            last_epoch,
+            last_segment: None,
+            suspects: BTreeSet::new(),
+        }
+    }
+
+    fn meet(&mut self, base_offset: i64, batch: &BatchEntry) {
+        let Some(epoch) = batch.leader_epoch() else {
+            return;
+        };
+        if self.last_epoch > Some(epoch) {
+            self.suspects.extend(self.last_segment);
+            self.suspects.insert(base_offset);
+        }
+        self.last_epoch = Some(epoch);
+        self.last_segment = Some(base_offset);
+    }
 }
 
 impl<'a> Recovery<'a> {
@@ -302,6 +336,7 @@ impl<'a> Recovery<'a> {
             offset <= start.offset || Some(offset) == of_stop
         })?;
 
+        let mut order = EpochOrder::behind(self.epochs.epoch_for_offset(start.offset - 1));
         for number in first..segments.len() {
             let segment = Arc::clone(&segments[number]);
             let start = if number == first {
@@ -328,7 +363,7 @@ impl<'a> Recovery<'a> {
             }
 
             let next_base = segments.get(number + 1).map(|next| next.base_offset());
-            let cut = self.recover_segment(&segment, start, next_base, &mut states)?;
+            let cut = self.recover_segment(&segment, start, next_base, &mut states, &mut order)?;
             if let Some(Cut { bytes, reason }) = cut {
                 let later = segments.split_off(number + 1);
                 self.cut(&later, segment.end().next_offset, bytes, reason)?;
@@ -405,6 +440,7 @@ impl<'a> Recovery<'a> {
         start: RecoveryStart,
         next_base: Option<i64>,
         states: &mut ProducerStates,
+        order: &mut EpochOrder,
     ) -> Result<Option<Cut>, StorageError> {
         let index_interval_bytes = self
             .has_room()
@@ -414,6 +450,8 @@ impl<'a> Recovery<'a> {
             let Some(header) = &batch.header else {
                 return Ok(());
             };
+
+            order.meet(segment.base_offset(), batch);
 
             // The batches override the checkpoint, which may have an epoch that was truncated
             // since. Assigning drops the later epochs too, and the batches that follow bring them
@@ -437,6 +475,13 @@ impl<'a> Recovery<'a> {
         })?;
         self.report.segments_verified += 1;
 
+        // A wrong epoch has just wiped out true ones, so the recovery starts again after the rescue.
+        let may_rescue = |base_offset: &&i64| self.evidence.may_rescue(**base_offset, self.opening);
+        if let Some(base_offset) = order.suspects.iter().find(may_rescue) {
+            let path = self.home.join(&file_name(*base_offset, FileKind::Log));
+            let what = "a leader epoch may be out of order";
+            return Err(StorageError::damaged("read", &path, what));
+        }
         if let Some(what) = self.damage_in(segment, &verified, next_base) {
             return Err(StorageError::damaged("read", &segment.file().path(), what));
         }

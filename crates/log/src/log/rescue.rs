@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT;
 use klamm_layout::names::{FileKind, file_name};
 
 use super::flaws::{Flaw, FlawKind, FlawList};
@@ -14,6 +15,7 @@ use super::inventory::{self, Listed};
 use super::listing::Listing;
 use super::open::{LogOpening, Opened, RecoveryReport, Truncation};
 use super::{Segments, floor, purged};
+use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
 use crate::files::Home;
 use crate::scan::BatchEntry;
@@ -256,9 +258,16 @@ impl Evidence {
         end_offset: Option<i64>,
         opening: &LogOpening,
     ) -> Result<Survey, StorageError> {
+        let epochs = LeaderEpochs::load(home.disk(), &home.join(LEADER_EPOCH_CHECKPOINT));
+        let epochs = epochs.ok().flatten().unwrap_or_default();
         let around = Surroundings {
             end_offset,
-            epoch_at: &|_| None,
+            // The checkpoint may lack the epoch of unflushed batches.
+            epoch_at: &|offset| {
+                epochs
+                    .epoch_for_offset(offset)
+                    .filter(|_| offset < opening.recovery_point)
+            },
             is_misplaced: &|expected, last| {
                 end_offset.is_none() && self.is_misplaced(expected, last, opening)
             },
@@ -380,7 +389,9 @@ fn rewrite(
     report: &mut RecoveryReport,
 ) -> Result<(), StorageError> {
     let base_offset = segment.base_offset();
-    if let [only] = &survey.runs[..] {
+    if let [only] = &survey.runs[..]
+        && !survey.has_wrong_epochs()
+    {
         home.remove_file(&file_name(base_offset, FileKind::OffsetIndex))?;
         home.remove_file(&file_name(base_offset, FileKind::TimeIndex))?;
         let Some(reason) = only.damage.clone() else {
@@ -396,7 +407,8 @@ fn rewrite(
 
     // The recovery that follows builds the transaction indexes.
     let replacements = segment.salvage(home, survey, &[], &opening.config, opening.now_ms)?;
-    let reason = survey.runs[0].damage.as_deref().unwrap_or_default();
+    let damage = survey.runs[0].damage.as_deref();
+    let reason = damage.unwrap_or("a batch has a wrong leader epoch");
     let offsets = base_offset..survey.runs[survey.runs.len() - 1].offsets.end;
     if let Err(error) = home.keep_in_trash(&[base_offset], &offsets, reason) {
         report.repairs.push(error.to_string());

@@ -22,7 +22,7 @@ use crate::scan::{BatchEntry, Batches, Headers, ScanError};
 pub(crate) struct Surroundings<'a> {
     /// The offset at which the next segment begins. `None` for the last segment of a log whose end is unknown.
     pub(crate) end_offset: Option<i64>,
-    /// Returns the leader epoch of an offset, if it is known for certain.
+    /// Returns the leader epoch of an offset, as the checkpoint has it.
     pub(crate) epoch_at: &'a dyn Fn(i64) -> Option<i32>,
     /// Whether the segment's last batch has a wrong base offset, given the offset at which it was expected.
     pub(crate) is_misplaced: &'a dyn Fn(i64, &BatchEntry) -> bool,
@@ -48,7 +48,11 @@ pub(crate) struct Run {
 
 impl Survey {
     pub(crate) fn is_intact(&self) -> bool {
-        self.epochs.is_empty() && self.runs.iter().all(|run| run.damage.is_none())
+        !self.has_wrong_epochs() && self.runs.iter().all(|run| run.damage.is_none())
+    }
+
+    pub(crate) fn has_wrong_epochs(&self) -> bool {
+        !self.epochs.is_empty()
     }
 
     /// Returns the offsets that the damage has taken, each with its cause. Damage at the end of the file counts up
@@ -321,19 +325,23 @@ impl<'a> Walk<'a> {
         self.last_epoch = right_epoch.or(batch.leader_epoch());
     }
 
-    /// Returns the leader epoch of the checkpoint, if the batch contradicts both that and a neighbour. The checkpoint
-    /// has no checksum either, so its word alone is not enough.
+    /// Returns the right leader epoch of a batch that contradicts a neighbour. That is the checkpoint's if it fits, or
+    /// else the one that both neighbours have. The checkpoint has no checksum either, so its word alone is not enough.
     fn corrected_epoch(&self, batch: &BatchEntry, next: Option<&BatchEntry>) -> Option<i32> {
         let own = batch.leader_epoch()?;
-        let known = (self.around.epoch_at)(batch.base_offset).filter(|known| *known != own)?;
+        let known = (self.around.epoch_at)(batch.base_offset);
+        let earlier = self.last_epoch;
         let later = match next {
             Some(next) => next.leader_epoch(),
             None => (self.around.epoch_at)(batch.next_offset()),
         };
 
-        let is_too_low = self.last_epoch > Some(own);
-        let is_too_high = later.is_some_and(|later| later < own);
-        (is_too_low || is_too_high).then_some(known)
+        let fits =
+            |epoch: &i32| earlier <= Some(*epoch) && later.is_none_or(|later| *epoch <= later);
+        if fits(&own) || known == Some(own) {
+            return None;
+        }
+        known.filter(fits).or(earlier.filter(|_| earlier == later))
     }
 
     fn finish(mut self) -> Survey {
