@@ -90,6 +90,9 @@ pub(crate) const JOURNAL_READ_BYTES_MAX: u64 = 16 * JOURNAL_FILE_BYTES;
 /// The stretches of a segment that are remembered as checked. Each reader of a backlog makes one grow.
 pub(crate) const CHECKED_RANGES_MAX: usize = 32;
 
+/// The least that a device loses at once.
+pub const SECTOR_BYTES: usize = 512;
+
 /// How often a block is read again before its records count as missing.
 pub(crate) const UNREADABLE_ATTEMPTS: u32 = 3;
 

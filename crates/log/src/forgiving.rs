@@ -4,7 +4,7 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::bounds::{SCAN_BYTES, UNREADABLE_ATTEMPTS};
+use crate::bounds::{SCAN_BYTES, SECTOR_BYTES, UNREADABLE_ATTEMPTS};
 use crate::disk::File;
 use crate::error::is_shortage;
 
@@ -48,8 +48,23 @@ impl File for Forgiving<'_> {
             }
         }
 
-        self.has_forgiven.store(true, Ordering::Relaxed);
-        block.fill(0);
+        // Some disks can still read the other sectors of the block.
+        let mut done = 0;
+        while done < length {
+            let at = position + done as u64;
+            let count = (SECTOR_BYTES - at as usize % SECTOR_BYTES).min(length - done);
+            let sector = &mut block[done..][..count];
+            match self.file.read_at(sector, at) {
+                Ok(read) if read < count => return Ok(done + read),
+                Ok(_) => {}
+                Err(error) if is_shortage(&error) => return Err(error),
+                Err(_) => {
+                    self.has_forgiven.store(true, Ordering::Relaxed);
+                    sector.fill(0);
+                }
+            }
+            done += count;
+        }
         Ok(length)
     }
 

@@ -30,15 +30,20 @@ pub fn run(input: &[u8]) {
         return;
     };
     log.check_invariants();
-    let read = read_all(&log);
     if was_clean {
+        read_all(&log);
         return;
     }
-    assert!(
-        read.is_some(),
-        "what recovery keeps can be read: {:?}",
-        log.flaws()
-    );
+
+    // Leader epochs that are out of order fail a read once. The inspection that a broker then starts must lose nothing.
+    if read_all(&log).is_none() {
+        for base_offset in log.segment_base_offsets() {
+            log.doubt(base_offset, "a read has failed");
+            let inspected = log.inspect(0).expect("an intact disk");
+            assert!(inspected.is_none_or(|inspected| inspected.holes.is_empty()));
+        }
+    }
+    assert!(read_all(&log).is_some(), "what recovery keeps can be read");
     goes_on(&disk, log);
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use klamm_broker::environment::Environment;
 use klamm_broker::{Bounds, FormatOptions, InitialControllers};
 use klamm_config::load::{Loaded, Options, load};
+use klamm_log::FolderKind;
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{self, SimulatedDisk};
 use klamm_log::remote::RemoteStore;
@@ -60,6 +61,8 @@ pub(crate) struct Machine {
     /// Whether the node treats its few partitions as many: it parks them, closes their files and summarizes them.
     /// It also treats its few requests as many, and gathers its answers.
     pub(crate) is_crowded: bool,
+    /// Whether some of its files have been damaged on purpose.
+    pub(crate) is_damaged: bool,
     /// The broker's bounds.
     pub(crate) bounds: Bounds,
     /// The limit of descriptors that its sockets and files share; `None` if sockets take none.
@@ -200,7 +203,12 @@ impl Machine {
 
     fn verify_in(&self, dir: &Path) {
         let folders = self.disk.list(dir).unwrap_or_default();
-        let is_partition = |name: &str| klamm_log::parse_folder_name(name).is_some();
+        // Nothing repairs a folder in the trash.
+        let is_in_use = |kind| matches!(kind, FolderKind::Current | FolderKind::Future);
+        let is_partition = |name: &str| {
+            klamm_log::parse_folder_name(name)
+                .is_some_and(|(_, kind)| !self.is_damaged || is_in_use(kind))
+        };
         for folder in folders
             .iter()
             .filter(|entry| entry.is_dir && is_partition(&entry.name))
@@ -276,6 +284,7 @@ pub(crate) fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plan
         listen: (layout.shape == Shape::One).then(|| broker_address(node)),
         store: store.as_ref().map(|store| plants.store_of(node, store)),
         is_crowded,
+        is_damaged: false,
         bounds: crate::settings::bounds(seed, false, is_crowded),
         descriptors_max: None,
         name_server: None,

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use klamm_log::disk::{self, Access, Disk, File};
-use klamm_log::{FileSlice, Log, LogDirs, ReadError, StorageError, TopicPartition};
+use klamm_log::{FileSlice, Log, LogDirs, ReadError, ScrubPosition, StorageError, TopicPartition};
 use klamm_metadata::log_batch::{LogBatch, LogBatchError, decode_batch};
 use klamm_metadata::snapshot::{Snapshot, SnapshotError, SnapshotId};
 use klamm_quorum::election_state::ElectionStateError;
@@ -21,6 +21,7 @@ use super::stored::{
     Contents, Damage, LEDGER_FILE, LedgerFile, Reached, Survey, is_evidence, is_same_election,
     keep_aside,
 };
+use crate::limits::METADATA_SCAN_BYTES;
 use crate::limits::SNAPSHOT_BYTES_MAX;
 
 /// The folder's name.
@@ -369,6 +370,9 @@ impl MetadataLog {
         }
 
         // The survey uses no index.
+        if let Some(error) = self.scrub()? {
+            return damaged(error.to_string());
+        }
         if let Some(Doubt::Batches(offset)) = expected.doubt {
             match self.read(offset, READ_BYTES) {
                 Err(MetadataLogError::Read(ReadError::OffsetOutOfRange { .. })) | Ok(_) => {}
@@ -377,6 +381,20 @@ impl MetadataLog {
             }
         }
         self.check_election_state()
+    }
+
+    /// Compares the indexes with the batches. Returns what is wrong.
+    fn scrub(&self) -> Result<Option<StorageError>, MetadataLogError> {
+        let mut next = Some(ScrubPosition::default());
+        while let Some(position) = next {
+            let step = self.log().scrub(position, METADATA_SCAN_BYTES as u64);
+            match step.error {
+                Some(error) if error.is_shortage() => return Err(error.into()),
+                Some(error) => return Ok(Some(error)),
+                None => next = step.next,
+            }
+        }
+        Ok(None)
     }
 
     fn check_election_state(&self) -> Result<Option<Damage>, MetadataLogError> {

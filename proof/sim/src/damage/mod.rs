@@ -11,15 +11,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use klamm_log::bounds::SECTOR_BYTES;
+
 use self::copies::Copies;
 use self::files::{Files, METADATA_FOLDER};
 pub(crate) use self::files::{Target, files_of};
 use crate::machine::Machine;
 use crate::random::Dice;
 use crate::shape::LOG_DIRS;
-
-/// What a device loses at once.
-const SECTOR_BYTES: usize = 512;
 
 /// How many files are tried before a damage is left out.
 const TRIES_MAX: usize = 8;
@@ -108,6 +107,7 @@ impl Decay {
         let dice = Dice::new(damage.seed, "damage");
         let files = files_of(scene.victim);
         let disk = scene.victim.disk.clone();
+        scene.victim.is_damaged = true;
 
         match damage.accident {
             Accident::File(target, harm) => {

@@ -2,14 +2,12 @@
 
 use std::io;
 
+use klamm_log::bounds::SECTOR_BYTES;
 use klamm_log::disk::{self, File};
 use klamm_records::{Batch, BatchError, BatchHeader};
 
 use super::is_evidence;
 use crate::limits::METADATA_SCAN_BYTES;
-
-/// What a device loses at once.
-const SECTOR_BYTES: usize = 512;
 
 /// A part of a file.
 pub(super) enum Piece<'b> {
