@@ -45,6 +45,13 @@ impl BatchEntry {
             .filter(|epoch| *epoch >= 0)
     }
 
+    /// Returns what the header says, also if no leader can have written that. `None` for a batch without an epoch.
+    pub(crate) fn claimed_epoch(&self) -> Option<i32> {
+        self.header
+            .map(|header| header.partition_leader_epoch)
+            .filter(|epoch| *epoch != -1)
+    }
+
     pub(crate) fn parse(position: u64, bytes: &[u8]) -> Result<Self, String> {
         let magic = *bytes
             .get(BatchHeader::MAGIC_AT)

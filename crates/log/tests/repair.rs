@@ -451,6 +451,16 @@ fn a_folder_that_is_removed_under_an_open_log_is_made_and_filled_again() {
 }
 
 #[test]
+fn a_flush_in_a_removed_folder_makes_the_log_suspect_and_does_not_fail_it() {
+    let node = Node::filled();
+    node.disk.erase(Path::new(FOLDER)).unwrap();
+
+    let error = node.log().flush_all().unwrap_err();
+    node.dirs.note_error(&error);
+    assert!(node.log().is_suspect() && !node.log().is_failed());
+}
+
+#[test]
 fn an_old_checkpoint_of_leader_epochs_is_rebuilt_after_a_clean_stop() {
     let expected = Node::filled().log().epochs();
     let disk = Node::filled().stop(true);

@@ -300,7 +300,10 @@ impl Run {
     }
 
     fn open_flaw(&self) -> Option<String> {
-        self.cluster.machines().find_map(damage::open_flaw)
+        // An only node names what a power loss has taken. The clients' checks show that it was not promised.
+        let may_lose = self.cluster.machines().count() == 1;
+        let mut machines = self.cluster.machines();
+        machines.find_map(|machine| damage::open_flaw(machine, may_lose))
     }
 
     fn format(&self) -> Result<(), String> {

@@ -50,7 +50,7 @@ impl LogDirs {
     /// Makes a log suspect if one of its segments cannot be read. Otherwise the directory that the error came from
     /// goes offline, unless its disk is only full or a file's content at fault.
     pub fn note_error(&self, error: &StorageError) {
-        if self.doubt_segment(error) {
+        if self.doubt_segment(error) || self.doubt_folder(error) {
             return;
         }
 

@@ -1,7 +1,7 @@
 //! The evidence against single copies: errors of their segments, and folders that are gone.
 
 use std::collections::BTreeSet;
-use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use klamm_layout::names::{FileKind, FolderKind, TopicPartition, parse_folder_name};
@@ -12,6 +12,8 @@ use super::{LogDirs, Replica};
 use crate::checkpoint::{MetaProperties, PartitionMetadata};
 use crate::error::StorageError;
 use crate::log::Log;
+
+const FOLDER_REMOVED: &str = "the partition's folder was removed";
 
 /// A copy that a partition had here.
 #[derive(Clone, Debug)]
@@ -40,13 +42,7 @@ impl LogDirs {
         let Some((base_offset, kind)) = error.unreadable_file() else {
             return false;
         };
-        let dir = error.path.parent();
-        let name = dir.and_then(|dir| dir.file_name()?.to_str());
-        let replica = name
-            .and_then(parse_folder_name)
-            .and_then(|(partition, _)| self.get(&partition));
-        let Some(Replica { log, .. }) = replica.filter(|replica| Some(&*replica.log.dir()) == dir)
-        else {
+        let Some(log) = error.path.parent().and_then(|dir| self.log_in(dir)) else {
             return false;
         };
         if kind == FileKind::Snapshot {
@@ -58,6 +54,28 @@ impl LogDirs {
             self.doubt(&log, base_offset, &error.to_string());
         }
         true
+    }
+
+    /// Doubts a log whose folder is gone, so that the folder is made again. Returns false if the error is about none.
+    pub(super) fn doubt_folder(&self, error: &StorageError) -> bool {
+        if !error.is_not_found() {
+            return false;
+        }
+        let mut dirs = error.path.ancestors().take(2);
+        let log = dirs.find_map(|dir| self.log_in(dir));
+        let Some(log) = log.filter(|log| log.is_folder_gone()) else {
+            return false;
+        };
+
+        self.doubt(&log, log.log_end_offset() - 1, FOLDER_REMOVED);
+        true
+    }
+
+    /// Returns the current replica that lies in this folder.
+    fn log_in(&self, dir: &Path) -> Option<Arc<Log>> {
+        let (partition, _) = parse_folder_name(dir.file_name()?.to_str()?)?;
+        let log = self.get(&partition)?.log;
+        (*log.dir() == *dir).then_some(log)
     }
 
     /// Notes the partitions with committed records in a directory's checkpoint that have no folder there. One that
@@ -116,12 +134,10 @@ impl LogDirs {
             return Ok(());
         };
         let dir = replica.log.dir();
-        let is_gone = self
-            .disk
-            .metadata(&dir)
-            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         // If the whole volume is gone, the folder would come to lie on another one.
-        if !is_gone || MetaProperties::read(&*self.disk, replica.directory.path())?.is_none() {
+        if !replica.log.is_folder_gone()
+            || MetaProperties::read(&*self.disk, replica.directory.path())?.is_none()
+        {
             return Ok(());
         }
 
@@ -130,11 +146,7 @@ impl LogDirs {
             .and_then(|()| self.disk.sync_dir(replica.directory.path()))
             .map_err(|error| StorageError::new("create", &dir, error))?;
         for base_offset in replica.log.segment_base_offsets() {
-            self.doubt(
-                &replica.log,
-                base_offset,
-                "the partition's folder was removed",
-            );
+            self.doubt(&replica.log, base_offset, FOLDER_REMOVED);
         }
         if let Some(topic_id) = replica.topic_id {
             PartitionMetadata { topic_id }.write(&*self.disk, &dir, true)?;

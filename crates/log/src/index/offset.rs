@@ -128,6 +128,14 @@ impl OffsetIndex {
             .all(|pair| pair[0].offset < pair[1].offset && pair[0].position < pair[1].position))
     }
 
+    /// Returns how many bytes the file is known to have had.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        match self.written.load(Ordering::Acquire) {
+            UNKNOWN => 0,
+            written => u64::from(written) * ENTRY_BYTES as u64,
+        }
+    }
+
     /// Writes the entries that wait in memory.
     pub(crate) fn write(&self) -> Result<(), StorageError> {
         let written = self.written.load(Ordering::Acquire);

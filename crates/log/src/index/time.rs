@@ -66,6 +66,16 @@ impl TimeIndex {
         self.with(|loaded| Ok(loaded.len()))
     }
 
+    /// Returns how many bytes the file is known to have had.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        let written = self
+            .state
+            .lock()
+            .as_ref()
+            .map_or(0, |loaded| loaded.written);
+        u64::from(written) * ENTRY_BYTES as u64
+    }
+
     /// The last entry; timestamp −1 at the segment's beginning when there is none.
     pub(crate) fn last(&self) -> Result<TimestampOffset, StorageError> {
         let none = TimestampOffset {

@@ -538,13 +538,19 @@ impl Log {
         epochs.save(self.home.disk(), &path, sync)
     }
 
-    /// Fails the log and returns the error. A full disk or a lack of resources does not fail it,
-    /// since those pass.
+    /// Fails the log and returns the error. A full disk or a lack of resources does not fail it, since those pass.
+    /// Nor does a folder that somebody has removed: nothing is left in it to contradict the log, and a repair fills it.
     fn failed(&self, error: StorageError) -> StorageError {
-        if !error.is_full() && !error.is_shortage() {
+        let is_removed = error.is_not_found() && self.is_folder_gone();
+        if !error.is_full() && !error.is_shortage() && !is_removed {
             self.fail();
         }
         error
+    }
+
+    pub(crate) fn is_folder_gone(&self) -> bool {
+        let found = self.home.disk().metadata(&self.dir());
+        found.is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
     }
 }
 

@@ -150,10 +150,11 @@ impl Segment {
             return damaged(format!("has the offset {} out of order", batch.base_offset));
         }
 
-        let Some(epoch) = batch.leader_epoch() else {
+        let Some(epoch) = batch.claimed_epoch() else {
             return Ok(());
         };
-        let is_out_of_order = previous.and_then(BatchEntry::leader_epoch) > Some(epoch)
+        let is_out_of_order = epoch < 0
+            || previous.and_then(BatchEntry::leader_epoch) > Some(epoch)
             || epoch_max.is_some_and(|epoch_max| epoch > epoch_max);
         if is_out_of_order && !self.checked.has_odd_epochs.load(Ordering::Relaxed) {
             return damaged(format!("has the leader epoch {epoch} out of order"));

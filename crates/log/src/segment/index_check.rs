@@ -30,12 +30,16 @@ impl Segment {
     /// Reads the indexes, and checks that their entries ascend.
     pub(crate) fn begin_index_check(&self) -> Result<IndexCheck, StorageError> {
         let base_offset = self.base_offset;
-        let offsets = entries(self.offset_index.file(), |file| {
-            read_offset_index(file, base_offset)
-        })?;
-        let times = entries(self.time_index.file(), |file| {
-            read_time_index(file, base_offset)
-        })?;
+        let offsets = entries(
+            self.offset_index.file(),
+            self.offset_index.written_bytes(),
+            |file| read_offset_index(file, base_offset),
+        )?;
+        let times = entries(
+            self.time_index.file(),
+            self.time_index.written_bytes(),
+            |file| read_time_index(file, base_offset),
+        )?;
 
         let offsets_ascend = offsets
             .is_sorted_by(|one, next| one.offset < next.offset && one.position < next.position);
@@ -100,9 +104,17 @@ impl IndexCheck {
 /// Returns the entries of an index. It has none if it has no file.
 fn entries<T>(
     index: &Arc<SegmentFile>,
+    written_bytes: u64,
     read: impl FnOnce(&dyn File) -> io::Result<Vec<T>>,
 ) -> Result<Vec<T>, StorageError> {
-    if index.size()? == 0 {
+    // The next entries would be written behind a hole.
+    let size = index.size()?;
+    if size < written_bytes {
+        let what = format!("it has only {size} of its {written_bytes} bytes");
+        return Err(StorageError::damaged("read", &index.path(), what));
+    }
+
+    if size == 0 {
         return Ok(Vec::new());
     }
     read(&*index.handle()?).map_err(|error| index.error("read", error))

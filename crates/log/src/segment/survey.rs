@@ -328,7 +328,7 @@ impl<'a> Walk<'a> {
     /// Returns the right leader epoch of a batch that contradicts a neighbour. That is the checkpoint's if it fits, or
     /// else the one that both neighbours have. The checkpoint has no checksum either, so its word alone is not enough.
     fn corrected_epoch(&self, batch: &BatchEntry, next: Option<&BatchEntry>) -> Option<i32> {
-        let own = batch.leader_epoch()?;
+        let own = batch.claimed_epoch()?;
         let known = (self.around.epoch_at)(batch.base_offset);
         let earlier = self.last_epoch;
         let later = match next {
@@ -336,8 +336,9 @@ impl<'a> Walk<'a> {
             None => (self.around.epoch_at)(batch.next_offset()),
         };
 
-        let fits =
-            |epoch: &i32| earlier <= Some(*epoch) && later.is_none_or(|later| *epoch <= later);
+        let fits = |epoch: &i32| {
+            earlier.unwrap_or(0) <= *epoch && later.is_none_or(|later| *epoch <= later)
+        };
         if fits(&own) || known == Some(own) {
             return None;
         }

@@ -212,7 +212,7 @@ impl Nodes {
             let committed = self.committed_in(*id, now.partition_epoch);
             let is_claimed = now.partition_epoch == known.partition_epoch
                 && !is_unclean(newest, id.topic_id)
-                && seen.is_claimed_by(now);
+                && seen.is_claimed_by(now, newest);
             if is_claimed && replica.log_end_offset < committed {
                 let (node, end) = (seen.node, replica.log_end_offset);
                 return Err(format!(
@@ -270,8 +270,11 @@ impl Seen {
         registered(newest).is_some() && registered(newest) == registered(&self.image)
     }
 
-    fn is_claimed_by(&self, partition: &Partition) -> bool {
+    /// A replica whose directory is lost stays in the ELR, but is never elected.
+    fn is_claimed_by(&self, partition: &Partition, image: &MetadataImage) -> bool {
         let id = node_id(self.node);
-        partition.isr.contains(&id) || partition.elr.contains(&id)
+        let place = image.cluster.broker(id).zip(partition.directory(id));
+        let is_online = place.is_some_and(|(broker, dir)| broker.has_online_directory(dir));
+        partition.isr.contains(&id) || partition.elr.contains(&id) && is_online
     }
 }

@@ -235,16 +235,24 @@ fn put_back(victim: &Machine, present: &Files, old: &Files) {
         .expect("the files have been removed");
 }
 
-/// Returns a flaw that a node has stored and has not repaired, with its file.
-pub(crate) fn open_flaw(machine: &Machine) -> Option<String> {
+/// Returns a flaw that a node has stored and has not repaired, with its file. A loss counts too, unless `may_lose`.
+pub(crate) fn open_flaw(machine: &Machine, may_lose: bool) -> Option<String> {
     let files = files_of(machine);
-    let mut stored = Target::PartitionFile.candidates(&files).into_iter();
-    let path = stored.find(|path| path.ends_with(".klamm-suspect"))?;
-    let flaws = String::from_utf8_lossy(&files[path]);
+    let stored = Target::PartitionFile.candidates(&files).into_iter();
+    let (path, flaws) = stored
+        .filter(|path| path.ends_with(".klamm-suspect"))
+        .map(|path| (path, String::from_utf8_lossy(&files[path])))
+        .find(|(_, flaws)| !may_lose || !are_only_losses(flaws))?;
     Some(format!(
         "{} of node {}: {}",
         path.display(),
         machine.node,
         flaws.escape_debug()
     ))
+}
+
+/// The file has a version, a line for each flaw, and a checksum.
+fn are_only_losses(file: &str) -> bool {
+    let mut lines = file.lines().skip(1);
+    lines.all(|line| line.starts_with("lost ") || line.starts_with("crc32c "))
 }
