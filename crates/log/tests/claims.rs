@@ -189,3 +189,29 @@ fn a_folder_that_has_lost_its_topic_id_is_known_by_its_directorys_list() {
         assert_eq!(topic_id, Some(claim.topic_id));
     }
 }
+
+#[test]
+fn an_only_replica_gives_the_offsets_of_its_lost_end_to_no_new_record() {
+    for kept_bytes in [0, 100] {
+        let disk = SimulatedDisk::seeded(1);
+        let dirs = formatted(&disk, &["/a"]);
+        load(&dirs, 1);
+        let replica = create(&dirs, 0);
+        for number in 0..RECORDS {
+            append(&replica, &format!("value {number}"));
+        }
+        replica.log.advance_high_watermark(i64::MAX);
+        dirs.checkpoint_high_watermarks().unwrap();
+        drop(replica);
+        let segment = Path::new("/a/topic-0/00000000000000000000.log");
+        disk.cut_short(segment, kept_bytes).unwrap();
+
+        let mut dirs = dirs;
+        for _ in 0..2 {
+            dirs = restarted(&disk, dirs, &["/a"]);
+            let log = dirs.claim(&claim(0), 0).unwrap().log;
+            assert_eq!(log.log_end_offset(), RECORDS as i64);
+            assert_eq!(log.first_missing_offset(), Some(kept_bytes as i64 / 100));
+        }
+    }
+}

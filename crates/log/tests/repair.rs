@@ -451,6 +451,63 @@ fn a_folder_that_is_removed_under_an_open_log_is_made_and_filled_again() {
 }
 
 #[test]
+fn a_first_segment_that_goes_right_after_its_repair_is_missed() {
+    let whole = Node::filled();
+    let first = Path::new(FOLDER).join("00000000000000000000.log");
+    let disk = Node::filled().stop(true);
+    flip(&disk, &first, 70, 1);
+    let node = Node::start(disk);
+    node.scrub();
+    node.repair_from(&whole);
+
+    let disk = node.stop(false);
+    disk.erase(&first).unwrap();
+    assert_eq!(Node::start(disk).log().first_missing_offset(), Some(0));
+}
+
+#[test]
+fn a_segment_is_not_copied_for_offsets_that_a_repair_has_since_put_behind_it() {
+    let disk = Node::filled().stop(true);
+    disk.erase(&files(&disk, ".log")[1]).unwrap();
+    let node = Node::start(disk);
+    node.scrub();
+    while node.log().inspect(0).unwrap().is_some() {}
+
+    let seen = node.log().local_segments(0).unwrap();
+    let hole = node.log().holes().remove(0).offsets;
+    let before = seen
+        .segments
+        .iter()
+        .find(|segment| segment.offsets.end == hole.end);
+    node.repair_from(&Node::filled());
+
+    let copied = node
+        .log()
+        .closed_segment(&seen, before.unwrap().offsets.clone());
+    assert!(copied.unwrap().is_none());
+}
+
+#[test]
+fn zeros_that_end_in_a_base_offset_move_no_batch() {
+    let whole = Node::filled();
+    let first = Path::new(FOLDER).join("00000000000000000000.log");
+    let content = disk::read_file(&whole.disk, &first, u64::MAX).unwrap();
+    let size = klamm_records::batches(&content)
+        .flatten()
+        .next()
+        .unwrap()
+        .bytes()
+        .len();
+
+    let disk = Node::filled().stop(true);
+    disk.corrupt(&first, size as u64 - 4, &[0; 12]).unwrap();
+    let node = Node::start(disk);
+    node.scrub();
+    node.repair_from(&whole);
+    assert!(node.consume() == whole.consume());
+}
+
+#[test]
 fn a_flush_in_a_removed_folder_makes_the_log_suspect_and_does_not_fail_it() {
     let node = Node::filled();
     node.disk.erase(Path::new(FOLDER)).unwrap();

@@ -346,3 +346,18 @@ fn a_compaction_ends_before_its_folder_is_renamed() {
     assert!(!names.iter().any(|name| name.ends_with(".cleaned")));
     assert_eq!(values(&dirs.claim(&claim(0), 0).unwrap().log, 0).len(), 10);
 }
+
+#[test]
+fn a_replica_that_was_removed_from_the_trash_by_hand_is_made_again() {
+    let (disk, dirs) = one_directory();
+    append(&create(&dirs, 0), "value");
+    delete_topic(&dirs);
+    for entry in disk.list(Path::new("/a")).unwrap() {
+        if entry.name.ends_with("-delete") {
+            disk.erase(&Path::new("/a").join(entry.name)).unwrap();
+        }
+    }
+
+    let replica = dirs.claim(&claim(0), 0).unwrap();
+    assert_eq!(replica.log.log_end_offset(), 0);
+}

@@ -332,7 +332,8 @@ impl MetadataLog {
     pub(super) fn last_copy_advice(&self) -> String {
         format!(
             "If the controllers were formatted again or have lost records, {} may be the last copy of the metadata: \
-             stop them, and run `klamm quorum recover --from` with it. To give the copy up instead, move it and {} away",
+             stop all nodes, and run `klamm quorum recover --from` with it alone, which gives up what the controllers \
+             have written since. To give the copy up instead, move it and {} away",
             self.dir.display(),
             self.dir.with_file_name(LEDGER_FILE).display()
         )

@@ -733,6 +733,7 @@ fn partition_data(
         records: Some(Records::External(length)),
         klamm_replicated_offset: fetched.replicated_offset,
         klamm_purged_offset: fetched.purged_offset,
+        klamm_losses: fetched.losses,
         ..PartitionData::default()
     }
 }

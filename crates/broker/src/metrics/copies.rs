@@ -146,7 +146,7 @@ fn flaw_row(metrics: &Metrics, partition: &Partition, flaw: &Flaw) -> Value {
         "end_offset": flaw.offsets.end,
         "cause": flaw.cause,
         "awaited": awaited,
-        "awaits_tier": is_hole && partition.may_be_in_tier(flaw.offsets.end),
+        "awaits_tier": is_hole && partition.missing_in_tier_until(flaw.offsets.start.max(partition.log_start_offset())).is_none(),
     })
 }
 

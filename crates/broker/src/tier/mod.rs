@@ -12,6 +12,7 @@ mod identity;
 mod metadata_topic;
 mod new_followers;
 mod reads;
+mod repair;
 mod replica_task;
 mod throttles;
 mod uploads;

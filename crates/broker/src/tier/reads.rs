@@ -230,7 +230,11 @@ impl Tier {
         })
     }
 
-    fn look<T>(&self, partition: &Partition, look: impl FnOnce(&RemoteLog, Lineage<'_>) -> T) -> T {
+    pub(super) fn look<T>(
+        &self,
+        partition: &Partition,
+        look: impl FnOnce(&RemoteLog, Lineage<'_>) -> T,
+    ) -> T {
         let log = partition.log();
         let end_offset = log.log_end_offset();
         let epochs = epochs_of(&log.epochs());

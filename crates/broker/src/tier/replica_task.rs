@@ -67,6 +67,8 @@ async fn is_of_deletion(tier: &Tier, partition: &Partition, error: &TierError) -
 
 async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
     let mut previous = Plan::default();
+    let mut is_repair_tried = false;
+    let mut repaired = Ok(());
     loop {
         let (step, plan) = Step::decide(tier, partition).await?;
         tier.state
@@ -74,8 +76,11 @@ async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
             .lock()
             .copied_to
             .insert(id_of(partition), plan.copied_to);
-        if plan.earlier_epochs.is_empty() && plan.evict_below.is_none() {
-            partition.note_missing_in_tier(step.local.suspect_end_offset);
+        // A repair changes the segments, so the plan is made again.
+        if plan.earlier_epochs.is_empty() && !is_repair_tried && !step.log.holes().is_empty() {
+            is_repair_tried = true;
+            repaired = tier.repair(partition).await;
+            continue;
         }
 
         let gap = plan.unlisted_offset.map(|offset| {
@@ -94,7 +99,7 @@ async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
         }
         tier.set_trouble(partition, gap.as_deref());
         if is_done {
-            return Ok(());
+            return repaired;
         }
         previous = plan;
     }
@@ -137,7 +142,6 @@ impl<'a> Step<'a> {
             epochs: epochs_of(&seen.epochs),
             segments: seen.segments.iter().cloned().map(local_segment).collect(),
             leads_at: leadership.is_here.then_some(metadata_offset),
-            suspect_end_offset: log.holes().last().map_or(0, |hole| hole.offsets.end),
         };
 
         let step = Self {

@@ -12,7 +12,7 @@ const RECORDS: usize = 6000;
 enum Intact {
     /// Everything.
     All,
-    /// Everything before the damage, which is at least this share, and new records go behind it.
+    /// Everything before the damage, which is at least this share. New records go behind the lost ones.
     Before(usize),
     /// Everything but the damaged batch, whose offsets are named as lost.
     Around,
@@ -211,12 +211,12 @@ fn what_is_intact_is_served() {
     }
 }
 
-/// The records are there and no others; the next one goes behind them.
+/// The records are there and no others. The next one gets no offset that was given out before.
 fn check(broker: &Broker, count: usize, name: &str) {
     let read = broker.consume("t");
     assert_eq!(numbers(&read), (0..count).collect::<Vec<_>>(), "{name}");
     let next = broker.out_with_input(&["produce", "t", "--print-offsets"], b"after\n");
-    assert_eq!(next, format!("0 {count}\n"), "{name}");
+    assert_eq!(next, format!("0 {RECORDS}\n"), "{name}");
 }
 
 /// Returns the first offset that is lost.

@@ -84,6 +84,12 @@ impl LogDirs {
         {
             tracing::error!("cannot write the topic id: {error}");
         }
+        if claim.is_alone && replica.log.is_short() {
+            if let Err(error) = replica.log.pass_lost_end(now_ms) {
+                tracing::warn!("{partition}: new records get the offsets of lost ones: {error}");
+            }
+            self.flaw_listener.tell();
+        }
         Ok(replica)
     }
 

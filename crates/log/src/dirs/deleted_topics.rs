@@ -4,6 +4,7 @@
 //! `.klamm-offsets` in each replica's folder has the entries that the checkpoints had of it. Neither is synced: a
 //! deletion must not wait for the disk, and their checksums show a loss.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -429,6 +430,13 @@ impl LogDirs {
         }
         if !folder.directory.is_online() {
             return Err(CreateError::NoDirectory);
+        }
+
+        // Somebody has emptied the trash by hand. The plan of the undelete has counted this replica as lost.
+        let found = self.disk.metadata(&key.path);
+        if found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+            self.trash.contents.lock().folders.remove(&key);
+            return Ok(None);
         }
 
         let log = match self.reopen(&key, &folder, &claim.config, now_ms) {

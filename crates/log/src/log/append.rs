@@ -465,8 +465,8 @@ impl Log {
         let next = self.prepare_segment(state, base_offset)?;
 
         let mut rolled = Vec::clone(&segments);
-        // An empty segment is replaced, not kept.
-        if active.size() == 0 {
+        // An empty segment is replaced, unless it marks where missing offsets begin.
+        if active.size() == 0 && self.first_missing_offset() != Some(active.base_offset()) {
             rolled.pop();
             if active.base_offset() != base_offset {
                 active.remove_files()?;

@@ -319,6 +319,30 @@ impl Log {
         self.change_flaws(&self.lock(), |flaws| flaws.add(flaw))
     }
 
+    /// Turns the lost end of an only replica into a hole, so that new records do not get those offsets. A group that
+    /// has committed them would skip the new records.
+    pub(crate) fn pass_lost_end(&self, now_ms: i64) -> Result<(), StorageError> {
+        let is_short = |flaw: &Flaw| flaw.kind == FlawKind::Short;
+        let Some(short) = self.flaws().into_iter().rfind(is_short) else {
+            return Ok(());
+        };
+        let mut state = self.lock();
+        let offsets = self.log_end_offset()..short.offsets.end;
+        let hole = Flaw::new(FlawKind::Gap, offsets, short.cause);
+
+        // The hole is stored first. A start drops it again if no segment follows it.
+        let passed = self
+            .change_flaws(&state, |flaws| flaws.add(hole.clone()))
+            .and_then(|()| self.active().file().handle_or_create())
+            .and_then(|_| self.roll(&mut state, hole.offsets.end, now_ms));
+        if passed.is_err() {
+            self.flaws
+                .change(|flaws| flaws.0.retain(|flaw| *flaw != hole));
+            self.note_unsaved_flaws();
+        }
+        passed
+    }
+
     /// Ends the doubt about the log's end, because the replica leads. Returns the committed offsets that it has
     /// not got back, which are lost. Call it before a leader's first append. It does not wait for the disk.
     pub fn settle_end(&self) -> Option<Flaw> {
@@ -343,6 +367,16 @@ impl Log {
         });
         self.flaws.is_unsaved.fetch_or(is_changed, Ordering::AcqRel);
         lost
+    }
+
+    /// Notes a loss of the log that this one is being copied from. It does not wait for the disk.
+    pub fn inherit_loss(&self, offsets: Range<i64>, cause: &str) {
+        let is_changed = self.flaws.change(|flaws| {
+            if !flaws.explains(offsets.start) {
+                flaws.add(Flaw::new(FlawKind::Lost, offsets, cause));
+            }
+        });
+        self.flaws.is_unsaved.fetch_or(is_changed, Ordering::AcqRel);
     }
 
     /// Ends the doubt about a follower's end, because it has all that its leader has. It does not wait for the disk.

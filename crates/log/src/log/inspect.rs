@@ -124,7 +124,7 @@ impl Log {
 
         // Reads that are under way may see the indexes half built, and start again.
         let _withdrawal = self.begin_withdrawal();
-        self.unlist(&mut state, segment.base_offset()..segment.base_offset() + 1)?;
+        self.unlist_for_rewrite(&mut state, segment.base_offset()..segment.base_offset() + 1)?;
         segment.rebuild_indexes(self.config.load().index_interval_bytes)?;
         segment.accept_odd_epochs();
         segment.sync()?;
@@ -170,7 +170,7 @@ impl Log {
             }
         })?;
         if let Some(old) = old {
-            self.unlist(&mut state, old.base_offset()..old.base_offset() + 1)?;
+            self.unlist_for_rewrite(&mut state, old.base_offset()..old.base_offset() + 1)?;
         }
 
         let _withdrawal = self.begin_withdrawal();

@@ -41,6 +41,27 @@ impl Listed {
         })
     }
 
+    /// Returns an entry that says no more than that a segment begins there. It stays true when the segment is
+    /// rewritten. Without it, a log that lost its first segment would just begin later.
+    pub(super) fn bare(&self) -> Self {
+        let start = self.offsets.start;
+        Self {
+            offsets: start..start + 1,
+            size: 0,
+            largest: TimestampOffset {
+                timestamp: -1,
+                offset: start,
+            },
+            transactions: TransactionSeal::default(),
+            is_closed: false,
+        }
+    }
+
+    fn is_outside(&self, offsets: &Range<i64>) -> bool {
+        let end = self.offsets.end.max(self.offsets.start + 1);
+        end <= offsets.start || offsets.end <= self.offsets.start
+    }
+
     fn parse(line: &str) -> Option<Self> {
         let numbers: Option<Vec<i64>> = line.split(' ').map(|field| field.parse().ok()).collect();
         let [start, end, size, timestamp, offset, count, crc, is_closed] = numbers?[..] else {
@@ -93,7 +114,23 @@ pub(super) fn seal(listed: &[Listed], segment: &Segment) {
     }
 }
 
-pub(super) fn remove(home: &Home) -> Result<(), StorageError> {
+/// Replaces the file, and returns what it lists. The old one goes first, which a full disk allows too. The new one is
+/// then left out.
+pub(super) fn replace(home: &Home, listed: Vec<Listed>) -> Result<Vec<Listed>, StorageError> {
+    remove(home)?;
+    if listed.is_empty() {
+        return Ok(listed);
+    }
+
+    let path = home.join(INVENTORY_FILE);
+    match summed::create(home.disk(), &path, listed.iter().map(Listed::line)) {
+        Ok(()) => Ok(listed),
+        Err(error) if error.is_full() || error.is_shortage() => remove(home).map(|()| Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+fn remove(home: &Home) -> Result<(), StorageError> {
     home.name_changed();
     home.remove_file(INVENTORY_FILE)
 }
@@ -203,10 +240,7 @@ impl Log {
         state: &mut LockedState,
         offsets: Range<i64>,
     ) -> Result<bool, StorageError> {
-        let stays = |entry: &Listed| {
-            let end = entry.offsets.end.max(entry.offsets.start + 1);
-            end <= offsets.start || offsets.end <= entry.offsets.start
-        };
+        let stays = |entry: &Listed| entry.is_outside(&offsets);
         if state.inventory.iter().all(stays) {
             return Ok(false);
         }
@@ -217,24 +251,30 @@ impl Log {
         Ok(true)
     }
 
-    /// Removes the old file first, which a full disk allows too. The new one is then left out.
+    /// Does the same for segments that are about to be rewritten into one that begins where the first does.
+    pub(super) fn unlist_for_rewrite(
+        &self,
+        state: &mut LockedState,
+        offsets: Range<i64>,
+    ) -> Result<(), StorageError> {
+        let rewritten = |entry: &Listed| match entry.offsets.start {
+            start if start == offsets.start => Some(entry.bare()),
+            _ => entry.is_outside(&offsets).then(|| entry.clone()),
+        };
+        let listed: Vec<Listed> = state.inventory.iter().filter_map(rewritten).collect();
+        if listed == state.inventory {
+            return Ok(());
+        }
+        self.replace_inventory(state, listed)
+    }
+
     fn replace_inventory(
         &self,
         state: &mut LockedState,
         listed: Vec<Listed>,
     ) -> Result<(), StorageError> {
-        remove(&self.home)?;
-        state.inventory.clear();
-        if listed.is_empty() {
-            return Ok(());
-        }
-
-        let path = self.home.join(INVENTORY_FILE);
-        match summed::create(self.home.disk(), &path, listed.iter().map(Listed::line)) {
-            Ok(()) => state.inventory = listed,
-            Err(error) if error.is_full() || error.is_shortage() => remove(&self.home)?,
-            Err(error) => return Err(error),
-        }
+        // The old entries stay in memory until the file has lost them, so that a failed attempt is repeated.
+        state.inventory = replace(&self.home, listed)?;
         Ok(())
     }
 }

@@ -73,7 +73,7 @@ impl Log {
             return Ok(());
         }
 
-        self.unlist(state, before.base_offset()..before.base_offset() + 1)?;
+        self.unlist_for_rewrite(state, before.base_offset()..before.base_offset() + 1)?;
         before.transaction_index().replace(&aborted[..kept])
     }
 
@@ -146,7 +146,7 @@ impl Log {
             return Ok(());
         }
 
-        self.unlist(state, segment.base_offset()..segment.base_offset() + 1)?;
+        self.unlist_for_rewrite(state, segment.base_offset()..segment.base_offset() + 1)?;
         index.replace(aborted)
     }
 

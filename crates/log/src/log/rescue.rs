@@ -102,7 +102,8 @@ impl Evidence {
         for entry in &self.inventory {
             let start = entry.offsets.start;
             let is_deleted = entry.offsets.end <= opening.log_start_offset;
-            if listing.logs.contains_key(&start) || is_deleted || entry.size == 0 {
+            let is_empty = entry.is_closed && entry.size == 0;
+            if listing.logs.contains_key(&start) || is_deleted || is_empty {
                 continue;
             }
             let cause = format!("{} is gone", file_name(start, FileKind::Log));
@@ -223,9 +224,14 @@ impl Evidence {
         let survey = self.survey(home, segment, end_offset, opening)?;
 
         // The entry would call the rewritten segment damaged, and the holes are stored before their evidence goes.
-        self.inventory
-            .retain(|entry| entry.offsets.start != base_offset);
-        inventory::remove(home)?;
+        if let Some(entry) = self
+            .inventory
+            .iter_mut()
+            .find(|entry| entry.offsets.start == base_offset)
+        {
+            *entry = entry.bare();
+            inventory::replace(home, self.inventory.clone())?;
+        }
         for (offsets, cause) in survey.holes(end_offset) {
             self.flaws.add(Flaw::new(FlawKind::Gap, offsets, cause));
         }
@@ -318,19 +324,24 @@ impl Evidence {
             ));
         }
 
-        // An inventory that the recovery has outdated is written again, once the flaws are stored and repaired.
-        let is_true = |entry: &Listed| {
+        // The entries that the recovery has outdated go, once the flaws are stored. Any index may have been rebuilt.
+        let segment_at = |entry: &Listed| {
             let segment = &opened.segments[floor(&opened.segments, entry.offsets.start)];
-            segment.base_offset() == entry.offsets.start && segment.size() >= entry.size
+            (segment.base_offset() == entry.offsets.start).then_some(segment)
         };
+        let is_true =
+            |entry: &Listed| segment_at(entry).is_some_and(|segment| segment.size() >= entry.size);
         let is_outdated = !self.rescued.is_empty() || !self.inventory.iter().all(is_true);
         if is_outdated && !opening.is_contiguous {
             match self.flaws.write(home) {
                 Err(error) if error.is_full() => {}
                 written => written?,
             }
-            inventory::remove(home)?;
-            self.inventory.clear();
+            let present = self
+                .inventory
+                .iter()
+                .filter(|entry| segment_at(entry).is_some());
+            self.inventory = inventory::replace(home, present.map(Listed::bare).collect())?;
         }
 
         let is_news = self.stored_flaws.as_ref() != Some(&self.flaws);

@@ -2,7 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
+use klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT;
+
 use super::{Log, floor, snapshots};
+use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
 use crate::segment::{IndexCheck, Segment};
 
@@ -54,6 +57,7 @@ impl Log {
         });
         if number == 0 && at.progress.is_none() {
             self.remove_damaged_snapshots();
+            self.restore_epochs_checkpoint();
         }
 
         // A segment that has changed since the last step is read from its start.
@@ -152,6 +156,32 @@ impl Log {
             progress.indexes.finish(segment)?;
         }
         Ok(progress)
+    }
+
+    /// Writes the checkpoint of leader epochs again if it no longer has what was written to it.
+    fn restore_epochs_checkpoint(&self) {
+        let state = self.lock();
+        let path = self.home.join(LEADER_EPOCH_CHECKPOINT);
+        let stored = LeaderEpochs::load(self.home.disk(), &path);
+
+        let mut epochs = self.epochs.write();
+        let is_wrong = match stored {
+            Ok(stored) => {
+                epochs.is_saved_below(i64::MAX)
+                    && stored.unwrap_or_default().entries() != epochs.entries()
+            }
+            Err(error) => error.is_damage() || error.may_be_bad_sector(),
+        };
+        // Kafka leaves the file of a log without epochs empty.
+        if !is_wrong || state.is_closed || epochs.entries().is_empty() {
+            return;
+        }
+
+        epochs.note_unsaved();
+        match epochs.save(self.home.disk(), &path, true) {
+            Ok(()) => tracing::warn!("{} was damaged, and is written again", path.display()),
+            Err(error) => tracing::warn!("{} is damaged, and {error}", path.display()),
+        }
     }
 
     /// Removes the producer snapshots that cannot be read. A recovery replays the batches in their place.

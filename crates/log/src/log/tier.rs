@@ -206,6 +206,13 @@ impl Log {
 
         // The other replicas evict their copies once this one is in the store, so it must be whole.
         self.check_whole(offsets.clone())?;
+        // A repair may have put a segment behind this one since the offsets were seen.
+        let has_offsets = |pair: &[Arc<Segment>]| {
+            pair[0].id() == segment.id() && pair[1].base_offset() == offsets.end
+        };
+        if !self.segments.load().windows(2).any(has_offsets) {
+            return Ok(None);
+        }
         segment.check_files()?;
         segment.forget_checks(0..segment.size());
         segment.check_once(0..segment.size(), || self.latest_epoch())?;

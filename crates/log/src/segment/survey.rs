@@ -9,7 +9,7 @@ use std::ops::Range;
 use klamm_records::BatchHeader;
 
 use super::Segment;
-use crate::bounds::{RECOVERY_READ_BYTES, SCAN_BYTES};
+use crate::bounds::{RECOVERY_READ_BYTES, SCAN_BYTES, SECTOR_BYTES};
 use crate::checkpoint::PARTITION_METADATA_FILE;
 use crate::disk::{self, File};
 use crate::error::StorageError;
@@ -262,7 +262,11 @@ impl<'a> Walk<'a> {
             .around
             .end_offset
             .is_some_and(|end| batch.next_offset() > end);
-        if batch.base_offset < expected || is_beyond {
+        let follows_damage = self.run.damage.is_some() && self.held.is_none();
+        if batch.base_offset < expected
+            || is_beyond
+            || follows_damage && may_share_damage(&batch, expected)
+        {
             return self.meet_damage(out_of_order(&batch));
         }
 
@@ -353,6 +357,13 @@ impl<'a> Walk<'a> {
             epochs: self.epochs,
         }
     }
+}
+
+/// Whether the damage before a batch may have reached its base offset, which no CRC covers. `expected` is the first
+/// offset of the damaged batches.
+fn may_share_damage(batch: &BatchEntry, expected: i64) -> bool {
+    let left_of_sector = SECTOR_BYTES - batch.position as usize % SECTOR_BYTES;
+    batch.base_offset == expected || left_of_sector <= size_of::<i64>()
 }
 
 fn out_of_order(batch: &BatchEntry) -> String {

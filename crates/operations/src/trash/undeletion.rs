@@ -48,18 +48,21 @@ impl Undeletion {
     #[inline(never)]
     pub fn plan<'a>(admin: &'a Admin, topic: &'a DeletedTopic) -> Operation<'a, Self> {
         Box::pin(async move {
+            // The hold comes first, so that the topic does not expire while a person removes an obstacle.
+            let brokers = brokers(admin).await?;
+            hold_all(admin, &brokers, topic.id).await?;
+
             let existing = admin.list_topics(true).await?;
             if existing.iter().any(|other| *other.name == *topic.name) {
                 let obstacle = format!(
-                    "there is a topic {} again; it has to be deleted first",
+                    "there is a topic {} again; stop its clients, or auto.create.topics.enable creates it once more, and \
+                     delete it. The brokers keep the old one for five minutes",
                     topic.name
                 );
                 return Err(Error::Obstacles(vec![obstacle]));
             }
 
-            let brokers = brokers(admin).await?;
-            // The first round waits for the slowest recovery. The second one renews all holds at the same time.
-            hold_all(admin, &brokers, topic.id).await?;
+            // The first round has waited for the slowest recovery. This one renews all holds at the same time.
             let holds = hold_all(admin, &brokers, topic.id).await?;
             Self::of(topic, &brokers, &holds)
         })

@@ -82,8 +82,6 @@ pub struct LocalLog {
     pub segments: Vec<LocalSegment>,
     /// The offset in the cluster metadata at which this replica leads; `None` for a follower.
     pub leads_at: Option<i64>,
-    /// The end of the offsets that the local disk lacks or doubts, or 0. Copies in the store replace them.
-    pub suspect_end_offset: i64,
 }
 
 impl LocalLog {
@@ -195,9 +193,8 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
         local.high_watermark,
     );
     let passed = passed.max(local.log_start_offset);
-    let unwanted = passed.max(local.suspect_end_offset);
     plan.evict_below =
-        Some(end_of(local.closed(), unwanted.min(copied_to))).filter(|offset| *offset > 0);
+        Some(end_of(local.closed(), passed.min(copied_to))).filter(|offset| *offset > 0);
     let is_evicted = |span: &Span| {
         plan.evict_below
             .is_some_and(|offset| span.offsets.start < offset)

@@ -89,7 +89,6 @@ fn leader(bounds: &[i64], epochs: &[(i32, i64)]) -> LocalLog {
         bounds.windows(2).map(segment).collect(),
     );
     LocalLog {
-        suspect_end_offset: 0,
         log_start_offset: 0,
         high_watermark: end,
         last_stable_offset: end,

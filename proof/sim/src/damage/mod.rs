@@ -8,6 +8,7 @@ mod copies;
 mod files;
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -219,7 +220,8 @@ fn put_back(victim: &Machine, present: &Files, old: &Files) {
         .settings
         .iter()
         .any(|setting| setting.starts_with("process.roles=") && setting.contains("controller"));
-    let is_replaced = |path: &Path| !is_voter || !path.iter().any(|name| name == METADATA_FOLDER);
+    let is_of_quorum = |name: &OsStr| name == METADATA_FOLDER || name == ".klamm-quorum";
+    let is_replaced = |path: &Path| !is_voter || !path.iter().any(is_of_quorum);
 
     // The entries of a log directory are its files and the partitions' folders.
     for path in present.keys().filter(|path| is_replaced(path)) {

@@ -8,7 +8,7 @@ use klamm_log::{ReadError, ReadHint, Slice};
 use klamm_net::FileSlice;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::fetch_response::{
-    AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch,
+    AbortedTransaction, EpochEndOffset, KlammLoss, LeaderIdAndEpoch,
 };
 use klamm_replica::{FollowerFetch, IsrProposal, PartitionAnswer, Wanted};
 use parking_lot::Mutex;
@@ -66,6 +66,8 @@ pub(crate) struct FetchedPartition {
     pub(crate) replicated_offset: i64,
     /// For a follower, the offset below which this log has lost tombstones or markers.
     pub(crate) purged_offset: i64,
+    /// For a follower, the lost offsets that no person has accepted yet.
+    pub(crate) losses: Vec<KlammLoss>,
     pub(crate) aborted_transactions: Option<Vec<AbortedTransaction>>,
     pub(crate) current_leader: Option<LeaderIdAndEpoch>,
     pub(crate) diverging_epoch: Option<EpochEndOffset>,
@@ -91,6 +93,7 @@ impl FetchedPartition {
             log_start_offset: -1,
             replicated_offset: UNTOLD,
             purged_offset: UNTOLD,
+            losses: Vec::new(),
             aborted_transactions: None,
             current_leader: None,
             diverging_epoch: None,
@@ -235,6 +238,7 @@ impl Partition {
         if matches!(reader, Reader::Follower { .. }) {
             fetched.replicated_offset = self.replicated_offset_to_tell();
             fetched.purged_offset = log.purged_offset().min(fetched.high_watermark);
+            fetched.losses = self.losses_to_tell();
         }
         if wanted.fetch_offset < fetched.log_start_offset {
             fetched.error_code = ErrorCode::OFFSET_OUT_OF_RANGE;

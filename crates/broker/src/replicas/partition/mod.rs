@@ -30,6 +30,7 @@ mod suspect;
 pub(crate) mod tests;
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -80,8 +81,8 @@ pub(crate) struct Partition {
     gap_policy: Mutex<GapPolicy>,
     /// The leader epoch in which its coordinator could not be loaded, and why.
     load_failure: Mutex<Option<(i32, String)>>,
-    /// Tiered storage lacks some of the offsets below this one.
-    missing_in_tier_below: AtomicI64,
+    /// The offsets at the start of a hole of which tiered storage has no usable copy.
+    missing_in_tier: Mutex<Range<i64>>,
     /// The leader epoch in which an exact mirror last truncated the log.
     truncated_in_epoch: AtomicI32,
     /// The bytes that mirrors have appended since the partition was opened.
@@ -172,7 +173,7 @@ impl Partition {
             leader: Mutex::default(),
             gap_policy: Mutex::new(gap_policy),
             load_failure: Mutex::default(),
-            missing_in_tier_below: AtomicI64::new(0),
+            missing_in_tier: Mutex::default(),
             truncated_in_epoch: AtomicI32::new(i32::MIN),
             copied_bytes: AtomicU64::new(0),
             high_watermark_waiters: Arc::default(),

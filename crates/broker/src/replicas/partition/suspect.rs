@@ -1,8 +1,9 @@
 //! How a replica with missing offsets follows its leader.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::ops::Range;
 
-use klamm_log::Log;
+use klamm_log::{FlawKind, Log};
+use klamm_protocol::messages::fetch_response::KlammLoss;
 
 use super::Partition;
 
@@ -56,13 +57,44 @@ impl Partition {
         self.leadership().lasts_since(leader_epoch).then_some(cause)
     }
 
-    /// Notes that tiered storage lacks some of the offsets below `end_offset`, and so cannot replace them.
-    pub(crate) fn note_missing_in_tier(&self, end_offset: i64) {
-        self.missing_in_tier_below.store(end_offset, Relaxed);
+    /// Returns the losses that no person has accepted. A new replica must name them too, or a move would hide them.
+    pub(super) fn losses_to_tell(&self) -> Vec<KlammLoss> {
+        let flaws = self.log.load().flaws().into_iter();
+        flaws
+            .filter(|flaw| flaw.kind == FlawKind::Lost)
+            .map(|flaw| KlammLoss {
+                start_offset: flaw.offsets.start,
+                end_offset: flaw.offsets.end,
+            })
+            .collect()
     }
 
-    /// Whether tiered storage may have the offsets below `end_offset`. Their segments are then evicted.
-    pub(crate) fn may_be_in_tier(&self, end_offset: i64) -> bool {
-        self.log().config().is_tiered && end_offset > self.missing_in_tier_below.load(Relaxed)
+    /// Notes the leader's losses that a fetch from `fetch_offset` has just passed. Returns whether there are any.
+    pub(crate) fn inherit_losses(&self, fetch_offset: i64, losses: &[KlammLoss]) -> bool {
+        let log = self.log.load();
+        let fetched = fetch_offset..log.log_end_offset();
+        let mut has_any = false;
+        for loss in losses {
+            if fetched.start.max(loss.start_offset) < fetched.end.min(loss.end_offset) {
+                let cause = "the replica that this one was copied from had lost them";
+                log.inherit_loss(loss.start_offset..loss.end_offset, cause);
+                has_any = true;
+            }
+        }
+        has_any
+    }
+
+    /// Notes that tiered storage has no usable copy of these offsets, with which a hole begins.
+    pub(crate) fn note_missing_in_tier(&self, offsets: Range<i64>) {
+        *self.missing_in_tier.lock() = offsets;
+    }
+
+    /// Returns the offset up to which tiered storage lacks the records from `offset` on. `None` while it may have them.
+    pub(crate) fn missing_in_tier_until(&self, offset: i64) -> Option<i64> {
+        if !self.log().config().is_tiered {
+            return Some(i64::MAX);
+        }
+        let missing = self.missing_in_tier.lock();
+        missing.contains(&offset).then_some(missing.end)
     }
 }

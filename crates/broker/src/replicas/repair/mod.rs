@@ -11,6 +11,7 @@ pub(crate) mod scrub;
 mod sources;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -52,7 +53,7 @@ pub(crate) struct RepairCounts {
     pub(crate) findings: AtomicU64,
     /// Segments whose indexes were rebuilt after a failed read.
     pub(crate) reindexed_segments: AtomicU64,
-    /// Offsets that were fetched from other replicas.
+    /// Offsets that were fetched from other replicas or from tiered storage.
     pub(crate) repaired_offsets: AtomicU64,
     /// Offsets that no replica had.
     pub(crate) lost_offsets: AtomicU64,
@@ -60,7 +61,7 @@ pub(crate) struct RepairCounts {
 
 impl Repairs {
     /// Includes a partition in the heartbeats and the repairs, for as long as it needs them.
-    pub(super) fn watch(&self, partition: &Arc<Partition>) {
+    pub(crate) fn watch(&self, partition: &Arc<Partition>) {
         self.watched
             .lock()
             .insert(key_of(partition), partition.clone());
@@ -117,6 +118,24 @@ pub(crate) fn accept_losses(
     }
     partition.set_gap_policy(GapPolicy::Keep);
     log.accept_losses()
+}
+
+/// Names offsets that a log has again, and wakes the requests that have waited for them.
+pub(crate) fn tell_of_repair(
+    replicas: &Replicas,
+    partition: &Partition,
+    offsets: &Range<i64>,
+    source: &str,
+) {
+    let Range { start, end } = *offsets;
+    let counts = &replicas.repairs.counts;
+    counts
+        .repaired_offsets
+        .fetch_add((end - start) as u64, Relaxed);
+
+    let text = format!("offsets {start} to {} are repaired from {source}", end - 1);
+    tell(replicas, partition, false, &text);
+    partition.note_repair();
 }
 
 /// Names offsets that no replica has.
@@ -241,19 +260,8 @@ impl Repair<'_> {
     async fn fill(&mut self, hole: &Hole) -> Result<bool, Stopping> {
         match sources::fetch(self, hole).await? {
             Outcome::Repaired { offsets, source } => {
-                let count = (offsets.end - offsets.start) as u64;
-                self.replicas
-                    .repairs
-                    .counts
-                    .repaired_offsets
-                    .fetch_add(count, Relaxed);
-                let last = offsets.end - 1;
-                let text = format!(
-                    "offsets {} to {last} are repaired from broker {source}",
-                    offsets.start
-                );
-                tell(self.replicas, self.partition, false, &text);
-                self.partition.note_repair();
+                let source = format!("broker {source}");
+                tell_of_repair(self.replicas, self.partition, &offsets, &source);
                 Ok(true)
             }
             Outcome::Lost(offsets) => {
@@ -269,7 +277,7 @@ impl Repair<'_> {
             Outcome::Refetch => {
                 self.tell_once(
                     true,
-                    "its repair cannot join the leader's records with its own, so it fetches again"
+                    "the leader has nothing that fits its hole, or serves no repairs, so it fetches again"
                         .to_owned(),
                 );
                 self.partition.set_gap_policy(GapPolicy::Refetch);

@@ -10,6 +10,7 @@ use klamm_protocol::extensions::{FetchRangeRequest, FetchRangeResponse};
 use super::{Repair, Stopping};
 use crate::environment::Place;
 use crate::limits::{REPAIR_FETCH_BYTES, REPAIR_FETCH_MS_MAX};
+use crate::peers::PeerError;
 use crate::replicas::Replicas;
 use crate::replicas::partition::{GapPolicy, Partition};
 use crate::replicas::replication::key_of;
@@ -28,6 +29,14 @@ pub(super) enum Outcome {
     Waiting(Vec<i32>),
 }
 
+/// Why a replica offers nothing.
+enum NoOffer {
+    /// It is down, or doubts its own copy.
+    Unavailable,
+    /// It is Apache Kafka or an earlier release.
+    ServesNoRepairs,
+}
+
 /// Fills the start of a hole from the first replica that has it.
 pub(super) async fn fetch(repair: &mut Repair<'_>, hole: &Hole) -> Result<Outcome, Stopping> {
     let partition = repair.partition;
@@ -40,24 +49,32 @@ pub(super) async fn fetch(repair: &mut Repair<'_>, hole: &Hole) -> Result<Outcom
     let mut awaited = Vec::new();
     let mut is_refetch_due = false;
     for source in sources {
-        let Some(offer) = ask(
+        let is_leader = source == leadership.leader_id;
+        let offsets = hole.offsets.clone();
+        let offer = match ask(
             repair.replicas,
             partition,
             source,
-            hole.offsets.clone(),
+            offsets,
             REPAIR_FETCH_BYTES,
         )
         .await
-        else {
-            awaited.push(source);
-            continue;
+        {
+            Ok(offer) => offer,
+            Err(NoOffer::ServesNoRepairs) if is_leader => {
+                is_refetch_due = true;
+                continue;
+            }
+            Err(_) => {
+                awaited.push(source);
+                continue;
+            }
         };
         let wanted = hole.clone();
         let filled = repair
             .on_log(move |log, now_ms| log.fill(&wanted, &offer, now_ms))
             .await?;
 
-        let is_leader = source == leadership.leader_id;
         match filled {
             Some(Filled::Repaired(offsets)) => return Ok(Outcome::Repaired { offsets, source }),
             // A leader that ends before the hole has another history there, and the next fetch truncates this log.
@@ -82,10 +99,12 @@ pub(super) async fn fetch(repair: &mut Repair<'_>, hole: &Hole) -> Result<Outcom
     }
     // Without a leader, this log's history may not be the one that stays.
     let is_decided = leadership.leader_id >= 0 && partition.leadership() == leadership;
-    if !awaited.is_empty() || !is_decided || partition.may_be_in_tier(hole.offsets.end) {
-        return Ok(Outcome::Waiting(awaited));
+    match partition.missing_in_tier_until(hole.offsets.start) {
+        Some(end_offset) if awaited.is_empty() && is_decided => Ok(Outcome::Lost(
+            hole.offsets.start..lacking_to.min(end_offset),
+        )),
+        _ => Ok(Outcome::Waiting(awaited)),
     }
-    Ok(Outcome::Lost(hole.offsets.start..lacking_to))
 }
 
 /// Has the leader check its log at `offset`, because this follower has got a batch with a wrong CRC from there.
@@ -99,7 +118,7 @@ pub(crate) fn have_leader_check(replicas: &Arc<Replicas>, partition: &Arc<Partit
         .spawn(Place::Control, move || async move {
             // The leader checks what it offers, and repairs what is wrong. The answer itself is not needed.
             let leader_id = partition.leadership().leader_id;
-            ask(&asking, &partition, leader_id, offset..i64::MAX, bytes_max).await;
+            let _ = ask(&asking, &partition, leader_id, offset..i64::MAX, bytes_max).await;
         });
 }
 
@@ -113,22 +132,23 @@ fn other_replicas(replicas: &Replicas, partition: &Partition) -> Option<Vec<i32>
     Some(others)
 }
 
-/// Returns a replica's offer. `None` if it is down, is Apache Kafka or an earlier release, or doubts its own copy.
+/// Returns a replica's offer.
 async fn ask(
     replicas: &Replicas,
     partition: &Partition,
     broker_id: i32,
     offsets: Range<i64>,
     bytes_max: i32,
-) -> Option<Offer> {
+) -> Result<Offer, NoOffer> {
     let node = replicas.node();
     let image = node.image().clone();
     // A fenced broker would only cost each attempt a time-out.
     let broker = image
         .cluster
         .broker(broker_id)
-        .filter(|broker| !broker.fenced)?;
-    let endpoint = broker.endpoint(node.inter_broker_listener())?;
+        .filter(|broker| !broker.fenced);
+    let endpoint = broker.and_then(|broker| broker.endpoint(node.inter_broker_listener()));
+    let endpoint = endpoint.ok_or(NoOffer::Unavailable)?;
 
     let request = FetchRangeRequest {
         replica_id: node.node_id(),
@@ -145,21 +165,22 @@ async fn ask(
         .await;
 
     match answer {
-        Ok(response) if !response.error_code.is_error() => Some(offer_of(response)),
+        Ok(response) if !response.error_code.is_error() => Ok(offer_of(response)),
+        Err(PeerError::Unsupported { .. }) => Err(NoOffer::ServesNoRepairs),
         Ok(response) => {
             tracing::debug!(
                 "{}: broker {broker_id} offers nothing: {}",
                 partition.name(),
                 response.error_code
             );
-            None
+            Err(NoOffer::Unavailable)
         }
         Err(error) => {
             tracing::debug!(
                 "{}: broker {broker_id} offers nothing: {error}",
                 partition.name()
             );
-            None
+            Err(NoOffer::Unavailable)
         }
     }
 }

@@ -247,6 +247,9 @@ fn take_one(
 
     match partition.take_fetched(asked, fetched) {
         Ok(must_flush) => {
+            if partition.inherit_losses(asked.fetch_offset, &data.klamm_losses) {
+                replicas.repairs().watch(partition);
+            }
             // A log that was short has all that there is now.
             if fetched.records.is_empty() && asked.fetch_offset >= data.high_watermark {
                 partition.log().forget_short();

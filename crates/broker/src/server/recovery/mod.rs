@@ -168,7 +168,8 @@ pub fn recover_quorum(
     let mut copies = vec![MetadataCopy::read(disk, directory.path(), &cluster_id)?];
     for path in from {
         let copy = MetadataCopy::read(disk, path, &cluster_id)?;
-        if copy.survey.is_blank() {
+        // A node that has lost its metadata is named with good reason, and a wrong path is not.
+        if copy.survey.is_blank() && copy.node_id().is_none() {
             return Err(RecoveryError::Blank(path.clone()));
         }
         copies.push(copy);

@@ -160,7 +160,7 @@ fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
 pub(super) fn note_unchecked_disks(findings: &Findings) {
     for (broker, reason) in &findings.unchecked_brokers {
         note(&format!(
-            "the disks of broker {broker} are not checked, because it {reason}"
+            "the disks of broker {broker} are not checked for room, damage or lost records, because it {reason}"
         ));
     }
 }

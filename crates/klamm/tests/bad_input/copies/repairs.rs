@@ -5,11 +5,22 @@ use std::fs;
 use klamm_harness::process::CLUSTER_ID;
 use klamm_harness::waiting::until;
 
-use super::site::{RECORDS, Site, flip_bit, has_record};
+use super::site::{RECORDS, Site, TOPIC, flip_bit, has_record};
 use crate::bad_input::folder::{contents, copy};
 
 /// The id of the controller of three brokers.
 const CONTROLLER: usize = 4;
+
+const TIER: [(&str, &str); 8] = [
+    ("remote.log.storage.system.enable", "true"),
+    ("klamm.remote.store", "folder"),
+    ("klamm.remote.folder", "FOLDER"),
+    ("remote.log.manager.task.interval.ms", "200"),
+    ("log.retention.check.interval.ms", "200"),
+    ("log.initial.task.delay.ms", "200"),
+    ("log.segment.delete.delay.ms", "100"),
+    ("rlmm.config.remote.log.metadata.topic.num.partitions", "1"),
+];
 
 #[test]
 fn aborted_records_stay_hidden_after_all_indexes_are_removed() {
@@ -163,19 +174,9 @@ fn a_replica_without_its_topics_id_keeps_no_intact_one_from_serving() {
 
 #[test]
 fn a_damaged_segment_is_repaired_before_it_goes_to_tiered_storage() {
-    let tier = [
-        ("remote.log.storage.system.enable", "true"),
-        ("klamm.remote.store", "folder"),
-        ("klamm.remote.folder", "FOLDER"),
-        ("remote.log.manager.task.interval.ms", "200"),
-        ("log.retention.check.interval.ms", "200"),
-        ("log.initial.task.delay.ms", "200"),
-        ("log.segment.delete.delay.ms", "100"),
-        ("rlmm.config.remote.log.metadata.topic.num.partitions", "1"),
-    ];
     let site = Site::start(
         3,
-        &tier,
+        &TIER,
         &["remote.storage.enable=true", "local.retention.ms=3600000"],
     );
     site.fill(0..30);
@@ -201,4 +202,57 @@ fn a_damaged_segment_is_repaired_before_it_goes_to_tiered_storage() {
     let stored = contents(&site.folder.path().join(CLUSTER_ID));
     assert!(stored.keys().any(|file| has_record(file, 15)));
     site.assert_serves(0..RECORDS);
+}
+
+#[test]
+fn an_only_replica_is_repaired_from_tiered_storage_and_keeps_its_intact_segments() {
+    let topic = ["remote.storage.enable=true", "local.retention.ms=3600000"];
+    let site = Site::start(1, &TIER, &topic);
+    site.fill(0..RECORDS);
+    let stored = |number| {
+        let files = contents(&site.folder.path().join(CLUSTER_ID));
+        files.into_keys().find(|file| has_record(file, number))
+    };
+    until("the second segment is in the store", || {
+        stored(80).is_some()
+    });
+
+    // The store's copy of the first segment is no better than the local one.
+    flip_bit(&stored(5).unwrap(), "record 000005");
+    site.damage_record(1, 80);
+    site.klamm(&["cluster", "scrub"]);
+
+    site.until_healthy();
+    site.assert_serves(0..RECORDS);
+    let events = site.out(&["cluster", "events", "--kind", "repair"]);
+    assert!(
+        events.contains("offsets 80 to 80 are repaired from tiered storage"),
+        "{events}"
+    );
+
+    site.damage_record(1, 5);
+    site.klamm(&["cluster", "scrub"]);
+    site.until_health_names(&["loss:", "offsets 5 to 5"]);
+}
+
+#[test]
+fn a_loss_stays_named_when_its_partition_moves() {
+    let site = Site::start(2, &[], &[]);
+    let move_to = |broker| {
+        let reassign = ["partition", "reassign", "--topic", TOPIC, "--execute"];
+        site.out(
+            &[
+                &reassign[..],
+                &["--replication-factor", "1", "--to", broker],
+            ]
+            .concat(),
+        );
+    };
+    move_to("1");
+    site.fill(0..RECORDS);
+    site.damage_record(1, 15);
+
+    move_to("2");
+    until("the old replica is gone", || !site.replica(1).exists());
+    site.until_health_names(&["loss:", "broker 2", "offsets 15 to 15"]);
 }

@@ -30,7 +30,7 @@ impl Log {
         self.leave_journal(&exclusion)?;
 
         let last_base_offset = group[group.len() - 1].base_offset();
-        self.unlist(
+        self.unlist_for_rewrite(
             &mut self.lock(),
             cleaned.base_offset()..last_base_offset + 1,
         )?;
@@ -43,7 +43,7 @@ impl Log {
         let mut state = self.lock();
         let segments = self.check_unchanged(&state, group, retention.cuts)?;
         // The inventory may have been saved while the lock was free.
-        self.unlist(&mut state, cleaned.base_offset()..last_base_offset + 1)?;
+        self.unlist_for_rewrite(&mut state, cleaned.base_offset()..last_base_offset + 1)?;
         let swapped = self.swap(&mut state, &segments, group, cleaned, retention.now_ms);
         swapped.map_err(|e| self.failed(e))?;
 
