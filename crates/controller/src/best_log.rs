@@ -15,7 +15,7 @@ use crate::partition_change::{BestLog, Logs, PartitionChange};
 use crate::state::{Controller, Decision};
 
 /// A broker that has come back from a crash so recently may have been in sync before it. The metadata forgets that,
-/// so the broker is waited for even if it is gone again.
+/// so the broker is waited for even if it is gone again, or its directory is offline.
 const RETURNED_MS: i64 = 300_000;
 
 /// A partition without a leader whose logs cannot be compared yet.
@@ -164,10 +164,9 @@ impl Controller {
             .by_broker
             .get(&broker_id)
             .and_then(|report| report.started_ms);
-        let is_near = self.is_active(broker_id)
-            || self.has_contact(broker_id)
-            || started_ms.is_some_and(|started_ms| now_ms - started_ms < RETURNED_MS);
-        is_near && self.may_lead(partition, broker_id, true)
+        let has_returned = started_ms.is_some_and(|started_ms| now_ms - started_ms < RETURNED_MS);
+        let is_running = self.is_active(broker_id) || self.has_contact(broker_id);
+        has_returned || is_running && self.may_lead(partition, broker_id, true)
     }
 }
 

@@ -508,6 +508,26 @@ fn zeros_that_end_in_a_base_offset_move_no_batch() {
 }
 
 #[test]
+fn a_first_segment_is_missed_without_the_list_of_segments_but_not_after_retention() {
+    for is_deleted in [false, true] {
+        let node = Node::filled();
+        let first = files(&node.disk, ".log").remove(0);
+        if is_deleted {
+            node.log()
+                .advance_log_start(node.log().segment_base_offsets()[1]);
+            assert_eq!(node.log().delete_old_segments(0).unwrap().count, 1);
+        }
+
+        let disk = node.stop(false);
+        for path in [first, Path::new(FOLDER).join(".klamm-segments")] {
+            let _ = disk.erase(&path);
+        }
+        let missing = Node::start(disk).log().first_missing_offset();
+        assert_eq!(missing, (!is_deleted).then_some(0));
+    }
+}
+
+#[test]
 fn a_flush_in_a_removed_folder_makes_the_log_suspect_and_does_not_fail_it() {
     let node = Node::filled();
     node.disk.erase(Path::new(FOLDER)).unwrap();

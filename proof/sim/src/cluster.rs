@@ -141,6 +141,13 @@ impl Cluster {
         self.checks.note_damage(node, damage.hits_metadata());
     }
 
+    /// Returns a flaw that some node has not repaired.
+    pub(crate) fn open_flaw(&self) -> Option<String> {
+        let is_only_node = self.nodes.len() == 1;
+        self.machines()
+            .find_map(|machine| self.decay.open_flaw(machine, is_only_node))
+    }
+
     /// The machines.
     pub(crate) fn machines(&self) -> impl Iterator<Item = &Machine> {
         self.nodes.iter().map(|node| &node.machine)

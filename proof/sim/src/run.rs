@@ -287,7 +287,7 @@ impl Run {
         let scrubbed_at = Instant::now() + Duration::from_millis(2 * damage::SCRUB_INTERVAL_MS_MAX);
         let mut is_over = self.cluster.until(scrubbed_at).await?;
 
-        while let Some(flaw) = self.open_flaw().filter(|_| !is_over) {
+        while let Some(flaw) = self.cluster.open_flaw().filter(|_| !is_over) {
             if Instant::now() > scrubbed_at + REPAIR_PATIENCE {
                 return Err(format!("long after the last damage: {flaw}"));
             }
@@ -297,13 +297,6 @@ impl Run {
                 .await?;
         }
         Ok(())
-    }
-
-    fn open_flaw(&self) -> Option<String> {
-        // An only node names what a power loss has taken. The clients' checks show that it was not promised.
-        let may_lose = self.cluster.machines().count() == 1;
-        let mut machines = self.cluster.machines();
-        machines.find_map(|machine| damage::open_flaw(machine, may_lose))
     }
 
     fn format(&self) -> Result<(), String> {

@@ -135,6 +135,27 @@ fn a_last_leader_without_its_disk_is_awaited_only_if_it_may_have_committed_alone
 }
 
 #[test]
+fn a_broker_that_has_crashed_too_is_awaited_for_a_while_although_its_directory_is_offline() {
+    let mut cluster = crashed();
+    let epoch = cluster.epoch(1).unwrap();
+    cluster.controller.lose_contact(1, epoch);
+    let without_its_disk = BrokerRegistrationRequest {
+        log_dirs: vec![directory(9)],
+        ..registration(1, 77)
+    };
+    cluster.register(&without_its_disk).unwrap();
+    cluster.heartbeat(1, |request| request.klamm_reports_logs = true);
+
+    report(&mut cluster, 2, log(-1, 0));
+    report(&mut cluster, 3, log(-1, 0));
+    assert_eq!(awaited(&cluster), [1]);
+
+    cluster.now_ms += 600_000;
+    report(&mut cluster, 2, log(-1, 0));
+    assert_eq!(leader(&cluster), 2);
+}
+
+#[test]
 fn an_unclean_election_ends_the_wait_with_the_best_log_so_far() {
     let mut cluster = crashed();
     report(&mut cluster, 1, log(0, 10));

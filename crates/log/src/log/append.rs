@@ -9,7 +9,7 @@ use klamm_records::{AcceptedBatch, BatchHeader, TimestampType};
 use thiserror::Error;
 
 use super::batches::{Batches, OneBatch};
-use super::{LockedState, Log};
+use super::{LockedState, Log, start_mark};
 use crate::error::StorageError;
 use crate::files::FileHandle;
 use crate::index::TransactionIndex;
@@ -469,8 +469,11 @@ impl Log {
         if active.size() == 0 && self.first_missing_offset() != Some(active.base_offset()) {
             rolled.pop();
             if active.base_offset() != base_offset {
+                start_mark::remove(&self.home, active.base_offset())?;
                 active.remove_files()?;
             }
+        } else if segments.len() == 1 {
+            start_mark::set(&self.home, active.base_offset());
         }
         rolled.push(next);
         self.segments.store(Arc::new(rolled));

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::flaws::{Flaw, FlawKind};
-use super::{LockedState, Log};
+use super::{LockedState, Log, start_mark};
 use crate::checkpoint::summed;
 use crate::error::StorageError;
 use crate::files::Home;
@@ -251,7 +251,13 @@ impl Log {
         Ok(true)
     }
 
-    /// Does the same for segments that are about to be rewritten into one that begins where the first does.
+    /// Does that for all segments, and removes the mark of their start.
+    pub(super) fn unlist_all(&self, state: &mut LockedState) -> Result<(), StorageError> {
+        self.unlist(state, i64::MIN..i64::MAX)?;
+        start_mark::remove(&self.home, self.segments.load()[0].base_offset())
+    }
+
+    /// Does that for segments that are about to be rewritten into one that begins where the first does.
     pub(super) fn unlist_for_rewrite(
         &self,
         state: &mut LockedState,

@@ -10,6 +10,7 @@ use klamm_layout::names::{
 use super::flaws::FLAWS_FILE;
 use super::inventory::INVENTORY_FILE;
 use super::purged::PURGED_FILE;
+use super::start_mark;
 use super::{RecoveryReport, Segments};
 use crate::error::StorageError;
 use crate::files::Home;
@@ -25,6 +26,8 @@ pub(super) struct Listing {
     /// Base offsets of segments that have a transaction index.
     pub(super) with_aborts: BTreeSet<i64>,
     pub(super) snapshots: BTreeSet<i64>,
+    /// The offsets of the marks of the log's start. Only other software leaves more than one.
+    pub(super) start_marks: BTreeSet<i64>,
     /// Whether it has one of Klamm's own files.
     pub(super) has_own_files: bool,
 }
@@ -44,6 +47,10 @@ impl Listing {
         let own_files = [FLAWS_FILE, INVENTORY_FILE, PURGED_FILE];
         let mut listing = Self {
             has_own_files: names.iter().any(|name| own_files.contains(&name.as_str())),
+            start_marks: names
+                .iter()
+                .filter_map(|name| start_mark::parse(name))
+                .collect(),
             ..Self::default()
         };
         let mut indexes = BTreeSet::new();

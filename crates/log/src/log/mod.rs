@@ -35,6 +35,7 @@ mod rescue;
 mod retention;
 mod scrub;
 mod snapshots;
+mod start_mark;
 mod summary;
 mod tier;
 mod truncate;

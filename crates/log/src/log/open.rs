@@ -17,7 +17,7 @@ use super::listing::Listing;
 use super::recover::Recovery;
 use super::rescue::Evidence;
 use super::snapshots::Snapshots;
-use super::{LockedState, Log, NONE_UNSTABLE, Segments};
+use super::{LockedState, Log, NONE_UNSTABLE, Segments, start_mark};
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::epochs::LeaderEpochs;
@@ -153,6 +153,7 @@ impl Log {
         }
 
         let is_news = evidence.conclude(&home, &opening, &mut opened)?;
+        mark_start(&home, &listing, &opened.segments)?;
         let purged_offset = evidence.assumed_purged_offset;
         let log = Self::assemble(home, opening, opened);
         if is_news {
@@ -256,6 +257,19 @@ impl Log {
         log.set_high_watermark(log_start_offset);
         log
     }
+}
+
+/// Makes the mark true of the recovered segments. A log with one segment needs none, since its high watermark shows
+/// that segment's loss.
+fn mark_start(home: &Home, listing: &Listing, segments: &Segments) -> Result<(), StorageError> {
+    let start = segments[0].base_offset();
+    for outdated in listing.start_marks.iter().filter(|mark| **mark != start) {
+        start_mark::remove(home, *outdated)?;
+    }
+    if segments.len() > 1 && !listing.start_marks.contains(&start) {
+        start_mark::set(home, start);
+    }
+    Ok(())
 }
 
 /// Builds the log's state from its files.

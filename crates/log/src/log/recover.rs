@@ -181,6 +181,7 @@ impl<'a> Recovery<'a> {
                     path.display()
                 ));
                 segments[number] = Arc::new(segment.without_indexes(self.home)?);
+                self.evidence.seal(&segments[number]);
             } else if is_missing {
                 self.report.repairs.push(format!(
                     "{} had no index and was read to make it",

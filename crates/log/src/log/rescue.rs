@@ -114,6 +114,8 @@ impl Evidence {
             self.flaws.add(flaw);
         }
 
+        self.compare_start(listing, opening);
+
         // A hole that ends at no segment was truncated since, or never came to be.
         self.flaws
             .0
@@ -123,6 +125,20 @@ impl Evidence {
         }
         self.make_room_for_holes(home, &mut segments);
         segments
+    }
+
+    /// Notes the offsets between the mark of the log's start and its first segment.
+    fn compare_start(&mut self, listing: &Listing, opening: &LogOpening) {
+        let (Some(start), Some(first)) = (listing.start_marks.last(), listing.logs.keys().next())
+        else {
+            return;
+        };
+        let is_trusted = opening.is_own && !opening.is_contiguous;
+        if is_trusted && opening.log_start_offset.max(*start) < *first {
+            let cause = format!("{} is gone", file_name(*start, FileKind::Log));
+            self.flaws
+                .add(Flaw::new(FlawKind::Missing, *start..*first, cause));
+        }
     }
 
     /// Has a segment's transaction index checked at its first use.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Flaw, FlawKind, LockedState, Log};
+use super::{Flaw, FlawKind, LockedState, Log, start_mark};
 use crate::error::StorageError;
 use crate::segment::Segment;
 
@@ -180,6 +180,7 @@ impl Log {
                 self.save_epochs(true)?;
             }
             self.unlist(state, i64::MIN..kept[0].base_offset())?;
+            start_mark::raise(&self.home, deleted[0].base_offset(), kept[0].base_offset())?;
             self.segments.store(Arc::new(kept.to_vec()));
         }
 

@@ -414,7 +414,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), StorageError> {
         let log_start_offset = start.log_start_offset.min(start.offset);
-        self.unlist(state, i64::MIN..i64::MAX)?;
+        self.unlist_all(state)?;
         self.segments
             .load()
             .iter()

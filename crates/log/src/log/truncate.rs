@@ -383,7 +383,7 @@ impl Log {
         log_start_offset: i64,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        self.unlist(state, i64::MIN..i64::MAX)?;
+        self.unlist_all(state)?;
         let removed = self.segments.load_full();
         removed
             .iter()

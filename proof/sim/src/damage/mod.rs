@@ -237,20 +237,30 @@ fn put_back(victim: &Machine, present: &Files, old: &Files) {
         .expect("the files have been removed");
 }
 
-/// Returns a flaw that a node has stored and has not repaired, with its file. A loss counts too, unless `may_lose`.
-pub(crate) fn open_flaw(machine: &Machine, may_lose: bool) -> Option<String> {
-    let files = files_of(machine);
-    let stored = Target::PartitionFile.candidates(&files).into_iter();
-    let (path, flaws) = stored
-        .filter(|path| path.ends_with(".klamm-suspect"))
-        .map(|path| (path, String::from_utf8_lossy(&files[path])))
-        .find(|(_, flaws)| !may_lose || !are_only_losses(flaws))?;
-    Some(format!(
-        "{} of node {}: {}",
-        path.display(),
-        machine.node,
-        flaws.escape_debug()
-    ))
+impl Decay {
+    /// Returns a flaw that a node has stored and has not repaired, with its file.
+    ///
+    /// A named loss counts too, unless records may have had no second copy. The clients' checks then still show that none
+    /// of them was promised.
+    pub(crate) fn open_flaw(&self, machine: &Machine, is_only_node: bool) -> Option<String> {
+        let may_lose = |path: &Path| {
+            let mut folders = self.copies.with_open_end.iter();
+            is_only_node
+                || folders.any(|folder| path.parent().is_some_and(|dir| dir.ends_with(folder)))
+        };
+        let files = files_of(machine);
+        let stored = Target::PartitionFile.candidates(&files).into_iter();
+        let (path, flaws) = stored
+            .filter(|path| path.ends_with(".klamm-suspect"))
+            .map(|path| (path, String::from_utf8_lossy(&files[path])))
+            .find(|(path, flaws)| !may_lose(path) || !are_only_losses(flaws))?;
+        Some(format!(
+            "{} of node {}: {}",
+            path.display(),
+            machine.node,
+            flaws.escape_debug()
+        ))
+    }
 }
 
 /// The file has a version, a line for each flaw, and a checksum.
