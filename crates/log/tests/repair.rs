@@ -532,7 +532,7 @@ fn a_flush_in_a_removed_folder_makes_the_log_suspect_and_does_not_fail_it() {
     let node = Node::filled();
     node.disk.erase(Path::new(FOLDER)).unwrap();
 
-    let error = node.log().flush_all().unwrap_err();
+    let error = node.log().flush(node.log().log_end_offset()).unwrap_err();
     node.dirs.note_error(&error);
     assert!(node.log().is_suspect() && !node.log().is_failed());
 }

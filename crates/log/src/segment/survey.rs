@@ -330,7 +330,8 @@ impl<'a> Walk<'a> {
     }
 
     /// Returns the right leader epoch of a batch that contradicts a neighbour. That is the checkpoint's if it fits, or
-    /// else the one that both neighbours have. The checkpoint has no checksum either, so its word alone is not enough.
+    /// else the only one that the neighbours allow for one wrong bit, or that both have. The checkpoint has no checksum
+    /// either, so its word alone is not enough.
     fn corrected_epoch(&self, batch: &BatchEntry, next: Option<&BatchEntry>) -> Option<i32> {
         let own = batch.claimed_epoch()?;
         let known = (self.around.epoch_at)(batch.base_offset);
@@ -346,7 +347,16 @@ impl<'a> Walk<'a> {
         if fits(&own) || known == Some(own) {
             return None;
         }
-        known.filter(fits).or(earlier.filter(|_| earlier == later))
+
+        let flipped: Vec<i32> = (0..i32::BITS)
+            .map(|bit| own ^ (1 << bit))
+            .filter(fits)
+            .collect();
+        let of_neighbours = match flipped[..] {
+            [only] if later.is_some() => Some(only),
+            _ => earlier.filter(|_| earlier == later),
+        };
+        known.filter(fits).or(of_neighbours)
     }
 
     fn finish(mut self) -> Survey {
