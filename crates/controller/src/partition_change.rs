@@ -298,11 +298,13 @@ impl<'a> PartitionChange<'a> {
                 .find(|broker| is_unclean && may_lead(*broker))
         };
         match logs.best(id, self.partition, may_lead) {
-            BestLog::Found { leader, awaited } => leader
-                .filter(|leader| {
-                    self.replicas.contains(leader) && (is_unclean || awaited.is_empty())
-                })
-                .or_else(any_replica),
+            BestLog::Found { leader, awaited } => {
+                // A broker that is just coming back from a crash has yet to report its log.
+                let is_decided = awaited.is_empty() && self.unclean_shutdown.is_none();
+                leader
+                    .filter(|leader| self.replicas.contains(leader) && (is_unclean || is_decided))
+                    .or_else(any_replica)
+            }
             BestLog::Unknown => {
                 let short_member = isr.iter().copied().find(|broker| self.may_lead(*broker));
                 short_member

@@ -143,9 +143,15 @@ impl Cluster {
 
     /// Returns a flaw that some node has not repaired.
     pub(crate) fn open_flaw(&self) -> Option<String> {
-        let is_only_node = self.nodes.len() == 1;
+        // An only node names what a power loss has taken, although it was acknowledged.
+        let is_promised = |partition: &klamm_log::TopicPartition, offsets| {
+            self.nodes.len() > 1
+                && self
+                    .checks
+                    .has_told_of(&partition.topic, partition.partition, offsets)
+        };
         self.machines()
-            .find_map(|machine| self.decay.open_flaw(machine, is_only_node))
+            .find_map(|machine| damage::open_flaw(machine, is_promised))
     }
 
     /// The machines.

@@ -417,6 +417,9 @@ impl<'a> Step<'a> {
             .await?;
         uploads.finish();
 
+        if !tier.on_disk(move || closed.check_again()).await?? {
+            return Err(TierError::Outdated);
+        }
         // The store may have been unmounted during the upload.
         tier.claim_store().await?;
         self.write(&[(segment.id, Transition::Finish)]).await?;

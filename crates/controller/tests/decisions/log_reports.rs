@@ -27,6 +27,15 @@ fn crashed() -> Cluster {
     cluster
 }
 
+fn min_isr(value: &'static str) -> MetadataRecord<'static> {
+    MetadataRecord::Config(ConfigRecord {
+        resource_type: 2,
+        resource_name: "t".into(),
+        name: "min.insync.replicas".into(),
+        value: Some(value.into()),
+    })
+}
+
 fn log(last_epoch: i32, end_offset: i64) -> KlammLog {
     KlammLog {
         last_epoch,
@@ -110,14 +119,9 @@ fn a_broker_that_was_out_of_sync_is_awaited_only_if_the_best_log_lacks_committed
 
 #[test]
 fn a_last_leader_without_its_disk_is_awaited_only_if_it_may_have_committed_alone() {
-    for (min_isr, expected) in [("1", NO_LEADER), ("2", 2)] {
+    for (minimum, expected) in [("1", NO_LEADER), ("2", 2)] {
         let mut cluster = crashed();
-        cluster.commit(&[MetadataRecord::Config(ConfigRecord {
-            resource_type: 2,
-            resource_name: "t".into(),
-            name: "min.insync.replicas".into(),
-            value: Some(min_isr.into()),
-        })]);
+        cluster.commit(&[min_isr(minimum)]);
         let epoch = cluster.epoch(3).unwrap();
         cluster.controller.lose_contact(3, epoch);
         let with_new_disk = BrokerRegistrationRequest {
@@ -152,6 +156,28 @@ fn a_broker_that_has_crashed_too_is_awaited_for_a_while_although_its_directory_i
 
     cluster.now_ms += 600_000;
     report(&mut cluster, 2, log(-1, 0));
+    assert_eq!(leader(&cluster), 2);
+}
+
+#[test]
+fn the_last_eligible_replica_is_heard_after_its_crash_before_another_is_elected() {
+    let mut cluster = three();
+    cluster.commit(&[min_isr("2")]);
+    for id in 1..=3 {
+        cluster.heartbeat(id, |request| request.want_fence = true);
+    }
+    assert_eq!(*cluster.partition("t", 0).elr, [2, 3]);
+
+    for (id, log) in [(3, log(-1, 0)), (2, log(0, 20))] {
+        let epoch = cluster.epoch(id).unwrap();
+        cluster.controller.lose_contact(id, epoch);
+        cluster
+            .register(&registration(id, 1000 + id as u128))
+            .unwrap();
+        assert_eq!(leader(&cluster), NO_LEADER);
+        report(&mut cluster, id, log);
+    }
+    report(&mut cluster, 1, log(0, 10));
     assert_eq!(leader(&cluster), 2);
 }
 

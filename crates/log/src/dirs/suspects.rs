@@ -45,8 +45,9 @@ impl LogDirs {
         let Some(log) = error.path.parent().and_then(|dir| self.log_in(dir)) else {
             return false;
         };
+        // A snapshot is made again from the batches, and says no more about its disk than a segment does.
         if kind == FileKind::Snapshot {
-            return false;
+            return true;
         }
 
         // The error of a segment that has been deleted since says nothing about the others.

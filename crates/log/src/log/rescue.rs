@@ -417,7 +417,7 @@ fn rewrite(
 ) -> Result<(), StorageError> {
     let base_offset = segment.base_offset();
     if let [only] = &survey.runs[..]
-        && !survey.has_wrong_epochs()
+        && !survey.needs_copy()
     {
         home.remove_file(&file_name(base_offset, FileKind::OffsetIndex))?;
         home.remove_file(&file_name(base_offset, FileKind::TimeIndex))?;
@@ -435,7 +435,7 @@ fn rewrite(
     // The recovery that follows builds the transaction indexes.
     let replacements = segment.salvage(home, survey, &[], &opening.config, opening.now_ms)?;
     let damage = survey.runs[0].damage.as_deref();
-    let reason = damage.unwrap_or("a batch has a wrong leader epoch");
+    let reason = damage.unwrap_or("it has a wrong leader epoch, or bytes that cannot be read");
     let offsets = base_offset..survey.runs[survey.runs.len() - 1].offsets.end;
     if let Err(error) = home.keep_in_trash(&[base_offset], &offsets, reason) {
         report.repairs.push(error.to_string());

@@ -101,14 +101,21 @@ impl ClosedSegment {
             }
         };
 
-        let is_there = self.log.is_uncut(&self.log.lock(), self.cuts)
-            && self
-                .log
-                .segments
-                .load()
-                .iter()
-                .any(|segment| segment.id() == self.segment.id());
-        is_there.then_some(read).transpose()
+        self.is_in_log().then_some(read).transpose()
+    }
+
+    /// Checks the files once more after they were read. An upload can take minutes, in which the bytes that were checked
+    /// leave the page cache. Returns false if the segment was deleted or truncated meanwhile.
+    pub fn check_again(&self) -> Result<bool, StorageError> {
+        let checked = self.log.check_for_copy(&self.segment);
+        if !self.is_in_log() {
+            return Ok(false);
+        }
+        checked.map(|()| true)
+    }
+
+    fn is_in_log(&self) -> bool {
+        self.log.is_uncut(&self.log.lock(), self.cuts) && self.log.has_segment(&self.segment)
     }
 }
 
@@ -213,9 +220,7 @@ impl Log {
         if !self.segments.load().windows(2).any(has_offsets) {
             return Ok(None);
         }
-        segment.check_files()?;
-        segment.forget_checks(0..segment.size());
-        segment.check_once(0..segment.size(), || self.latest_epoch())?;
+        self.check_for_copy(&segment)?;
 
         let producers = Bytes::from(snapshot::write(&self.producers_at(offsets.end)?));
         let below = seen
@@ -243,6 +248,12 @@ impl Log {
             producers,
             epochs,
         }))
+    }
+
+    fn check_for_copy(&self, segment: &Segment) -> Result<(), StorageError> {
+        segment.check_files()?;
+        segment.forget_checks(0..segment.size());
+        segment.check_once(0..segment.size(), || self.latest_epoch())
     }
 
     /// Returns the producers at a segment's base offset, without taking the log's lock.
@@ -355,7 +366,7 @@ impl Log {
     /// evicted, only that snapshot knows their open transactions, and a recovery would miss their aborts without it.
     fn restore_snapshot(&self, offset: i64, seen: &LocalSegments) -> Result<(), StorageError> {
         match snapshots::read(&self.home, offset) {
-            Err(error) if error.is_damage() || error.is_not_found() => {}
+            Err(error) if error.unreadable_file().is_some() => {}
             read => return read.map(drop),
         }
 

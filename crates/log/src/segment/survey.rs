@@ -35,6 +35,8 @@ pub(crate) struct Survey {
     pub(crate) runs: Vec<Run>,
     /// The positions of batches whose leader epoch is wrong, each with the right one.
     pub(super) epochs: Vec<(u64, i32)>,
+    /// Whether the disk cannot read some bytes. They may have been zeros, so that no batch is lost with them.
+    has_unreadable: bool,
 }
 
 /// Intact batches without damage between them.
@@ -48,11 +50,12 @@ pub(crate) struct Run {
 
 impl Survey {
     pub(crate) fn is_intact(&self) -> bool {
-        !self.has_wrong_epochs() && self.runs.iter().all(|run| run.damage.is_none())
+        !self.needs_copy() && self.runs.iter().all(|run| run.damage.is_none())
     }
 
-    pub(crate) fn has_wrong_epochs(&self) -> bool {
-        !self.epochs.is_empty()
+    /// Whether even the intact batches are of use only in a new file.
+    pub(crate) fn needs_copy(&self) -> bool {
+        self.has_unreadable || !self.epochs.is_empty()
     }
 
     /// Returns the offsets that the damage has taken, each with its cause. Damage at the end of the file counts up
@@ -81,11 +84,13 @@ impl Segment {
         let mut walk = Walk::new(self.base_offset, around);
         let size = self.size().min(self.log.size()?);
 
+        let mut has_unreadable = false;
         if size > 0 {
             let handle = self.handle()?;
             let file = Forgiving::new(&*handle);
             self.walk(&file, size, &mut walk)?;
-            if file.has_forgiven() {
+            has_unreadable = file.has_forgiven();
+            if has_unreadable {
                 check_disk(home)?;
             }
         }
@@ -97,7 +102,7 @@ impl Segment {
                 self.size()
             ));
         }
-        Ok(walk.finish())
+        Ok(walk.finish(has_unreadable))
     }
 
     fn walk(
@@ -359,12 +364,13 @@ impl<'a> Walk<'a> {
         known.filter(fits).or(of_neighbours)
     }
 
-    fn finish(mut self) -> Survey {
+    fn finish(mut self, has_unreadable: bool) -> Survey {
         self.release();
         self.finished.push(self.run);
         Survey {
             runs: self.finished,
             epochs: self.epochs,
+            has_unreadable,
         }
     }
 }

@@ -182,6 +182,18 @@ impl Checks {
         }
     }
 
+    /// Whether a client was told of a record at one of these offsets.
+    pub(crate) fn has_told_of(
+        &self,
+        topic: &str,
+        index: i32,
+        offsets: std::ops::Range<i64>,
+    ) -> bool {
+        let state = self.0.lock();
+        let partition = state.partitions.get(&TopicPartition::new(topic, index));
+        partition.is_some_and(|partition| partition.has_any_of(offsets))
+    }
+
     /// A reader begins, at an offset if it knows one.
     pub(crate) fn reading(&self, partition: &TopicPartition, next: Option<i64>) -> Reading {
         let mut state = self.0.lock();

@@ -93,6 +93,10 @@ impl Partition {
         self.holds(offset, stamp)
     }
 
+    pub(super) fn has_any_of(&self, offsets: std::ops::Range<i64>) -> bool {
+        self.at.range(offsets).next().is_some()
+    }
+
     pub(super) fn deleted_below(&self) -> i64 {
         self.deleted
     }

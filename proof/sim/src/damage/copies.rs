@@ -1,6 +1,6 @@
 //! Decides whether bytes of a segment may be damaged, because their records have an intact copy elsewhere.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 
@@ -15,9 +15,6 @@ use crate::names::TOPICS;
 pub(super) struct Copies {
     /// By the name of the partition's folder: the node and the offsets.
     damaged: BTreeMap<String, Vec<(usize, Range<i64>)>>,
-    /// The folders in which a running node's log was damaged at its end. The damage may also take the records that the
-    /// node appends next, of which no other node has a copy yet.
-    pub(super) with_open_end: BTreeSet<String>,
 }
 
 /// The batches that a damage hits.
@@ -44,11 +41,6 @@ impl Copies {
         };
         let is_checkpointed =
             hit.offsets.end <= checkpointed_high_watermark(files, segment, folder);
-
-        if scene.is_running && is_last_segment(files, segment) && bytes.end == files[segment].len()
-        {
-            self.with_open_end.insert(folder.to_owned());
-        }
 
         if reach != Reach::Scattered {
             // A node that is down may lose the end of its log, as it does with its power.

@@ -13,6 +13,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use klamm_log::bounds::SECTOR_BYTES;
+use klamm_log::{TopicPartition, parse_folder_name};
 
 use self::copies::Copies;
 use self::files::{Files, METADATA_FOLDER};
@@ -237,34 +238,40 @@ fn put_back(victim: &Machine, present: &Files, old: &Files) {
         .expect("the files have been removed");
 }
 
-impl Decay {
-    /// Returns a flaw that a node has stored and has not repaired, with its file.
-    ///
-    /// A named loss counts too, unless records may have had no second copy. The clients' checks then still show that none
-    /// of them was promised.
-    pub(crate) fn open_flaw(&self, machine: &Machine, is_only_node: bool) -> Option<String> {
-        let may_lose = |path: &Path| {
-            let mut folders = self.copies.with_open_end.iter();
-            is_only_node
-                || folders.any(|folder| path.parent().is_some_and(|dir| dir.ends_with(folder)))
-        };
-        let files = files_of(machine);
-        let stored = Target::PartitionFile.candidates(&files).into_iter();
-        let (path, flaws) = stored
-            .filter(|path| path.ends_with(".klamm-suspect"))
-            .map(|path| (path, String::from_utf8_lossy(&files[path])))
-            .find(|(path, flaws)| !may_lose(path) || !are_only_losses(flaws))?;
-        Some(format!(
-            "{} of node {}: {}",
-            path.display(),
-            machine.node,
-            flaws.escape_debug()
-        ))
-    }
+/// Returns a flaw that a node has stored and has not repaired, with its file.
+///
+/// A named loss counts only if `is_promised` says so of the partition's offsets. Damage may take records of which no
+/// other node has a copy yet.
+pub(crate) fn open_flaw(
+    machine: &Machine,
+    is_promised: impl Fn(&TopicPartition, Range<i64>) -> bool,
+) -> Option<String> {
+    let files = files_of(machine);
+    let stored = Target::PartitionFile.candidates(&files).into_iter();
+    stored
+        .filter(|path| path.ends_with(".klamm-suspect"))
+        .find_map(|path| {
+            let (partition, _) = parse_folder_name(path.parent()?.file_name()?.to_str()?)?;
+            let is_open = |line: &&str| {
+                lost_offsets(line).is_none_or(|offsets| is_promised(&partition, offsets))
+            };
+
+            // The file has a version, a line for each flaw, and a checksum.
+            let text = String::from_utf8_lossy(&files[path]);
+            let mut flaws = text
+                .lines()
+                .skip(1)
+                .filter(|line| !line.starts_with("crc32c "));
+            let flaw = flaws.find(is_open)?;
+            Some(format!(
+                "{} of node {}: {flaw}",
+                path.display(),
+                machine.node
+            ))
+        })
 }
 
-/// The file has a version, a line for each flaw, and a checksum.
-fn are_only_losses(file: &str) -> bool {
-    let mut lines = file.lines().skip(1);
-    lines.all(|line| line.starts_with("lost ") || line.starts_with("crc32c "))
+fn lost_offsets(line: &str) -> Option<Range<i64>> {
+    let mut fields = line.strip_prefix("lost ")?.split(' ');
+    Some(fields.next()?.parse().ok()?..fields.next()?.parse().ok()?)
 }
