@@ -10,13 +10,17 @@ use klamm_protocol::messages::broker_heartbeat_request::KlammLog;
 
 use crate::RECORDS_PER_DECISION_MAX;
 use crate::brokers::BrokerEvent;
-use crate::log_reports::{BrokerLogs, id_of};
+use crate::log_reports::{BrokerLogs, LogReports, id_of};
 use crate::partition_change::{BestLog, Logs, PartitionChange};
 use crate::state::{Controller, Decision};
 
 /// A broker that has come back from a crash so recently may have been in sync before it. The metadata forgets that,
 /// so the broker is waited for even if it is gone again, or its directory is offline.
 const RETURNED_MS: i64 = 300_000;
+
+/// A new controller does not know which brokers have just come back, and after a crash of all nodes they come one by
+/// one. It waits so long for a broker that it has not heard of.
+const UNHEARD_MS: i64 = 60_000;
 
 /// A partition without a leader whose logs cannot be compared yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,13 +162,19 @@ impl Controller {
             return true;
         }
 
-        let now_ms = self.log_reports.now_ms;
-        let started_ms = self
-            .log_reports
-            .by_broker
-            .get(&broker_id)
-            .and_then(|report| report.started_ms);
-        let has_returned = started_ms.is_some_and(|started_ms| now_ms - started_ms < RETURNED_MS);
+        let LogReports {
+            first_ms,
+            now_ms,
+            by_broker,
+        } = &self.log_reports;
+        let is_within =
+            |since_ms: Option<i64>, span_ms| since_ms.is_some_and(|ms| now_ms - ms < span_ms);
+        let has_returned = match (self.logs_of(broker_id), by_broker.get(&broker_id)) {
+            (Some(report), _) => is_within(report.started_ms, RETURNED_MS),
+            // It has registered again, and its first heartbeat is still to come.
+            (None, Some(_)) => true,
+            (None, None) => is_within(*first_ms, UNHEARD_MS),
+        };
         let is_running = self.is_active(broker_id) || self.has_contact(broker_id);
         has_returned || is_running && self.may_lead(partition, broker_id, true)
     }

@@ -14,6 +14,8 @@ use klamm_protocol::messages::broker_heartbeat_request::KlammLog;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogReports {
     pub(crate) by_broker: BTreeMap<i32, BrokerLogs>,
+    /// The time of the first heartbeat that this controller got from any broker.
+    pub(crate) first_ms: Option<i64>,
     /// The time of the latest heartbeat of any broker.
     pub(crate) now_ms: i64,
 }
@@ -51,6 +53,7 @@ impl LogReports {
             started_ms,
         };
         self.by_broker.insert(broker.id, report);
+        self.first_ms.get_or_insert(now_ms);
         self.now_ms = now_ms;
     }
 

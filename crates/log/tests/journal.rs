@@ -389,7 +389,7 @@ impl Run {
                 .map(|replica| replica.log)
                 .or_else(|| create(dirs, number, 7));
             let log = log.unwrap();
-            for loss in log.give_up_offsets(0..i64::MAX).unwrap() {
+            for loss in log.give_up_offsets(0..i64::MAX, 0).unwrap() {
                 assert!(
                     loss.offsets.start >= model.promised as i64,
                     "seed {seed}: {loss}"

@@ -114,7 +114,7 @@ fn a_move_takes_along_what_is_known_to_be_missing() {
     );
 
     let original = dirs.get(&partition(0)).unwrap().log;
-    let losses = original.give_up_offsets(0..i64::MAX).unwrap();
+    let losses = original.give_up_offsets(0..i64::MAX, 0).unwrap();
     assert_eq!(losses[0].offsets, 1..2);
     drop(original);
     while !dirs

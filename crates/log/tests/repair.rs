@@ -355,7 +355,7 @@ fn offsets_that_nobody_has_are_passed_over_only_once_they_are_named_as_lost() {
     assert_eq!(node.kinds(), [FlawKind::Gap]);
     assert!(node.consume().0.is_empty());
 
-    let losses = node.log().give_up_offsets(0..i64::MAX).unwrap();
+    let losses = node.log().give_up_offsets(0..i64::MAX, 0).unwrap();
     assert_eq!(losses[0].offsets, 0..2);
 
     let node = Node::start(node.stop(true));
@@ -389,7 +389,7 @@ fn a_reader_behind_a_lost_abort_marker_is_not_told_of_that_abort() {
     );
     node.scrub();
     while log.inspect(0).unwrap().is_some() {}
-    let losses = log.give_up_offsets(0..i64::MAX).unwrap();
+    let losses = log.give_up_offsets(0..i64::MAX, 0).unwrap();
     assert_eq!(losses[0].offsets.start, abort.last_offset);
 
     let indexed = log.aborted_transactions(abort.last_offset, i64::MAX);

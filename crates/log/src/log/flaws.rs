@@ -388,8 +388,8 @@ impl Log {
         self.flaws.is_unsaved.fetch_or(is_changed, Ordering::AcqRel);
     }
 
-    /// Lets reads pass over the missing offsets within `offsets`, from the start of their hole on. Returns the losses.
-    pub fn give_up_offsets(&self, offsets: Range<i64>) -> Result<Vec<Flaw>, StorageError> {
+    /// Turns the holes within `offsets` into losses, from their start on, and returns those.
+    pub(super) fn note_lost(&self, offsets: Range<i64>) -> Result<Vec<Flaw>, StorageError> {
         let mut losses = Vec::new();
         self.change_flaws(&self.lock(), |flaws| {
             let holes = flaws.0.iter_mut().filter(|flaw| flaw.kind.is_hole());

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use klamm_layout::epochs::EpochStart;
-use klamm_records::{AnyBatch, any_batches};
+use klamm_records::{AnyBatch, BatchBuilder, any_batches};
 
-use super::flaws::FlawKind;
+use super::flaws::{Flaw, FlawKind};
 use super::{Log, ReadError, floor};
 use crate::disk;
 use crate::error::StorageError;
@@ -203,6 +203,32 @@ impl Log {
             flaws.0.retain(|flaw| !flaw.offsets.is_empty());
         })?;
         Ok(Filled::Repaired(hole.offsets.start..end_offset))
+    }
+
+    /// Lets reads pass over the missing offsets within `offsets`, from the start of their hole on. Returns the losses.
+    ///
+    /// If no batch follows them, an empty one takes their last offset. Followers and consumers could otherwise never
+    /// reach the log's end.
+    pub fn give_up_offsets(
+        &self,
+        offsets: Range<i64>,
+        now_ms: i64,
+    ) -> Result<Vec<Flaw>, StorageError> {
+        let is_at_end = |hole: &Hole| {
+            let end = hole.offsets.end;
+            end == self.log_end_offset() && offsets.start < end && end <= offsets.end
+        };
+        if let Some(hole) = self.holes().pop().filter(is_at_end) {
+            let last_offset = hole.offsets.end - 1;
+            let bytes = BatchBuilder::new(last_offset)
+                .partition_leader_epoch(self.epoch_for_offset(last_offset).unwrap_or(-1))
+                .build();
+            let entry = BatchEntry::parse(0, &bytes).expect("the builder makes a valid batch");
+
+            let _rewriting = self.rewriting.lock();
+            self.insert(&hole, &[(entry, &bytes)], now_ms)?;
+        }
+        self.note_lost(offsets)
     }
 
     fn has_other_history(&self, offer: &Offer) -> bool {

@@ -113,7 +113,8 @@ pub(crate) fn accept_losses(
     partition: &Partition,
 ) -> Result<(), StorageError> {
     let log = partition.log();
-    for loss in log.give_up_offsets(0..i64::MAX)? {
+    let now_ms = replicas.node().environment().clock.now_ms();
+    for loss in log.give_up_offsets(0..i64::MAX, now_ms)? {
         tell_of_loss(replicas, partition, &loss);
     }
     partition.set_gap_policy(GapPolicy::Keep);
@@ -266,7 +267,7 @@ impl Repair<'_> {
             }
             Outcome::Lost(offsets) => {
                 let losses = self
-                    .on_log(move |log, _| log.give_up_offsets(offsets))
+                    .on_log(move |log, now_ms| log.give_up_offsets(offsets, now_ms))
                     .await?;
                 for loss in losses.iter().flatten() {
                     tell_of_loss(self.replicas, self.partition, loss);
