@@ -183,7 +183,7 @@ fn counts_on_lost_copy(state: &Partition, broker_id: i32, is_lost: impl Fn(Uuid)
 }
 
 /// Whether the metadata's directory for a replica is no longer one of this broker's.
-fn is_lost(dirs: &LogDirs, directory: Uuid) -> bool {
+pub(super) fn is_lost(dirs: &LogDirs, directory: Uuid) -> bool {
     directory == directory_id::LOST
         || !directory_id::is_reserved(directory) && is_left_to_us(dirs, directory)
 }

@@ -128,11 +128,11 @@ impl OffsetIndex {
             .all(|pair| pair[0].offset < pair[1].offset && pair[0].position < pair[1].position))
     }
 
-    /// Returns how many bytes the file is known to have had.
-    pub(crate) fn written_bytes(&self) -> u64 {
+    /// Returns how many entries the file is known to have had.
+    pub(crate) fn written_count(&self) -> u32 {
         match self.written.load(Ordering::Acquire) {
             UNKNOWN => 0,
-            written => u64::from(written) * ENTRY_BYTES as u64,
+            written => written,
         }
     }
 

@@ -66,14 +66,14 @@ impl TimeIndex {
         self.with(|loaded| Ok(loaded.len()))
     }
 
-    /// Returns how many bytes the file is known to have had.
-    pub(crate) fn written_bytes(&self) -> u64 {
-        let written = self
-            .state
-            .lock()
+    /// Returns how many entries the file is known to have had. The timestamp 0 does not count, since its entry looks
+    /// like the zeros of a preallocated file.
+    pub(crate) fn written_count(&self) -> u32 {
+        let state = self.state.lock();
+        let loaded = state
             .as_ref()
-            .map_or(0, |loaded| loaded.written);
-        u64::from(written) * ENTRY_BYTES as u64
+            .filter(|loaded| loaded.last.is_some_and(|last| last.timestamp > 0));
+        loaded.map_or(0, |loaded| loaded.written)
     }
 
     /// The last entry; timestamp −1 at the segment's beginning when there is none.

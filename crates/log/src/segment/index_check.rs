@@ -32,12 +32,12 @@ impl Segment {
         let base_offset = self.base_offset;
         let offsets = entries(
             self.offset_index.file(),
-            self.offset_index.written_bytes(),
+            self.offset_index.written_count(),
             |file| read_offset_index(file, base_offset),
         )?;
         let times = entries(
             self.time_index.file(),
-            self.time_index.written_bytes(),
+            self.time_index.written_count(),
             |file| read_time_index(file, base_offset),
         )?;
 
@@ -104,18 +104,21 @@ impl IndexCheck {
 /// Returns the entries of an index. It has none if it has no file.
 fn entries<T>(
     index: &Arc<SegmentFile>,
-    written_bytes: u64,
+    written_count: u32,
     read: impl FnOnce(&dyn File) -> io::Result<Vec<T>>,
 ) -> Result<Vec<T>, StorageError> {
+    let entries = match index.size()? {
+        0 => Vec::new(),
+        _ => read(&*index.handle()?).map_err(|error| index.error("read", error))?,
+    };
+
     // The next entries would be written behind a hole.
-    let size = index.size()?;
-    if size < written_bytes {
-        let what = format!("it has only {size} of its {written_bytes} bytes");
+    if entries.len() < written_count as usize {
+        let what = format!(
+            "it has only {} of its {written_count} entries",
+            entries.len()
+        );
         return Err(StorageError::damaged("read", &index.path(), what));
     }
-
-    if size == 0 {
-        return Ok(Vec::new());
-    }
-    read(&*index.handle()?).map_err(|error| index.error("read", error))
+    Ok(entries)
 }

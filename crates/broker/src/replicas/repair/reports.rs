@@ -3,9 +3,9 @@
 use klamm_log::FlawKind;
 use klamm_protocol::messages::broker_heartbeat_request::KlammLog;
 
-use crate::replicas::Replicas;
 use crate::replicas::partition::{GapPolicy, Partition};
 use crate::replicas::replication::key_of;
+use crate::replicas::{Replicas, directory_assignments};
 
 /// Returns the reports for the next heartbeat, in the order of their partitions.
 pub(crate) fn log_reports(replicas: &Replicas) -> Vec<KlammLog> {
@@ -16,10 +16,13 @@ pub(crate) fn log_reports(replicas: &Replicas) -> Vec<KlammLog> {
             .topics
             .partition(key_of(partition))
             .is_some_and(|state| {
-                // The controller elects a complete replica without a comparison.
+                // The controller elects a complete replica without a comparison, unless its disk is gone.
                 let is_complete =
                     state.isr.contains(&node.node_id()) || state.elr.contains(&node.node_id());
-                let may_be_compared = !state.has_leader() && !is_complete;
+                let is_lost =
+                    |directory| directory_assignments::is_lost(replicas.log_dirs(), directory);
+                let may_be_compared = !state.has_leader()
+                    && (!is_complete || state.directory(node.node_id()).is_some_and(is_lost));
                 state.replicas.len() > 1 && (may_be_compared || partition.log().is_suspect())
             })
     };
