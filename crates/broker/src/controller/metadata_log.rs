@@ -21,8 +21,7 @@ use super::stored::{
     Contents, Damage, LEDGER_FILE, LedgerFile, Reached, Survey, is_evidence, is_same_election,
     keep_aside,
 };
-use crate::limits::METADATA_SCAN_BYTES;
-use crate::limits::SNAPSHOT_BYTES_MAX;
+use crate::limits::{METADATA_SCAN_BYTES, SNAPSHOT_BYTES_MAX};
 
 /// The folder's name.
 pub(crate) const FOLDER: &str = "__cluster_metadata-0";
