@@ -106,6 +106,9 @@ pub(crate) const PREFETCH_STEP_BYTES: usize = 128 << 10;
 /// The bytes that a stored batch may decompress to on any thread. A larger one waits for its turn.
 pub(crate) const UNPACKED_FREELY_BYTES_MAX: usize = 8 << 20;
 
+/// The least that a device loses at once.
+pub const SECTOR_BYTES: usize = 512;
+
 /// How often a block is read again before its records count as missing.
 pub(crate) const UNREADABLE_ATTEMPTS: u32 = 3;
 

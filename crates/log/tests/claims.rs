@@ -6,6 +6,7 @@ use std::path::Path;
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{Access, Disk};
 use klamm_log::{Claim, CreateError, LogDirs, MoveError, TrashKind};
+use klamm_protocol::Uuid;
 
 use crate::support::dirs::{
     append, claim, create, formatted, load, open, partition, restarted, trash_kinds,
@@ -152,4 +153,71 @@ fn a_name_that_is_taken_is_no_failed_disk() {
             .iter()
             .all(|directory| directory.is_online())
     );
+}
+
+#[test]
+fn a_folder_that_has_lost_its_topic_id_is_known_by_its_directorys_list() {
+    let later_topic = Claim {
+        topic_id: Uuid::from_u128(u128::MAX),
+        ..replicated()
+    };
+    for (is_listed, claim, records) in [
+        (true, replicated(), RECORDS),
+        (true, later_topic, 0),
+        (false, replicated(), 0),
+    ] {
+        let disk = SimulatedDisk::seeded(1);
+        let dirs = formatted(&disk, &["/a"]);
+        load(&dirs, 1);
+        let replica = create(&dirs, 0);
+        for number in 0..RECORDS {
+            append(&replica, &format!("value {number}"));
+        }
+        if is_listed {
+            dirs.checkpoint_high_watermarks().unwrap();
+        }
+        drop(replica);
+
+        disk.cut_short(Path::new("/a/topic-0/partition.metadata"), 20)
+            .unwrap();
+        let dirs = restarted(&disk, dirs, &["/a"]);
+        dirs.checkpoint_high_watermarks().unwrap();
+        assert_eq!(records_of(&dirs, &claim), records);
+
+        let dirs = restarted(&disk, dirs, &["/a"]);
+        let topic_id = dirs.get(&partition(0)).unwrap().topic_id;
+        assert_eq!(topic_id, Some(claim.topic_id));
+    }
+}
+
+#[test]
+fn an_only_replica_gives_the_offsets_of_its_lost_end_to_no_new_record() {
+    for kept_bytes in [0, 100] {
+        let disk = SimulatedDisk::seeded(1);
+        let dirs = formatted(&disk, &["/a"]);
+        load(&dirs, 1);
+        let replica = create(&dirs, 0);
+        for number in 0..RECORDS {
+            append(&replica, &format!("value {number}"));
+        }
+        replica.log.advance_high_watermark(i64::MAX);
+        dirs.checkpoint_high_watermarks().unwrap();
+        drop(replica);
+        let segment = Path::new("/a/topic-0/00000000000000000000.log");
+        disk.cut_short(segment, kept_bytes).unwrap();
+
+        let mut dirs = dirs;
+        for _ in 0..2 {
+            dirs = restarted(&disk, dirs, &["/a"]);
+            let log = dirs.claim(&claim(0), 0).unwrap().log;
+            assert_eq!(log.log_end_offset(), RECORDS as i64);
+            assert_eq!(log.first_missing_offset(), Some(kept_bytes as i64 / 100));
+        }
+
+        // A reader or a follower reaches the end although no record follows the loss.
+        let log = dirs.get(&partition(0)).unwrap().log;
+        assert_eq!(log.give_up_offsets(0..i64::MAX, 0).unwrap().len(), 1);
+        let slice = log.read(1, i64::MAX, 1000, true, None).unwrap();
+        assert!(slice.data.is_some() && slice.end_offset == RECORDS as i64);
+    }
 }

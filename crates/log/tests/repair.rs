@@ -355,7 +355,7 @@ fn offsets_that_nobody_has_are_passed_over_only_once_they_are_named_as_lost() {
     assert_eq!(node.kinds(), [FlawKind::Gap]);
     assert!(node.consume().0.is_empty());
 
-    let losses = node.log().give_up_offsets(0..i64::MAX).unwrap();
+    let losses = node.log().give_up_offsets(0..i64::MAX, 0).unwrap();
     assert_eq!(losses[0].offsets, 0..2);
 
     let node = Node::start(node.stop(true));
@@ -389,7 +389,7 @@ fn a_reader_behind_a_lost_abort_marker_is_not_told_of_that_abort() {
     );
     node.scrub();
     while log.inspect(0).unwrap().is_some() {}
-    let losses = log.give_up_offsets(0..i64::MAX).unwrap();
+    let losses = log.give_up_offsets(0..i64::MAX, 0).unwrap();
     assert_eq!(losses[0].offsets.start, abort.last_offset);
 
     let indexed = log.aborted_transactions(abort.last_offset, i64::MAX);
@@ -451,6 +451,93 @@ fn a_folder_that_is_removed_under_an_open_log_is_made_and_filled_again() {
 }
 
 #[test]
+fn a_first_segment_that_goes_right_after_its_repair_is_missed() {
+    let whole = Node::filled();
+    let first = Path::new(FOLDER).join("00000000000000000000.log");
+    let disk = Node::filled().stop(true);
+    flip(&disk, &first, 70, 1);
+    let node = Node::start(disk);
+    node.scrub();
+    node.repair_from(&whole);
+
+    let disk = node.stop(false);
+    disk.erase(&first).unwrap();
+    assert_eq!(Node::start(disk).log().first_missing_offset(), Some(0));
+}
+
+#[test]
+fn a_segment_is_not_copied_for_offsets_that_a_repair_has_since_put_behind_it() {
+    let disk = Node::filled().stop(true);
+    disk.erase(&files(&disk, ".log")[1]).unwrap();
+    let node = Node::start(disk);
+    node.scrub();
+    while node.log().inspect(0).unwrap().is_some() {}
+
+    let seen = node.log().local_segments(0).unwrap();
+    let hole = node.log().holes().remove(0).offsets;
+    let before = seen
+        .segments
+        .iter()
+        .find(|segment| segment.offsets.end == hole.end);
+    node.repair_from(&Node::filled());
+
+    let copied = node
+        .log()
+        .closed_segment(&seen, before.unwrap().offsets.clone());
+    assert!(copied.unwrap().is_none());
+}
+
+#[test]
+fn zeros_that_end_in_a_base_offset_move_no_batch() {
+    let whole = Node::filled();
+    let first = Path::new(FOLDER).join("00000000000000000000.log");
+    let content = disk::read_file(&whole.disk, &first, u64::MAX).unwrap();
+    let size = klamm_records::batches(&content)
+        .flatten()
+        .next()
+        .unwrap()
+        .bytes()
+        .len();
+
+    let disk = Node::filled().stop(true);
+    disk.corrupt(&first, size as u64 - 4, &[0; 12]).unwrap();
+    let node = Node::start(disk);
+    node.scrub();
+    node.repair_from(&whole);
+    assert!(node.consume() == whole.consume());
+}
+
+#[test]
+fn a_first_segment_is_missed_without_the_list_of_segments_but_not_after_retention() {
+    for is_deleted in [false, true] {
+        let node = Node::filled();
+        let first = files(&node.disk, ".log").remove(0);
+        if is_deleted {
+            node.log()
+                .advance_log_start(node.log().segment_base_offsets()[1]);
+            assert_eq!(node.log().delete_old_segments(0).unwrap().count, 1);
+        }
+
+        let disk = node.stop(false);
+        for path in [first, Path::new(FOLDER).join(".klamm-segments")] {
+            let _ = disk.erase(&path);
+        }
+        let missing = Node::start(disk).log().first_missing_offset();
+        assert_eq!(missing, (!is_deleted).then_some(0));
+    }
+}
+
+#[test]
+fn a_flush_in_a_removed_folder_makes_the_log_suspect_and_does_not_fail_it() {
+    let node = Node::filled();
+    node.disk.erase(Path::new(FOLDER)).unwrap();
+
+    let error = node.log().flush(node.log().log_end_offset()).unwrap_err();
+    node.dirs.note_error(&error);
+    assert!(node.log().is_suspect() && !node.log().is_failed());
+}
+
+#[test]
 fn an_old_checkpoint_of_leader_epochs_is_rebuilt_after_a_clean_stop() {
     let expected = Node::filled().log().epochs();
     let disk = Node::filled().stop(true);
@@ -458,6 +545,28 @@ fn an_old_checkpoint_of_leader_epochs_is_rebuilt_after_a_clean_stop() {
     disk::replace_file(&disk, &checkpoint, b"0\n1\n0 0\n", true).unwrap();
 
     assert_eq!(Node::start(disk).log().epochs(), expected);
+}
+
+#[test]
+fn a_wrong_leader_epoch_in_a_batch_is_corrected_by_the_recovery() {
+    let whole = Node::filled();
+    // The second batch of each segment, but not one at which an epoch begins or ends.
+    for path in files(&whole.disk, ".log") {
+        let content = disk::read_file(&whole.disk, &path, u64::MAX).unwrap();
+        let batches: Vec<_> = klamm_records::batches(&content).flatten().collect();
+        let epoch_of = |number: usize| Some(batches.get(number)?.header().partition_leader_epoch);
+        if epoch_of(0) != epoch_of(2) {
+            continue;
+        }
+
+        for mask in [1, 64] {
+            let disk = Node::filled().stop(false);
+            flip(&disk, &path, batches[0].bytes().len() as u64 + 15, mask);
+            let node = Node::start(disk);
+            assert_eq!(node.log().epochs(), whole.log().epochs(), "{path:?}");
+            assert!(node.consume() == whole.consume(), "{path:?}");
+        }
+    }
 }
 
 #[test]

@@ -141,6 +141,19 @@ impl Cluster {
         self.checks.note_damage(node, damage.hits_metadata());
     }
 
+    /// Returns a flaw that some node has not repaired.
+    pub(crate) fn open_flaw(&self) -> Option<String> {
+        // An only node names what a power loss has taken, although it was acknowledged.
+        let is_promised = |partition: &klamm_log::TopicPartition, offsets| {
+            self.nodes.len() > 1
+                && self
+                    .checks
+                    .has_told_of(&partition.topic, partition.partition, offsets)
+        };
+        self.machines()
+            .find_map(|machine| damage::open_flaw(machine, is_promised))
+    }
+
     /// The machines.
     pub(crate) fn machines(&self) -> impl Iterator<Item = &Machine> {
         self.nodes.iter().map(|node| &node.machine)

@@ -308,7 +308,7 @@ impl Run {
         let scrubbed_at = Instant::now() + Duration::from_millis(2 * damage::SCRUB_INTERVAL_MS_MAX);
         let mut is_over = self.cluster.until(scrubbed_at).await?;
 
-        while let Some(flaw) = self.open_flaw().filter(|_| !is_over) {
+        while let Some(flaw) = self.cluster.open_flaw().filter(|_| !is_over) {
             if Instant::now() > scrubbed_at + REPAIR_PATIENCE {
                 return Err(format!("long after the last damage: {flaw}"));
             }
@@ -318,10 +318,6 @@ impl Run {
                 .await?;
         }
         Ok(())
-    }
-
-    fn open_flaw(&self) -> Option<String> {
-        self.cluster.machines().find_map(damage::open_flaw)
     }
 
     fn format(&self) -> Result<(), String> {

@@ -752,6 +752,7 @@ fn partition_data(
         klamm_replicated_offset: fetched.replicated_offset,
         klamm_purged_offset: fetched.purged_offset,
         klamm_run: fetched.run,
+        klamm_losses: fetched.losses,
         ..PartitionData::default()
     }
 }

@@ -66,6 +66,16 @@ impl TimeIndex {
         self.with(|loaded| Ok(loaded.len()))
     }
 
+    /// Returns how many entries the file is known to have had. The timestamp 0 does not count, since its entry looks
+    /// like the zeros of a preallocated file.
+    pub(crate) fn written_count(&self) -> u32 {
+        let state = self.state.lock();
+        let loaded = state
+            .as_ref()
+            .filter(|loaded| loaded.last.is_some_and(|last| last.timestamp > 0));
+        loaded.map_or(0, |loaded| loaded.written)
+    }
+
     /// The last entry; timestamp −1 at the segment's beginning when there is none.
     pub(crate) fn last(&self) -> Result<TimestampOffset, StorageError> {
         let none = TimestampOffset {

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT;
 use klamm_layout::names::{FileKind, file_name};
 
 use super::flaws::{Flaw, FlawKind, FlawList};
@@ -14,6 +15,7 @@ use super::inventory::{self, Listed};
 use super::listing::Listing;
 use super::open::{LogOpening, Opened, RecoveryReport, Truncation};
 use super::{Segments, floor, purged};
+use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
 use crate::files::Home;
 use crate::scan::BatchEntry;
@@ -100,7 +102,8 @@ impl Evidence {
         for entry in &self.inventory {
             let start = entry.offsets.start;
             let is_deleted = entry.offsets.end <= opening.log_start_offset;
-            if listing.logs.contains_key(&start) || is_deleted || entry.size == 0 {
+            let is_empty = entry.is_closed && entry.size == 0;
+            if listing.logs.contains_key(&start) || is_deleted || is_empty {
                 continue;
             }
             let cause = format!("{} is gone", file_name(start, FileKind::Log));
@@ -111,6 +114,8 @@ impl Evidence {
             self.flaws.add(flaw);
         }
 
+        self.compare_start(listing, opening);
+
         // A hole that ends at no segment was truncated since, or never came to be.
         self.flaws
             .0
@@ -120,6 +125,20 @@ impl Evidence {
         }
         self.make_room_for_holes(home, &mut segments);
         segments
+    }
+
+    /// Notes the offsets between the mark of the log's start and its first segment.
+    fn compare_start(&mut self, listing: &Listing, opening: &LogOpening) {
+        let (Some(start), Some(first)) = (listing.start_marks.last(), listing.logs.keys().next())
+        else {
+            return;
+        };
+        let is_trusted = opening.is_own && !opening.is_contiguous;
+        if is_trusted && opening.log_start_offset.max(*start) < *first {
+            let cause = format!("{} is gone", file_name(*start, FileKind::Log));
+            self.flaws
+                .add(Flaw::new(FlawKind::Missing, *start..*first, cause));
+        }
     }
 
     /// Has a segment's transaction index checked at its first use.
@@ -221,9 +240,14 @@ impl Evidence {
         let survey = self.survey(home, segment, end_offset, opening)?;
 
         // The entry would call the rewritten segment damaged, and the holes are stored before their evidence goes.
-        self.inventory
-            .retain(|entry| entry.offsets.start != base_offset);
-        inventory::remove(home)?;
+        if let Some(entry) = self
+            .inventory
+            .iter_mut()
+            .find(|entry| entry.offsets.start == base_offset)
+        {
+            *entry = entry.bare();
+            inventory::replace(home, self.inventory.clone())?;
+        }
         for (offsets, cause) in survey.holes(end_offset) {
             self.flaws.add(Flaw::new(FlawKind::Gap, offsets, cause));
         }
@@ -256,9 +280,16 @@ impl Evidence {
         end_offset: Option<i64>,
         opening: &LogOpening,
     ) -> Result<Survey, StorageError> {
+        let epochs = LeaderEpochs::load(home.disk(), &home.join(LEADER_EPOCH_CHECKPOINT));
+        let epochs = epochs.ok().flatten().unwrap_or_default();
         let around = Surroundings {
             end_offset,
-            epoch_at: &|_| None,
+            // The checkpoint may lack the epoch of unflushed batches.
+            epoch_at: &|offset| {
+                epochs
+                    .epoch_for_offset(offset)
+                    .filter(|_| offset < opening.recovery_point)
+            },
             is_misplaced: &|expected, last| {
                 end_offset.is_none() && self.is_misplaced(expected, last, opening)
             },
@@ -309,19 +340,24 @@ impl Evidence {
             ));
         }
 
-        // An inventory that the recovery has outdated is written again, once the flaws are stored and repaired.
-        let is_true = |entry: &Listed| {
+        // The entries that the recovery has outdated go, once the flaws are stored. Any index may have been rebuilt.
+        let segment_at = |entry: &Listed| {
             let segment = &opened.segments[floor(&opened.segments, entry.offsets.start)];
-            segment.base_offset() == entry.offsets.start && segment.size() >= entry.size
+            (segment.base_offset() == entry.offsets.start).then_some(segment)
         };
+        let is_true =
+            |entry: &Listed| segment_at(entry).is_some_and(|segment| segment.size() >= entry.size);
         let is_outdated = !self.rescued.is_empty() || !self.inventory.iter().all(is_true);
         if is_outdated && !opening.is_contiguous {
             match self.flaws.write(home) {
                 Err(error) if error.is_full() => {}
                 written => written?,
             }
-            inventory::remove(home)?;
-            self.inventory.clear();
+            let present = self
+                .inventory
+                .iter()
+                .filter(|entry| segment_at(entry).is_some());
+            self.inventory = inventory::replace(home, present.map(Listed::bare).collect())?;
         }
 
         let is_news = self.stored_flaws.as_ref() != Some(&self.flaws);
@@ -380,7 +416,9 @@ fn rewrite(
     report: &mut RecoveryReport,
 ) -> Result<(), StorageError> {
     let base_offset = segment.base_offset();
-    if let [only] = &survey.runs[..] {
+    if let [only] = &survey.runs[..]
+        && !survey.needs_copy()
+    {
         home.remove_file(&file_name(base_offset, FileKind::OffsetIndex))?;
         home.remove_file(&file_name(base_offset, FileKind::TimeIndex))?;
         let Some(reason) = only.damage.clone() else {
@@ -396,7 +434,8 @@ fn rewrite(
 
     // The recovery that follows builds the transaction indexes.
     let replacements = segment.salvage(home, survey, &[], &opening.config, opening.now_ms)?;
-    let reason = survey.runs[0].damage.as_deref().unwrap_or_default();
+    let damage = survey.runs[0].damage.as_deref();
+    let reason = damage.unwrap_or("it has a wrong leader epoch, or bytes that cannot be read");
     let offsets = base_offset..survey.runs[survey.runs.len() - 1].offsets.end;
     if let Err(error) = home.keep_in_trash(&[base_offset], &offsets, reason) {
         report.repairs.push(error.to_string());

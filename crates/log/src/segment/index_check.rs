@@ -30,12 +30,16 @@ impl Segment {
     /// Reads the indexes, and checks that their entries ascend.
     pub(crate) fn begin_index_check(&self) -> Result<IndexCheck, StorageError> {
         let base_offset = self.base_offset;
-        let offsets = entries(self.offset_index.file(), |file| {
-            read_offset_index(file, base_offset)
-        })?;
-        let times = entries(self.time_index.file(), |file| {
-            read_time_index(file, base_offset)
-        })?;
+        let offsets = entries(
+            self.offset_index.file(),
+            self.offset_index.written_count(),
+            |file| read_offset_index(file, base_offset),
+        )?;
+        let times = entries(
+            self.time_index.file(),
+            self.time_index.written_count(),
+            |file| read_time_index(file, base_offset),
+        )?;
 
         let offsets_ascend = offsets
             .is_sorted_by(|one, next| one.offset < next.offset && one.position < next.position);
@@ -100,10 +104,21 @@ impl IndexCheck {
 /// Returns the entries of an index. It has none if it has no file.
 fn entries<T>(
     index: &Arc<SegmentFile>,
+    written_count: u32,
     read: impl FnOnce(&dyn File) -> io::Result<Vec<T>>,
 ) -> Result<Vec<T>, StorageError> {
-    if index.size()? == 0 {
-        return Ok(Vec::new());
+    let entries = match index.size()? {
+        0 => Vec::new(),
+        _ => read(&*index.handle()?).map_err(|error| index.error("read", error))?,
+    };
+
+    // The next entries would be written behind a hole.
+    if entries.len() < written_count as usize {
+        let what = format!(
+            "it has only {} of its {written_count} entries",
+            entries.len()
+        );
+        return Err(StorageError::damaged("read", &index.path(), what));
     }
-    read(&*index.handle()?).map_err(|error| index.error("read", error))
+    Ok(entries)
 }

@@ -3,19 +3,18 @@
 //! Behind damage it looks for the next batch byte by byte. A record's value may itself hold a batch, so a candidate
 //! counts only if the batches from there lead to the end of the file or to an entry of the offset index.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::ops::Range;
-use std::os::fd::BorrowedFd;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use klamm_records::BatchHeader;
 
 use super::Segment;
-use crate::bounds::{RECOVERY_READ_BYTES, SCAN_BYTES, UNREADABLE_ATTEMPTS};
+use crate::bounds::{RECOVERY_READ_BYTES, SCAN_BYTES, SECTOR_BYTES};
 use crate::checkpoint::PARTITION_METADATA_FILE;
 use crate::disk::{self, File};
-use crate::error::{StorageError, is_shortage};
+use crate::error::StorageError;
 use crate::files::Home;
+use crate::forgiving::Forgiving;
 use crate::index::read_offset_index;
 use crate::scan::{BatchEntry, Batches, Headers, ScanError};
 
@@ -23,7 +22,7 @@ use crate::scan::{BatchEntry, Batches, Headers, ScanError};
 pub(crate) struct Surroundings<'a> {
     /// The offset at which the next segment begins. `None` for the last segment of a log whose end is unknown.
     pub(crate) end_offset: Option<i64>,
-    /// Returns the leader epoch of an offset, if it is known for certain.
+    /// Returns the leader epoch of an offset, as the checkpoint has it.
     pub(crate) epoch_at: &'a dyn Fn(i64) -> Option<i32>,
     /// Whether the segment's last batch has a wrong base offset, given the offset at which it was expected.
     pub(crate) is_misplaced: &'a dyn Fn(i64, &BatchEntry) -> bool,
@@ -36,6 +35,8 @@ pub(crate) struct Survey {
     pub(crate) runs: Vec<Run>,
     /// The positions of batches whose leader epoch is wrong, each with the right one.
     pub(super) epochs: Vec<(u64, i32)>,
+    /// Whether the disk cannot read some bytes. They may have been zeros, so that no batch is lost with them.
+    has_unreadable: bool,
 }
 
 /// Intact batches without damage between them.
@@ -49,7 +50,12 @@ pub(crate) struct Run {
 
 impl Survey {
     pub(crate) fn is_intact(&self) -> bool {
-        self.epochs.is_empty() && self.runs.iter().all(|run| run.damage.is_none())
+        !self.needs_copy() && self.runs.iter().all(|run| run.damage.is_none())
+    }
+
+    /// Whether even the intact batches are of use only in a new file.
+    pub(crate) fn needs_copy(&self) -> bool {
+        self.has_unreadable || !self.epochs.is_empty()
     }
 
     /// Returns the offsets that the damage has taken, each with its cause. Damage at the end of the file counts up
@@ -78,11 +84,13 @@ impl Segment {
         let mut walk = Walk::new(self.base_offset, around);
         let size = self.size().min(self.log.size()?);
 
+        let mut has_unreadable = false;
         if size > 0 {
             let handle = self.handle()?;
             let file = Forgiving::new(&*handle);
             self.walk(&file, size, &mut walk)?;
-            if file.has_forgiven.load(Ordering::Relaxed) {
+            has_unreadable = file.has_forgiven();
+            if has_unreadable {
                 check_disk(home)?;
             }
         }
@@ -94,7 +102,7 @@ impl Segment {
                 self.size()
             ));
         }
-        Ok(walk.finish())
+        Ok(walk.finish(has_unreadable))
     }
 
     fn walk(
@@ -111,7 +119,7 @@ impl Segment {
                 Ok(None) => return Ok(()),
                 Err(ScanError::Malformed { position, what }) => {
                     let name = self.log.name();
-                    let unreadable = file.has_forgiven.load(Ordering::Relaxed);
+                    let unreadable = file.has_forgiven();
                     let what = if unreadable {
                         "the disk cannot read it"
                     } else {
@@ -259,7 +267,11 @@ impl<'a> Walk<'a> {
             .around
             .end_offset
             .is_some_and(|end| batch.next_offset() > end);
-        if batch.base_offset < expected || is_beyond {
+        let follows_damage = self.run.damage.is_some() && self.held.is_none();
+        if batch.base_offset < expected
+            || is_beyond
+            || follows_damage && may_share_damage(&batch, expected)
+        {
             return self.meet_damage(out_of_order(&batch));
         }
 
@@ -322,29 +334,52 @@ impl<'a> Walk<'a> {
         self.last_epoch = right_epoch.or(batch.leader_epoch());
     }
 
-    /// Returns the leader epoch of the checkpoint, if the batch contradicts both that and a neighbour. The checkpoint
-    /// has no checksum either, so its word alone is not enough.
+    /// Returns the right leader epoch of a batch that contradicts a neighbour. That is the checkpoint's if it fits, or
+    /// else the only one that the neighbours allow for one wrong bit, or that both have. The checkpoint has no checksum
+    /// either, so its word alone is not enough.
     fn corrected_epoch(&self, batch: &BatchEntry, next: Option<&BatchEntry>) -> Option<i32> {
-        let own = batch.leader_epoch()?;
-        let known = (self.around.epoch_at)(batch.base_offset).filter(|known| *known != own)?;
+        let own = batch.claimed_epoch()?;
+        let known = (self.around.epoch_at)(batch.base_offset);
+        let earlier = self.last_epoch;
         let later = match next {
             Some(next) => next.leader_epoch(),
             None => (self.around.epoch_at)(batch.next_offset()),
         };
 
-        let is_too_low = self.last_epoch > Some(own);
-        let is_too_high = later.is_some_and(|later| later < own);
-        (is_too_low || is_too_high).then_some(known)
+        let fits = |epoch: &i32| {
+            earlier.unwrap_or(0) <= *epoch && later.is_none_or(|later| *epoch <= later)
+        };
+        if fits(&own) || known == Some(own) {
+            return None;
+        }
+
+        let flipped: Vec<i32> = (0..i32::BITS)
+            .map(|bit| own ^ (1 << bit))
+            .filter(fits)
+            .collect();
+        let of_neighbours = match flipped[..] {
+            [only] if later.is_some() => Some(only),
+            _ => earlier.filter(|_| earlier == later),
+        };
+        known.filter(fits).or(of_neighbours)
     }
 
-    fn finish(mut self) -> Survey {
+    fn finish(mut self, has_unreadable: bool) -> Survey {
         self.release();
         self.finished.push(self.run);
         Survey {
             runs: self.finished,
             epochs: self.epochs,
+            has_unreadable,
         }
     }
+}
+
+/// Whether the damage before a batch may have reached its base offset, which no CRC covers. `expected` is the first
+/// offset of the damaged batches.
+fn may_share_damage(batch: &BatchEntry, expected: i64) -> bool {
+    let left_of_sector = SECTOR_BYTES - batch.position as usize % SECTOR_BYTES;
+    batch.base_offset == expected || left_of_sector <= size_of::<i64>()
 }
 
 fn out_of_order(batch: &BatchEntry) -> String {
@@ -352,65 +387,4 @@ fn out_of_order(batch: &BatchEntry) -> String {
         "the batch at byte {} of its segment has the offset {} out of order",
         batch.position, batch.base_offset
     )
-}
-
-/// A file that reads zeros where its disk returns an error. The checksums then show which batches that has hit.
-#[derive(Debug)]
-pub(crate) struct Forgiving<'a> {
-    file: &'a dyn File,
-    has_forgiven: AtomicBool,
-}
-
-impl<'a> Forgiving<'a> {
-    pub(crate) fn new(file: &'a dyn File) -> Self {
-        Self {
-            file,
-            has_forgiven: AtomicBool::new(false),
-        }
-    }
-}
-
-impl File for Forgiving<'_> {
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        match self.file.read_at(buffer, position) {
-            Err(error) if !is_shortage(&error) => {}
-            read => return read,
-        }
-
-        // The caller goes on behind a short read, so only the first block is decided here.
-        let length = buffer
-            .len()
-            .min(SCAN_BYTES - (position % SCAN_BYTES as u64) as usize);
-        let block = &mut buffer[..length];
-        for _ in 0..UNREADABLE_ATTEMPTS {
-            match self.file.read_at(block, position) {
-                Err(error) if !is_shortage(&error) => {}
-                read => return read,
-            }
-        }
-
-        self.has_forgiven.store(true, Ordering::Relaxed);
-        block.fill(0);
-        Ok(length)
-    }
-
-    fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        self.file.write_vectored_at(parts, position)
-    }
-
-    fn size(&self) -> io::Result<u64> {
-        self.file.size()
-    }
-
-    fn set_size(&self, size: u64) -> io::Result<()> {
-        self.file.set_size(size)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
-    }
-
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        None
-    }
 }

@@ -6,25 +6,33 @@
 
 mod copies;
 mod files;
-mod steps;
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use klamm_log::bounds::SECTOR_BYTES;
+use klamm_log::{TopicPartition, parse_folder_name};
+
 use self::copies::Copies;
-pub(crate) use self::files::files_of;
-use self::files::{Files, METADATA_FOLDER, Target};
-pub(crate) use self::steps::{SCRUB_INTERVAL_MS_MAX, settings, steps};
+use self::files::{Files, METADATA_FOLDER};
+pub(crate) use self::files::{Target, files_of};
 use crate::machine::Machine;
 use crate::random::Dice;
 use crate::shape::LOG_DIRS;
 
-/// What a device loses at once.
-const SECTOR_BYTES: usize = 512;
-
 /// How many files are tried before a damage is left out.
 const TRIES_MAX: usize = 8;
+
+/// The longest time between two scrubs.
+pub(crate) const SCRUB_INTERVAL_MS_MAX: u64 = 10_000;
+
+/// Returns the settings of all nodes. With rare scrubs, most damage is met by a reader or a start first.
+pub(crate) fn settings(seed: u64) -> Vec<String> {
+    let interval_ms = *Dice::new(seed, "scrub").pick(&[2000, SCRUB_INTERVAL_MS_MAX]);
+    vec![format!("klamm.scrub.interval.ms={interval_ms}")]
+}
 
 /// Which nodes a run damages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,14 +46,14 @@ pub(crate) enum Reach {
 /// One accident of one node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Damage {
-    accident: Accident,
-    reach: Reach,
+    pub(crate) accident: Accident,
+    pub(crate) reach: Reach,
     /// Chooses the file and the place in it.
-    seed: u64,
+    pub(crate) seed: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Accident {
+pub(crate) enum Accident {
     File(Target, Harm),
     /// Somebody removes all indexes of a partition, which is a common remedy on Apache Kafka.
     IndexesRemoved,
@@ -59,7 +67,7 @@ enum Accident {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Harm {
+pub(crate) enum Harm {
     BitFlipped,
     SectorZeroed,
     SectorUnreadable,
@@ -101,6 +109,7 @@ impl Decay {
         let dice = Dice::new(damage.seed, "damage");
         let files = files_of(scene.victim);
         let disk = scene.victim.disk.clone();
+        scene.victim.is_damaged = true;
 
         match damage.accident {
             Accident::File(target, harm) => {
@@ -212,7 +221,8 @@ fn put_back(victim: &Machine, present: &Files, old: &Files) {
         .settings
         .iter()
         .any(|setting| setting.starts_with("process.roles=") && setting.contains("controller"));
-    let is_replaced = |path: &Path| !is_voter || !path.iter().any(|name| name == METADATA_FOLDER);
+    let is_of_quorum = |name: &OsStr| name == METADATA_FOLDER || name == ".klamm-quorum";
+    let is_replaced = |path: &Path| !is_voter || !path.iter().any(is_of_quorum);
 
     // The entries of a log directory are its files and the partitions' folders.
     for path in present.keys().filter(|path| is_replaced(path)) {
@@ -229,15 +239,39 @@ fn put_back(victim: &Machine, present: &Files, old: &Files) {
 }
 
 /// Returns a flaw that a node has stored and has not repaired, with its file.
-pub(crate) fn open_flaw(machine: &Machine) -> Option<String> {
+///
+/// A named loss counts only if `is_promised` says so of the partition's offsets. Damage may take records of which no
+/// other node has a copy yet.
+pub(crate) fn open_flaw(
+    machine: &Machine,
+    is_promised: impl Fn(&TopicPartition, Range<i64>) -> bool,
+) -> Option<String> {
     let files = files_of(machine);
-    let mut stored = Target::PartitionFile.candidates(&files).into_iter();
-    let path = stored.find(|path| path.ends_with(".klamm-suspect"))?;
-    let flaws = String::from_utf8_lossy(&files[path]);
-    Some(format!(
-        "{} of node {}: {}",
-        path.display(),
-        machine.node,
-        flaws.escape_debug()
-    ))
+    let stored = Target::PartitionFile.candidates(&files).into_iter();
+    stored
+        .filter(|path| path.ends_with(".klamm-suspect"))
+        .find_map(|path| {
+            let (partition, _) = parse_folder_name(path.parent()?.file_name()?.to_str()?)?;
+            let is_open = |line: &&str| {
+                lost_offsets(line).is_none_or(|offsets| is_promised(&partition, offsets))
+            };
+
+            // The file has a version, a line for each flaw, and a checksum.
+            let text = String::from_utf8_lossy(&files[path]);
+            let mut flaws = text
+                .lines()
+                .skip(1)
+                .filter(|line| !line.starts_with("crc32c "));
+            let flaw = flaws.find(is_open)?;
+            Some(format!(
+                "{} of node {}: {flaw}",
+                path.display(),
+                machine.node
+            ))
+        })
+}
+
+fn lost_offsets(line: &str) -> Option<Range<i64>> {
+    let mut fields = line.strip_prefix("lost ")?.split(' ');
+    Some(fields.next()?.parse().ok()?..fields.next()?.parse().ok()?)
 }

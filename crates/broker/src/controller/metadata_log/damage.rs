@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use klamm_log::ReadError;
+use klamm_log::{ReadError, ScrubPosition, StorageError};
 use klamm_metadata::snapshot::SnapshotId;
 use klamm_records::batches;
 
@@ -13,6 +13,7 @@ use super::{
 use crate::controller::stored::{
     Contents, Damage, LEDGER_FILE, Survey, is_evidence, is_same_election, keep_aside,
 };
+use crate::limits::METADATA_SCAN_BYTES;
 
 /// Why the files are to be checked at once.
 #[derive(Clone, Copy)]
@@ -67,6 +68,9 @@ impl MetadataLog {
         }
 
         // The survey uses no index.
+        if let Some(error) = self.scrub()? {
+            return damaged(error.to_string());
+        }
         if let Some(Doubt::Batches(offset)) = expected.doubt {
             match self.read(offset, READ_BYTES) {
                 Err(MetadataLogError::Read(ReadError::OffsetOutOfRange { .. })) | Ok(_) => {}
@@ -75,6 +79,20 @@ impl MetadataLog {
             }
         }
         self.check_election_state()
+    }
+
+    /// Compares the indexes with the batches. Returns what is wrong.
+    fn scrub(&self) -> Result<Option<StorageError>, MetadataLogError> {
+        let mut next = Some(ScrubPosition::default());
+        while let Some(position) = next {
+            let step = self.log().scrub(position, METADATA_SCAN_BYTES as u64);
+            match step.error {
+                Some(error) if error.is_shortage() => return Err(error.into()),
+                Some(error) => return Ok(Some(error)),
+                None => next = step.next,
+            }
+        }
+        Ok(None)
     }
 
     fn check_election_state(&self) -> Result<Option<Damage>, MetadataLogError> {
