@@ -291,10 +291,6 @@ impl File for ProcessFile {
         })
     }
 
-    fn is_cached(&self, position: u64, length: usize) -> bool {
-        self.file.is_cached(position, length)
-    }
-
     fn size(&self) -> io::Result<u64> {
         self.view.run("measure", &self.path, || self.file.size())
     }
@@ -325,7 +321,7 @@ impl File for ProcessFile {
 
     fn is_cached(&self, position: u64, length: usize) -> bool {
         let Some(reads) = &self.reads else {
-            return true;
+            return self.file.is_cached(position, length);
         };
         if self
             .view

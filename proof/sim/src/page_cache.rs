@@ -25,7 +25,7 @@ pub(crate) struct SegmentReads {
 }
 
 impl SegmentReads {
-    /// `None` for other files, and for the metadata log, which is always cached.
+    /// `None` for other files, and for the metadata log, for which a worker may wait.
     pub(crate) fn of(path: &Path) -> Option<Self> {
         let (base_offset, kind, _) = parse_file_name(path.file_name()?.to_str()?)?;
         let is_metadata = path.parent()?.ends_with("__cluster_metadata-0");
