@@ -68,7 +68,7 @@ pub(crate) struct FetchedPartition {
     pub(crate) replicated_offset: i64,
     /// For a follower, the offset below which this log has lost tombstones or markers.
     pub(crate) purged_offset: i64,
-    /// For a follower, the lost offsets that no person has accepted yet.
+    /// For a follower that gets records, the lost offsets that no person has accepted yet.
     pub(crate) losses: Vec<KlammLoss>,
     pub(crate) aborted_transactions: Option<Vec<AbortedTransaction>>,
     pub(crate) current_leader: Option<LeaderIdAndEpoch>,
@@ -268,7 +268,6 @@ impl Partition {
         if matches!(reader, Reader::Follower { .. }) {
             fetched.replicated_offset = self.replicated_offset_to_tell();
             fetched.purged_offset = log.purged_offset().min(fetched.high_watermark);
-            fetched.losses = self.losses_to_tell();
         }
         if wanted.fetch_offset < fetched.log_start_offset {
             fetched.error_code = ErrorCode::OFFSET_OUT_OF_RANGE;
@@ -388,6 +387,11 @@ impl Partition {
                 }
                 Err(error) => return self.take_error(&error.into(), offset, fetched),
             }
+        }
+
+        // Asked after the read, which may have waited for the disk while the offsets that it passes were given up.
+        if matches!(reader, Reader::Follower { .. }) && slice.data.is_some() {
+            fetched.losses = self.losses_to_tell();
         }
 
         self.hints.put(&slice);
