@@ -10,8 +10,7 @@ use klamm_layout::names::{
 use super::flaws::FLAWS_FILE;
 use super::inventory::INVENTORY_FILE;
 use super::purged::PURGED_FILE;
-use super::start_mark;
-use super::{RecoveryReport, Segments};
+use super::{RecoveryReport, Segments, snapshot_copy, start_mark};
 use crate::error::StorageError;
 use crate::files::Home;
 use crate::segment::{Segment, SegmentEnd};
@@ -26,6 +25,8 @@ pub(super) struct Listing {
     /// Base offsets of segments that have a transaction index.
     pub(super) with_aborts: BTreeSet<i64>,
     pub(super) snapshots: BTreeSet<i64>,
+    /// The offsets of the second copies of snapshots.
+    pub(super) snapshot_copies: BTreeSet<i64>,
     /// The offsets of the marks of the log's start. Only other software leaves more than one.
     pub(super) start_marks: BTreeSet<i64>,
     /// Whether it has one of Klamm's own files.
@@ -47,6 +48,10 @@ impl Listing {
         let own_files = [FLAWS_FILE, INVENTORY_FILE, PURGED_FILE];
         let mut listing = Self {
             has_own_files: names.iter().any(|name| own_files.contains(&name.as_str())),
+            snapshot_copies: names
+                .iter()
+                .filter_map(|name| snapshot_copy::parse(name))
+                .collect(),
             start_marks: names
                 .iter()
                 .filter_map(|name| start_mark::parse(name))
@@ -165,8 +170,10 @@ fn finish_swaps(
 
     // The old segments are removed before the new ones are renamed. After a crash in between, the
     // swap files are still there, and the next start finishes the job.
-    for (name, (offset, _, suffix)) in &parsed {
-        if suffix.is_empty() && (from..to).contains(offset) {
+    for (name, (offset, kind, suffix)) in &parsed {
+        // The first snapshot is of earlier batches, which may be evicted.
+        let stays = *offset == from && *kind == FileKind::Snapshot;
+        if suffix.is_empty() && (from..to).contains(offset) && !stays {
             home.remove_file(name)?;
         }
     }

@@ -34,6 +34,7 @@ mod repair;
 mod rescue;
 mod retention;
 mod scrub;
+mod snapshot_copy;
 mod snapshots;
 mod start_mark;
 mod summary;

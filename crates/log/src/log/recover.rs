@@ -82,6 +82,8 @@ impl<'a> Recovery<'a> {
         mut segments: Segments,
         listing: &Listing,
     ) -> Result<(Segments, ProducerStates), StorageError> {
+        self.snapshots
+            .adopt_copies(self.home, &listing.snapshot_copies, &segments)?;
         self.remove_orphaned_snapshots(&segments)?;
         // The indexes come first, because loading the producer state looks offsets up in them.
         self.restore_indexes(&mut segments, listing)?;

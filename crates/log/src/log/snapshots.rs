@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::io::IoSlice;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use super::{Segments, snapshot_copy};
 use crate::bounds::SNAPSHOT_BYTES_MAX;
 use crate::disk::{self, Access};
 use crate::error::{SYNC, StorageError};
@@ -26,6 +27,28 @@ impl Snapshots {
             offsets,
             ..Self::default()
         }
+    }
+
+    /// Counts the copies at segments' base offsets as snapshots, since their originals may be gone. Removes the other
+    /// copies, which a crash or other software has left.
+    pub(super) fn adopt_copies(
+        &mut self,
+        home: &Home,
+        copies: &BTreeSet<i64>,
+        segments: &Segments,
+    ) -> Result<(), StorageError> {
+        for &offset in copies {
+            if segments
+                .iter()
+                .any(|segment| segment.base_offset() == offset)
+            {
+                self.offsets.insert(offset);
+            } else {
+                home.name_changed();
+                snapshot_copy::remove(home, offset)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the offset of the newest snapshot in `above + 1..=up_to`.
@@ -65,21 +88,8 @@ impl Snapshots {
         states: &ProducerStates,
     ) -> Result<(), StorageError> {
         let offset = states.end_offset();
-        let path = path(home, offset);
-        let bytes = snapshot::write(states);
+        write_file(home, &path(home, offset), &snapshot::write(states))?;
 
-        home.on("write", &path, |disk| {
-            let file = disk.open(&path, Access::Create)?;
-            // ext4 writes a truncated file to the device as soon as it is closed.
-            if file.size()? > 0 {
-                file.set_size(0)?;
-            }
-            // A full disk must not leave half a snapshot. If it stays all the same, the next start removes it.
-            disk::write_all_at(&*file, &mut [IoSlice::new(&bytes)], 0)
-                .inspect_err(|_| drop(disk.remove(&path)))
-        })?;
-
-        home.name_changed();
         self.offsets.insert(offset);
         self.last_offset = self.last_offset.max(offset);
         self.unsynced.insert(offset);
@@ -122,6 +132,7 @@ impl Snapshots {
         self.offsets.remove(&offset);
         self.unsynced.remove(&offset);
         home.name_changed();
+        snapshot_copy::remove(home, offset)?;
         home.remove_file(&file_name(offset, FileKind::Snapshot))
     }
 
@@ -139,25 +150,61 @@ impl Snapshots {
     }
 }
 
-/// The producers in a snapshot; an error of damage if the bytes are not what was written.
+/// The producers in a snapshot, or else in its copy; an error of damage if the bytes are not what was written.
 pub(super) fn read(home: &Home, offset: i64) -> Result<Vec<ProducerState>, StorageError> {
-    let path = path(home, offset);
-    let bytes = home.on("read", &path, |disk| {
-        disk::read_file(disk, &path, SNAPSHOT_BYTES_MAX)
+    let (_, producers) = match read_file(home, &path(home, offset)) {
+        Err(error) if error.unreadable_file().is_some() => {
+            let copied = read_file(home, &snapshot_copy::path(home, offset));
+            // A lack of descriptors must not pass for the loss of both files.
+            copied.map_err(|other| if other.is_shortage() { other } else { error })?
+        }
+        read => read?,
+    };
+    Ok(producers)
+}
+
+/// Returns the bytes of a snapshot or of a copy, and the producers in them.
+pub(super) fn read_file(
+    home: &Home,
+    path: &Path,
+) -> Result<(Vec<u8>, Vec<ProducerState>), StorageError> {
+    let bytes = home.on("read", path, |disk| {
+        disk::read_file(disk, path, SNAPSHOT_BYTES_MAX)
     })?;
-    read_snapshot(&bytes).map_err(|what| StorageError::damaged("read", &path, what))
+    let producers =
+        read_snapshot(&bytes).map_err(|what| StorageError::damaged("read", path, what))?;
+    Ok((bytes, producers))
+}
+
+pub(super) fn write_file(home: &Home, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
+    home.on("write", path, |disk| {
+        let file = disk.open(path, Access::Create)?;
+        // ext4 writes a truncated file to the device as soon as it is closed.
+        if file.size()? > 0 {
+            file.set_size(0)?;
+        }
+        // A full disk must not leave half a snapshot. If it stays all the same, the next start removes it.
+        disk::write_all_at(&*file, &mut [IoSlice::new(bytes)], 0)
+            .inspect_err(|_| drop(disk.remove(path)))
+    })?;
+
+    home.name_changed();
+    Ok(())
 }
 
 pub(super) fn sync(home: &Home, offset: i64) -> Result<(), StorageError> {
-    let path = path(home, offset);
-    match home.on(SYNC, &path, |disk| {
-        disk.open(&path, Access::Write)?.sync_data()
+    sync_file(home, &path(home, offset))
+}
+
+pub(super) fn sync_file(home: &Home, path: &Path) -> Result<(), StorageError> {
+    match home.on(SYNC, path, |disk| {
+        disk.open(path, Access::Write)?.sync_data()
     }) {
         Err(e) if e.is_not_found() => Ok(()),
         other => other,
     }
 }
 
-fn path(home: &Home, offset: i64) -> PathBuf {
+pub(super) fn path(home: &Home, offset: i64) -> PathBuf {
     home.join(&file_name(offset, FileKind::Snapshot))
 }

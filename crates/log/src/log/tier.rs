@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::recover::ProducerLoader;
 use super::snapshots::{self, Snapshots};
-use super::{DeletedSegments, LockedState, Log};
+use super::{DeletedSegments, LockedState, Log, snapshot_copy};
 use crate::disk;
 use crate::error::{START_FROM_TIER, StorageError};
 use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
@@ -270,6 +270,8 @@ impl Log {
 
     /// Returns the state at the first local segment, for a copy in another log directory.
     pub(crate) fn local_start(&self) -> Result<TierStart, StorageError> {
+        // An eviction in between would take the snapshot, and the copy would begin without producers.
+        let _state = self.lock();
         let offset = self.segments.load()[0].base_offset();
         let producers = self.producers_at(offset)?.iter().cloned().collect();
         Ok(TierStart {
@@ -341,6 +343,14 @@ impl Log {
         };
         while let Some(next) = second_base_offset().filter(|next| *next <= offset) {
             self.restore_snapshot(next, seen)?;
+            match self.mend_snapshot(next) {
+                // Eviction is what frees a full disk. The next scrub or start makes the copy.
+                Err(error) if error.is_full() => {
+                    tracing::warn!("a producer snapshot has no second copy: {error}")
+                }
+                mended => drop(mended?),
+            }
+
             let mut state = self.lock();
             if !self.is_uncut(&state, seen.cuts) || !self.config.load().is_tiered {
                 break;
@@ -440,6 +450,9 @@ impl Log {
         state.snapshots.set_last_offset(-1);
         state.snapshots.take(&self.home, &state.producers)?;
         snapshots::sync(&self.home, start.offset)?;
+        if let Some(copy) = snapshot_copy::mend(&self.home, start.offset)? {
+            snapshots::sync_file(&self.home, &copy)?;
+        }
 
         {
             let mut epochs = self.epochs.write();

@@ -1,6 +1,7 @@
 //! One partition's log: what appends, reads, producers, truncation and retention do.
 
 mod appends;
+mod evicted_producers;
 mod flushes;
 mod open_files;
 mod producers;
