@@ -114,6 +114,7 @@ impl Evidence {
             self.flaws.add(flaw);
         }
 
+        self.drop_deleted_holes(listing, opening);
         self.compare_start(listing, opening);
 
         // A hole that ends at no segment was truncated since, or never came to be.
@@ -125,6 +126,18 @@ impl Evidence {
         }
         self.make_room_for_holes(home, &mut segments);
         segments
+    }
+
+    /// Drops the holes that eviction or retention has passed since the flaws were stored. Such a hole would move the
+    /// log's start back to an offset that has no producer snapshot.
+    fn drop_deleted_holes(&mut self, listing: &Listing, opening: &LogOpening) {
+        let first = listing.logs.keys().next();
+        if let Some(start) = first.filter(|_| opening.is_own && first == listing.start_marks.last())
+        {
+            self.flaws
+                .0
+                .retain(|flaw| !flaw.kind.is_hole() || flaw.offsets.end > *start);
+        }
     }
 
     /// Notes the offsets between the mark of the log's start and its first segment.

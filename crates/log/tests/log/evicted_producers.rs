@@ -205,3 +205,28 @@ fn a_copy_that_other_software_has_left_behind_is_not_believed() {
     assert_eq!(recover(&disk).producer_count(), 0);
     assert!(copies(&disk).is_empty());
 }
+
+#[test]
+fn an_evicted_hole_does_not_come_back_after_a_crash() {
+    let (disk, log) = filled();
+    log.save_inventory().unwrap();
+    log.close(true).unwrap();
+    drop(log);
+    disk.erase(&file("00000000000000000001.log")).unwrap();
+
+    let opening = LogOpening {
+        is_own: true,
+        is_contiguous: false,
+        recovery_point: 3,
+        ..with(config())
+    };
+    let (log, _) = open_simulated(&disk, opening);
+    assert_eq!(log.first_missing_offset(), Some(1));
+    log.evict(&log.local_segments(0).unwrap(), 2, 0).unwrap();
+    drop(log);
+
+    let log = recover(&disk);
+    assert_eq!(log.segment_base_offsets(), [2]);
+    assert!(!log.is_suspect());
+    assert_knows_producers(&log);
+}
