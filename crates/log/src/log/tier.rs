@@ -355,6 +355,10 @@ impl Log {
             if !self.is_uncut(&state, seen.cuts) || !self.config.load().is_tiered {
                 break;
             }
+            // The snapshots behind a gap lack its producers, and only its repair makes them again.
+            if self.first_gap().is_some_and(|gap| gap < next) {
+                break;
+            }
             // Retention has taken the first segment meanwhile.
             if second_base_offset() != Some(next) {
                 continue;

@@ -230,3 +230,22 @@ fn an_evicted_hole_does_not_come_back_after_a_crash() {
     assert!(!log.is_suspect());
     assert_knows_producers(&log);
 }
+
+#[test]
+fn an_eviction_waits_for_the_repair_of_a_gap() {
+    let (disk, log) = filled();
+    drop(log);
+    disk.erase(&file("00000000000000000001.log")).unwrap();
+    let log = recover(&disk);
+    let evict = || log.evict(&log.local_segments(0).unwrap(), 2, 0).unwrap();
+    assert_eq!(evict().count, 0);
+
+    let (_, source) = filled();
+    let hole = log.holes().remove(0);
+    let offer = source.offer(hole.offsets.clone(), 1000).unwrap();
+    log.fill(&hole, &offer, 0).unwrap();
+    assert_eq!(evict().count, 2);
+
+    drop(log);
+    assert_knows_producers(&recover(&disk));
+}
