@@ -214,6 +214,16 @@ impl Log {
         offsets: Range<i64>,
         now_ms: i64,
     ) -> Result<Vec<Flaw>, StorageError> {
+        if self.first_missing_offset().is_none() {
+            return Ok(Vec::new());
+        }
+
+        // The holes are read under this lock, or the empty batch could replace the segment of a repair.
+        let _rewriting = self.rewriting.lock();
+        if self.has_left() {
+            return self.note_lost(offsets);
+        }
+
         let is_at_end = |hole: &Hole| {
             let end = hole.offsets.end;
             end == self.log_end_offset() && offsets.start < end && end <= offsets.end
@@ -224,8 +234,6 @@ impl Log {
                 .partition_leader_epoch(self.epoch_for_offset(last_offset).unwrap_or(-1))
                 .build();
             let entry = BatchEntry::parse(0, &bytes).expect("the builder makes a valid batch");
-
-            let _rewriting = self.rewriting.lock();
             self.insert(&hole, &[(entry, &bytes)], now_ms)?;
         }
         self.note_lost(offsets)

@@ -3,6 +3,7 @@
 mod appends;
 mod evicted_producers;
 mod flushes;
+mod holes;
 mod open_files;
 mod producers;
 mod reads;

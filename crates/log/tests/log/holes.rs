@@ -1,0 +1,57 @@
+//! Missing offsets at the end of a log.
+
+use std::sync::mpsc;
+use std::time::Duration;
+
+use klamm_log::Filled;
+
+use super::*;
+
+/// Has segments at the offsets 0, 2 and 4.
+fn filled() -> (SimulatedDisk, Log) {
+    let (disk, log) = new_log(small());
+    for number in 0..5 {
+        append(&log, batch(number, &["a"])).unwrap();
+    }
+    assert_eq!(log.segment_base_offsets(), [0, 2, 4]);
+    (disk, log)
+}
+
+fn segment(base_offset: i64) -> std::path::PathBuf {
+    Path::new(DIR).join(format!("{base_offset:020}.log"))
+}
+
+fn after_crash(config: LogConfig) -> LogOpening {
+    LogOpening {
+        was_clean: false,
+        is_own: true,
+        is_contiguous: false,
+        ..with(config)
+    }
+}
+
+#[test]
+fn offsets_are_not_given_up_over_a_repair_that_is_under_way() {
+    let (_, source) = filled();
+    let (disk, _) = filled();
+    disk.erase(&segment(2)).unwrap();
+    disk.cut_short(&segment(4), 0).unwrap();
+    let interposed = InterposedDisk::new(&disk);
+    let log = Arc::new(open_on(Arc::new(interposed.clone()), after_crash(small())).0);
+    let hole = log.holes().remove(0);
+    let offer = source.offer(hole.offsets.clone(), 1000).unwrap();
+
+    let (sender, receiver) = mpsc::channel();
+    let giving_up = Arc::clone(&log);
+    interposed.during(Moment::FileSync, ".cleaned", move || {
+        let thread = std::thread::spawn(move || giving_up.give_up_offsets(0..i64::MAX, 0));
+        sender.send(thread).unwrap();
+        // The pause only makes the race likely. Any order has the same outcome.
+        std::thread::sleep(Duration::from_millis(50));
+    });
+    assert_eq!(log.fill(&hole, &offer, 0).unwrap(), Filled::Repaired(2..4));
+
+    let losses = receiver.try_recv().unwrap().join().unwrap().unwrap();
+    assert!(losses.is_empty());
+    assert_eq!(values(&log, 0).len(), 4);
+}
