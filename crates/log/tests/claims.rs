@@ -221,3 +221,29 @@ fn an_only_replica_gives_the_offsets_of_its_lost_end_to_no_new_record() {
         assert!(slice.data.is_some() && slice.end_offset == RECORDS as i64);
     }
 }
+
+#[test]
+fn an_end_that_is_lost_twice_leaves_a_segment_behind_each_hole() {
+    let disk = SimulatedDisk::seeded(1);
+    let mut dirs = formatted(&disk, &["/a"]);
+    load(&dirs, 1);
+    create(&dirs, 0);
+
+    for (base_offset, kept_bytes) in [(0, 100), (RECORDS, 0)] {
+        let replica = dirs.get(&partition(0)).unwrap();
+        for number in 0..RECORDS {
+            append(&replica, &format!("value {number}"));
+        }
+        replica.log.advance_high_watermark(i64::MAX);
+        dirs.checkpoint_high_watermarks().unwrap();
+        drop(replica);
+
+        let segment = format!("/a/topic-0/{base_offset:020}.log");
+        disk.cut_short(Path::new(&segment), kept_bytes).unwrap();
+        dirs = restarted(&disk, dirs, &["/a"]);
+        dirs.claim(&claim(0), 0).unwrap();
+    }
+
+    let log = dirs.get(&partition(0)).unwrap().log;
+    assert_eq!(log.segment_base_offsets(), [0, 10, 20]);
+}

@@ -465,8 +465,10 @@ impl Log {
         let next = self.prepare_segment(state, base_offset)?;
 
         let mut rolled = Vec::clone(&segments);
-        // An empty segment is replaced, unless it marks where missing offsets begin.
-        if active.size() == 0 && self.first_missing_offset() != Some(active.base_offset()) {
+        // An empty segment is replaced, unless it marks where missing offsets begin or end.
+        let is_needed =
+            active.base_offset() != base_offset && self.borders_hole(active.base_offset());
+        if active.size() == 0 && !is_needed {
             rolled.pop();
             if active.base_offset() != base_offset {
                 start_mark::remove(&self.home, active.base_offset())?;

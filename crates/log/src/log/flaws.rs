@@ -251,6 +251,14 @@ impl Log {
         self.first_flaw(FlawKind::is_hole)
     }
 
+    /// Whether a hole begins or ends at `offset`.
+    pub(super) fn borders_hole(&self, offset: i64) -> bool {
+        let borders = |flaw: &Flaw| (flaw.offsets.start..=flaw.offsets.end).contains(&offset);
+        self.flaws()
+            .iter()
+            .any(|flaw| flaw.kind.is_hole() && borders(flaw))
+    }
+
     /// Returns the first offset that cannot be read until it is repaired.
     pub fn first_suspect_offset(&self) -> Option<i64> {
         self.first_flaw(FlawKind::stops_reads)
@@ -322,11 +330,14 @@ impl Log {
     /// Turns the lost end of an only replica into a hole, so that new records do not get those offsets. A group that
     /// has committed them would skip the new records.
     pub(crate) fn pass_lost_end(&self, now_ms: i64) -> Result<(), StorageError> {
+        // The lock comes first, so that no append passes the lost end after it was looked at.
+        let mut state = self.lock();
         let is_short = |flaw: &Flaw| flaw.kind == FlawKind::Short;
-        let Some(short) = self.flaws().into_iter().rfind(is_short) else {
+        let short = self.flaws().into_iter().rfind(is_short);
+        let Some(short) = short.filter(|_| !state.is_closed && !self.is_failed()) else {
             return Ok(());
         };
-        let mut state = self.lock();
+
         let offsets = self.log_end_offset()..short.offsets.end;
         let hole = Flaw::new(FlawKind::Gap, offsets, short.cause);
 
