@@ -471,6 +471,7 @@ impl Log {
         if active.size() == 0 && !is_needed {
             rolled.pop();
             if active.base_offset() != base_offset {
+                self.unlist(state, active.base_offset()..i64::MAX)?;
                 start_mark::remove(&self.home, active.base_offset())?;
                 active.remove_files()?;
             }

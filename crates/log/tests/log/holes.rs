@@ -55,3 +55,32 @@ fn offsets_are_not_given_up_over_a_repair_that_is_under_way() {
     assert!(losses.is_empty());
     assert_eq!(values(&log, 0).len(), 4);
 }
+
+#[test]
+fn an_empty_segment_that_a_roll_has_replaced_is_not_missed() {
+    let (disk, log) = filled();
+    log.flush(5).unwrap();
+    log.save_inventory().unwrap();
+    drop(log);
+    disk.erase(&segment(4)).unwrap();
+    disk.cut_short(&segment(2), 0).unwrap();
+    let recover = || {
+        let compacted = LogConfig {
+            compact: true,
+            ..small()
+        };
+        open_simulated(&disk, after_crash(compacted)).0
+    };
+
+    // The leader's next batch lies beyond the offsets that one segment can have.
+    let far = 1_i64 << 32;
+    let bytes = klamm_records::BatchBuilder::new(far)
+        .partition_leader_epoch(0)
+        .build();
+    let log = recover();
+    log.append_as_follower(&bytes, i32::MAX, 0).unwrap();
+    assert_eq!(log.segment_base_offsets(), [0, far]);
+    drop(log);
+
+    assert!(!recover().is_suspect());
+}
