@@ -22,7 +22,12 @@ impl Tier {
                 remote.spans(start, lineage).next()
             });
             let Some(span) = span else {
-                partition.note_missing_in_tier(hole.offsets);
+                // The store may have the rest of the hole, as when its start has just expired there.
+                let copied = self.look(partition, |remote, lineage| {
+                    remote.first_copied_from(start, lineage)
+                });
+                let end = copied.unwrap_or(i64::MAX).min(hole.offsets.end);
+                partition.note_missing_in_tier(start..end);
                 return Ok(());
             };
 

@@ -214,6 +214,12 @@ impl RemoteLog {
         })
     }
 
+    /// Returns the first offset from `offset` on that the store has of this history.
+    pub fn first_copied_from(&self, offset: i64, lineage: Lineage<'_>) -> Option<i64> {
+        let spans = self.spans_beyond(offset, lineage);
+        spans.map(|span| span.offsets.start).min()
+    }
+
     /// Returns the part from `offset` on of each readable segment that belongs to the history.
     pub(super) fn spans_beyond<'a>(
         &'a self,

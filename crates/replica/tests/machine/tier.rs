@@ -443,3 +443,13 @@ fn a_plan_names_the_segments_that_the_store_must_have() {
         [ids[1]]
     );
 }
+
+#[test]
+fn the_store_may_have_the_rest_of_a_hole_whose_start_it_lacks() {
+    let mut topic = Topic::default();
+    topic.segment(100..200, &[(0, 100)], &[Finish]);
+    let log = leader(&[0, 200, 210], &[(0, 0)]);
+
+    let first = |offset| topic.0.log(ID).first_copied_from(offset, log.lineage());
+    assert_eq!([50, 150, 200].map(first), [Some(100), Some(150), None]);
+}
