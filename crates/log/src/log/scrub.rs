@@ -161,20 +161,29 @@ impl Log {
 
     /// Writes the checkpoint of leader epochs again if it no longer has what was written to it.
     fn restore_epochs_checkpoint(&self) {
-        let state = self.lock();
         let path = self.home.join(LEADER_EPOCH_CHECKPOINT);
-        let stored = LeaderEpochs::load(self.home.disk(), &path);
-
-        let mut epochs = self.epochs.write();
-        let is_wrong = match stored {
+        let is_wrong = || match LeaderEpochs::load(self.home.disk(), &path) {
             Ok(stored) => {
+                let epochs = self.epochs.read();
                 epochs.is_saved_below(i64::MAX)
                     && stored.unwrap_or_default().entries() != epochs.entries()
             }
             Err(error) => error.is_damage() || error.may_be_bad_sector(),
         };
+
+        // The first read is made without the log's lock, because appends would wait for the disk. Only the second
+        // one cannot meet a change of the epochs.
+        if !is_wrong() {
+            return;
+        }
+        let state = self.lock();
+        if state.is_closed || !is_wrong() {
+            return;
+        }
+
         // Kafka leaves the file of a log without epochs empty.
-        if !is_wrong || state.is_closed || epochs.entries().is_empty() {
+        let mut epochs = self.epochs.write();
+        if epochs.entries().is_empty() {
             return;
         }
 
