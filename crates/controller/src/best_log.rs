@@ -172,7 +172,9 @@ impl Controller {
         let has_returned = match (self.logs_of(broker_id), by_broker.get(&broker_id)) {
             (Some(report), _) => is_within(report.started_ms, RETURNED_MS),
             // It has registered again, and its first heartbeat is still to come.
-            (None, Some(_)) => true,
+            (None, Some(earlier)) => {
+                self.has_contact(broker_id) || is_within(Some(earlier.heard_ms), RETURNED_MS)
+            }
             (None, None) => is_within(*first_ms, UNHEARD_MS),
         };
         let is_running = self.is_active(broker_id) || self.has_contact(broker_id);
@@ -240,7 +242,8 @@ impl Logs for Controller {
         let is_given_up = |broker_id: &i32| self.is_given_up(id, partition, *broker_id);
         let needs_all = lacks_records || partition.replicas.iter().any(is_given_up);
         let is_awaited = |broker_id: &i32| match log_of(*broker_id) {
-            Some(log) => best.is_none_or(|(_, best)| is_longer(log, best)),
+            // A replica that may lead has been compared already.
+            Some(log) => !may_lead(*broker_id) && best.is_none_or(|(_, best)| is_longer(log, best)),
             None if is_given_up(broker_id) => false,
             None => needs_all || self.may_be_better(partition, *broker_id),
         };

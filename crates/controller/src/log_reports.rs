@@ -24,6 +24,7 @@ pub(crate) struct LogReports {
 #[derive(Clone, Debug)]
 pub(crate) struct BrokerLogs {
     pub(crate) broker_epoch: i64,
+    pub(crate) heard_ms: i64,
     /// `None` for Apache Kafka and for releases before 0.3.0, which report nothing.
     pub(crate) logs: Option<BTreeMap<TopicIdPartition, KlammLog>>,
     /// When this controller first heard of a broker that was starting.
@@ -49,6 +50,7 @@ impl LogReports {
 
         let report = BrokerLogs {
             broker_epoch: broker.epoch,
+            heard_ms: now_ms,
             logs: request.klamm_reports_logs.then(|| logs.collect()),
             started_ms,
         };

@@ -159,7 +159,7 @@ impl Log {
         if is_news {
             log.note_unsaved_flaws();
         }
-        log.mend_first_snapshot();
+        log.reconcile_first_snapshot();
 
         // A full disk must not keep the node from starting. The flaws are stored later.
         match log

@@ -56,7 +56,7 @@ impl Log {
             progress: None,
         });
         if number == 0 && at.progress.is_none() {
-            self.mend_first_snapshot();
+            self.reconcile_first_snapshot();
             self.remove_damaged_snapshots();
             self.restore_epochs_checkpoint();
         }

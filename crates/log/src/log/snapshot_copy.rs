@@ -35,7 +35,7 @@ pub(super) fn remove(home: &Home, offset: i64) -> Result<(), StorageError> {
 
 /// Writes a snapshot's copy from the snapshot, or the other way round. Returns the file that it has written, which
 /// is not synced. `None` if the two agree, or neither can be read.
-pub(super) fn mend(home: &Home, offset: i64) -> Result<Option<PathBuf>, StorageError> {
+pub(super) fn reconcile(home: &Home, offset: i64) -> Result<Option<PathBuf>, StorageError> {
     let original = snapshots::path(home, offset);
     let copy = path(home, offset);
 
@@ -65,13 +65,13 @@ fn intact_bytes(home: &Home, path: &Path) -> Result<Option<Vec<u8>>, StorageErro
 
 impl Log {
     /// Makes both files of the snapshot at `offset` whole and durable. Returns the one that it has written.
-    pub(super) fn mend_snapshot(&self, offset: i64) -> Result<Option<PathBuf>, StorageError> {
+    pub(super) fn reconcile_snapshot(&self, offset: i64) -> Result<Option<PathBuf>, StorageError> {
         // The lock keeps a truncation from removing the snapshot between the read and the write.
         let state = self.lock();
         if state.is_closed {
             return Ok(None);
         }
-        let Some(written) = mend(&self.home, offset)? else {
+        let Some(written) = reconcile(&self.home, offset)? else {
             return Ok(None);
         };
         drop(state);
@@ -82,13 +82,13 @@ impl Log {
     }
 
     /// Does that for the first local segment, if there are remote records before it.
-    pub(super) fn mend_first_snapshot(&self) {
+    pub(super) fn reconcile_first_snapshot(&self) {
         let offset = self.segments.load()[0].base_offset();
         if offset <= self.log_start_offset() {
             return;
         }
 
-        match self.mend_snapshot(offset) {
+        match self.reconcile_snapshot(offset) {
             Ok(None) => {}
             // A log of an earlier release has no copy yet, so this may be no news.
             Ok(Some(written)) if written == path(&self.home, offset) => {

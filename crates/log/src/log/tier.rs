@@ -343,12 +343,12 @@ impl Log {
         };
         while let Some(next) = second_base_offset().filter(|next| *next <= offset) {
             self.restore_snapshot(next, seen)?;
-            match self.mend_snapshot(next) {
+            match self.reconcile_snapshot(next) {
                 // Eviction is what frees a full disk. The next scrub or start makes the copy.
                 Err(error) if error.is_full() => {
                     tracing::warn!("a producer snapshot has no second copy: {error}")
                 }
-                mended => drop(mended?),
+                written => drop(written?),
             }
 
             let mut state = self.lock();
@@ -454,7 +454,7 @@ impl Log {
         state.snapshots.set_last_offset(-1);
         state.snapshots.take(&self.home, &state.producers)?;
         snapshots::sync(&self.home, start.offset)?;
-        if let Some(copy) = snapshot_copy::mend(&self.home, start.offset)? {
+        if let Some(copy) = snapshot_copy::reconcile(&self.home, start.offset)? {
             snapshots::sync_file(&self.home, &copy)?;
         }
 

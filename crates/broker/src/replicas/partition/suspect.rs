@@ -43,6 +43,8 @@ impl Partition {
     /// Notes that segments were replaced, and wakes the requests that have waited for them.
     pub(crate) fn note_repair(&self) {
         self.hints.clear();
+        // Tiered storage is asked again about the holes that are left.
+        self.note_missing_in_tier(0..0);
         self.wake_all();
     }
 
