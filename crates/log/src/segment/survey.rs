@@ -358,7 +358,7 @@ impl<'a> Walk<'a> {
             .filter(fits)
             .collect();
         let of_neighbours = match flipped[..] {
-            [only] if later.is_some() => Some(only),
+            [only] if earlier.is_some() && later.is_some() => Some(only),
             _ => earlier.filter(|_| earlier == later),
         };
         known.filter(fits).or(of_neighbours)

@@ -207,7 +207,14 @@ fn a_damaged_segment_is_repaired_before_it_goes_to_tiered_storage() {
 #[test]
 fn an_only_replica_is_repaired_from_tiered_storage_and_keeps_its_intact_segments() {
     let topic = ["remote.storage.enable=true", "local.retention.ms=3600000"];
-    let site = Site::start(1, &TIER, &topic);
+    let alone = [
+        (
+            "rlmm.config.remote.log.metadata.topic.replication.factor",
+            "1",
+        ),
+        ("rlmm.config.remote.log.metadata.topic.min.isr", "1"),
+    ];
+    let site = Site::start(1, &[&TIER[..], &alone].concat(), &topic);
     site.fill(0..RECORDS);
     let stored = |number| {
         let files = contents(&site.folder.path().join(CLUSTER_ID));
