@@ -133,6 +133,8 @@ pub const SHORTENED_SUFFIX: &str = ".shortened.deleted";
 pub const CLEANED_SUFFIX: &str = ".cleaned";
 /// Behind a file that compaction has finished and that replaces those it was made from.
 pub const SWAP_SUFFIX: &str = ".swap";
+/// The ending of a segment in the trash.
+pub const KEPT_SUFFIX: &str = ".kept";
 
 /// The name of the file of this kind at this offset.
 pub fn file_name(offset: i64, kind: FileKind) -> String {

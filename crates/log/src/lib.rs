@@ -44,7 +44,7 @@ pub use epochs::EpochEnd;
 pub use error::StorageError;
 pub use files::FileHandle;
 pub use files::open_files::OpenFiles;
-pub use files::trash::{KEPT_SUFFIX, REASON_FILE};
+pub use files::trash::REASON_FILE;
 pub use index::{
     AbortedTransaction, OffsetPosition, TimestampOffset, read_offset_index, read_time_index,
     read_transaction_index,
@@ -52,7 +52,7 @@ pub use index::{
 pub use journal::{Journal, Retirement, has_journal};
 pub use klamm_layout::epochs::EpochStart;
 pub use klamm_layout::names::{
-    FileKind, FolderKind, TopicPartition, file_name, folder_name, parse_file_name,
+    FileKind, FolderKind, KEPT_SUFFIX, TopicPartition, file_name, folder_name, parse_file_name,
     parse_folder_name,
 };
 pub use log::{

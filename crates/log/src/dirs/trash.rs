@@ -13,7 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klamm_layout::names::{FolderKind, TopicPartition, parse_folder_name};
+use klamm_layout::names::{FolderKind, KEPT_SUFFIX, TopicPartition, parse_folder_name};
 use klamm_protocol::Uuid;
 use parking_lot::Mutex;
 use thiserror::Error;
@@ -25,7 +25,7 @@ use crate::bounds::{REASON_BYTES_MAX, REMOVAL_RETRY_MS};
 use crate::checkpoint::{PARTITION_METADATA_FILE, PartitionMetadata};
 use crate::disk::{self, Disk};
 use crate::error::StorageError;
-use crate::files::trash::{KEPT_SUFFIX, REASON_FILE};
+use crate::files::trash::REASON_FILE;
 use crate::log::Log;
 
 /// The part of the trash that expires. Strays are only on the disk.

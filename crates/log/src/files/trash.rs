@@ -7,14 +7,13 @@ use std::io::IoSlice;
 use std::ops::Range;
 use std::path::PathBuf;
 
-use klamm_layout::names::{FileKind, FolderKind, file_name, folder_name, parse_folder_name};
+use klamm_layout::names::{
+    FileKind, FolderKind, KEPT_SUFFIX, file_name, folder_name, parse_folder_name,
+};
 
 use super::Home;
 use crate::disk::{self, Access};
 use crate::error::{KEEP_IN_TRASH, StorageError};
-
-/// The ending of a segment in the trash.
-pub const KEPT_SUFFIX: &str = ".kept";
 
 /// The file in a folder of the trash that says why its segments are there.
 pub const REASON_FILE: &str = "reason.txt";

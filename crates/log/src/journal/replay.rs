@@ -15,9 +15,8 @@ use crate::bounds::{JOURNAL_READ_BYTES_MAX, SCAN_BYTES, UNREADABLE_ATTEMPTS};
 use crate::checkpoint::PartitionMetadata;
 use crate::disk::{self, Access, Disk, File};
 use crate::error::{SYNC, StorageError};
-use crate::files::trash::KEPT_SUFFIX;
 use crate::forgiving::Forgiving;
-use klamm_layout::names::{FileKind, TopicPartition, file_name, parse_file_name};
+use klamm_layout::names::{FileKind, KEPT_SUFFIX, TopicPartition, file_name, parse_file_name};
 
 /// The end of a batch's base offset and length. The length counts the bytes from there on.
 const LENGTH_END: usize = 12;
