@@ -36,6 +36,7 @@ mod retention;
 mod scrub;
 mod sending;
 mod slice_end;
+mod snapshot_copy;
 mod snapshots;
 mod start_mark;
 mod summary;

@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use super::recover::ProducerLoader;
 use super::snapshots::{self, Snapshots};
-use super::{DeletedSegments, LockedState, Log};
+use super::{DeletedSegments, LockedState, Log, snapshot_copy};
 use crate::disk;
 use crate::error::{START_FROM_TIER, StorageError};
 use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
@@ -286,6 +286,8 @@ impl Log {
 
     /// Returns the state at the first local segment, for a copy in another log directory.
     pub(crate) fn local_start(&self) -> Result<TierStart, StorageError> {
+        // An eviction in between would take the snapshot, and the copy would begin without producers.
+        let _state = self.lock();
         let offset = self.segments.load()[0].base_offset();
         let producers = self.producers_at(offset)?.iter().cloned().collect();
         Ok(TierStart {
@@ -357,8 +359,20 @@ impl Log {
         };
         while let Some(next) = second_base_offset().filter(|next| *next <= offset) {
             self.restore_snapshot(next, seen)?;
+            match self.reconcile_snapshot(next) {
+                // Eviction is what frees a full disk. The next scrub or start makes the copy.
+                Err(error) if error.is_full() => {
+                    tracing::warn!("a producer snapshot has no second copy: {error}")
+                }
+                written => drop(written?),
+            }
+
             let mut state = self.lock();
             if !self.is_uncut(&state, seen.cuts) || !self.config.load().is_tiered {
+                break;
+            }
+            // The snapshots behind a gap lack its producers, and only its repair makes them again.
+            if self.first_gap().is_some_and(|gap| gap < next) {
                 break;
             }
             // Retention has taken the first segment meanwhile.
@@ -456,6 +470,9 @@ impl Log {
         state.snapshots.set_last_offset(-1);
         state.snapshots.take(&self.home, &state.producers)?;
         snapshots::sync(&self.home, start.offset)?;
+        if let Some(copy) = snapshot_copy::reconcile(&self.home, start.offset)? {
+            snapshots::sync_file(&self.home, &copy)?;
+        }
 
         {
             let mut epochs = self.epochs.write();

@@ -1,7 +1,9 @@
 //! One partition's log: what appends, reads, producers, truncation and retention do.
 
 mod appends;
+mod evicted_producers;
 mod flushes;
+mod holes;
 mod open_files;
 mod producers;
 mod reads;
