@@ -53,7 +53,8 @@ impl Running {
             None => Node::in_temporary_folder(settings),
         };
         node.start();
-        node.create_topic("t", &[]);
+        // The golden batches are years old, so retention could take one between its write and its read.
+        node.create_topic("t", &[("retention.ms", "-1")]);
         Self {
             node,
             _beside: beside,
