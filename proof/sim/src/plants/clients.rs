@@ -7,7 +7,7 @@ use klamm_protocol::messages::{
 };
 use klamm_protocol::{ApiKey, ErrorCode};
 
-use super::rewrite::change;
+use super::rewrite::{change, drop_first_batch};
 use super::{Plant, Plants};
 use crate::call::Call;
 use crate::check::read;
@@ -66,6 +66,16 @@ impl Plants {
                 let is_whole =
                     answer.is_some_and(|it| it.topics.iter().all(|it| !it.error_code.is_error()));
                 self.repeat_first(call, body, is_whole);
+            }
+            // The broker corrects a wrong entry of an index, so this bug is planted in its answer.
+            ApiKey::Fetch if self.strikes(Plant::IndexOffByOne, 20) => {
+                change::<FetchResponse<'_>>(body, call.version, |response| {
+                    let partitions = response
+                        .responses
+                        .iter_mut()
+                        .flat_map(|topic| &mut topic.partitions);
+                    partitions.for_each(|partition| drop_first_batch(&mut partition.records));
+                });
             }
             ApiKey::Fetch if self.is(Plant::TruncationUnnoticed) => {
                 change::<FetchResponse<'_>>(body, call.version, |response| {

@@ -5,9 +5,6 @@ use std::path::Path;
 use super::{Plant, Plants};
 use crate::journal::is_journal;
 
-/// Bytes of an entry of an offset index: relative offset and position.
-const INDEX_ENTRY_BYTES: usize = 8;
-
 impl Plants {
     pub(crate) fn swallows_write(&self, path: &Path) -> bool {
         let is_swallowed = is(path, "topic-", "log") && self.strikes(Plant::AckBeforeWrite, 10);
@@ -40,19 +37,7 @@ impl Plants {
             let half = bytes.len() / 2;
             bytes[half..].fill(0);
         }
-        if is(path, "topic-", "index") && self.is(Plant::IndexOffByOne) {
-            bytes
-                .chunks_exact_mut(INDEX_ENTRY_BYTES)
-                .for_each(offset_less_one);
-        }
     }
-}
-
-fn offset_less_one(entry: &mut [u8]) {
-    let offset = entry[..4]
-        .iter()
-        .fold(0_u32, |offset, byte| offset << 8 | u32::from(*byte));
-    entry[..4].copy_from_slice(&offset.saturating_sub(1).to_be_bytes());
 }
 
 /// A file of this kind in the folder of a partition of such a topic.
@@ -62,5 +47,5 @@ fn is(path: &Path, topic: &str, extension: &str) -> bool {
         .and_then(Path::file_name)
         .and_then(|folder| folder.to_str());
     folder.is_some_and(|folder| folder.starts_with(topic))
-        && path.extension().is_some_and(|it| it == extension)
+        && path.extension().is_some_and(|found| found == extension)
 }

@@ -106,6 +106,20 @@ pub(super) fn alter(records: &mut Option<Records<'_>>) {
     }
 }
 
+/// Removes the first batch, if another one follows it.
+pub(super) fn drop_first_batch(records: &mut Option<Records<'_>>) {
+    let Some(Records::Bytes(bytes)) = records else {
+        return;
+    };
+    let Ok(header) = BatchHeader::parse(bytes) else {
+        return;
+    };
+
+    if header.size() < bytes.len() {
+        bytes.to_mut().drain(..header.size());
+    }
+}
+
 /// Changes producer id, epoch and sequence of all batches.
 pub(super) fn change_producers(
     request: &mut messages::ProduceRequest<'_>,
