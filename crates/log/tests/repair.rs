@@ -347,6 +347,36 @@ fn a_crash_at_any_step_of_a_repair_leaves_the_copy_suspect_or_whole() {
 }
 
 #[test]
+fn a_crash_while_a_transaction_index_is_rebuilt_does_not_make_the_wrong_one_trusted() {
+    let source = Node::filled();
+    let expected = source.consume();
+
+    for operations in 0.. {
+        let node = Node::start(Node::filled().stop(true));
+        let mut indexes = files(&node.disk, ".txnindex");
+        indexes.retain(|path| node.disk.metadata(path).unwrap().size > 0);
+        node.disk.corrupt(&indexes[0], 0, &[0; 34]).unwrap();
+        node.consume();
+        assert_eq!(node.kinds(), [FlawKind::Doubted]);
+
+        node.disk.crash_after(operations);
+        let _ = node.log().inspect(0);
+        let is_done = !node.disk.is_down();
+        let disk = node.disk.clone();
+        drop(node);
+        disk.restart(Crash::Power);
+
+        let node = Node::start(disk);
+        node.consume();
+        node.repair_from(&source);
+        assert_eq!(node.consume(), expected, "{operations}");
+        if is_done {
+            break;
+        }
+    }
+}
+
+#[test]
 fn offsets_that_nobody_has_are_passed_over_only_once_they_are_named_as_lost() {
     let node = Node::filled();
     let (all, _) = node.consume();

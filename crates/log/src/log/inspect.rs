@@ -46,6 +46,13 @@ impl Log {
         let survey = segment.survey(&self.home, &around)?;
         let aborted = segment.transaction_index().entries().ok();
 
+        // The inventory is about to lose the seal that shows the index to be wrong. After a crash, only the stored
+        // doubt keeps it from being trusted.
+        if aborted.is_none() {
+            self.note_unsaved_flaws();
+            self.save_flaws()?;
+        }
+
         // Without its transaction index, the aborts of the segment are found again without the missing records.
         let kind = if aborted.is_some() {
             FlawKind::Missing

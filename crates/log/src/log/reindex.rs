@@ -38,7 +38,9 @@ impl Log {
             aborted.dedup_by_key(|entry| entry.last_offset);
             self.store_aborts(state, segment, &aborted)?;
         }
-        Ok(())
+
+        // A power loss would otherwise bring the replaced files back.
+        self.home.sync_names()
     }
 
     /// Notes that a replay passes over the holes that begin within `offsets`, and has to be repeated after their repair.
