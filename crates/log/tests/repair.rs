@@ -347,6 +347,48 @@ fn a_crash_at_any_step_of_a_repair_leaves_the_copy_suspect_or_whole() {
 }
 
 #[test]
+fn a_repaired_segment_becomes_one_file_again_and_no_crash_meanwhile_loses_a_record() {
+    let source = Node::filled();
+    let expected = source.consume();
+    let base_offsets = source.log().segment_base_offsets();
+
+    for operations in 0.. {
+        let node = Node::start(Node::filled().stop(true));
+        flip(&node.disk, &files(&node.disk, ".log")[1], 100, 1);
+        node.scrub();
+        let inspected = node.log().inspect(0).unwrap().unwrap();
+        node.repair_from(&source);
+        assert!(node.log().segment_base_offsets().len() > base_offsets.len());
+
+        node.disk.crash_after(operations);
+        let joined = node
+            .log()
+            .join_segments(inspected.holes[0].offsets.clone(), 0);
+        let is_done = !node.disk.is_down();
+        if is_done {
+            joined.unwrap();
+            assert_eq!(node.log().segment_base_offsets(), base_offsets);
+        }
+        let disk = node.disk.clone();
+        drop(node);
+        disk.restart(Crash::Power);
+
+        // The end of the repair itself is durable only with the folder's next sync.
+        let node = Node::start(disk);
+        if is_done {
+            assert_eq!(node.kinds(), []);
+        } else {
+            node.repair_from(&source);
+        }
+        assert_eq!(node.consume(), expected, "{operations}");
+        if is_done {
+            assert_eq!(verify(&node.stop(true), Path::new(FOLDER)).unwrap(), []);
+            break;
+        }
+    }
+}
+
+#[test]
 fn offsets_that_nobody_has_are_passed_over_only_once_they_are_named_as_lost() {
     let node = Node::filled();
     let (all, _) = node.consume();

@@ -63,7 +63,13 @@ impl Log {
             let replacements =
                 segment.salvage(&self.home, &survey, aborted, &self.config(), now_ms)?;
             self.keep_damaged(&segment, &survey, end_offset);
-            self.replace_segment(Some(&segment), replacements, &holes, cuts, now_ms)?
+            self.replace_segments(
+                std::slice::from_ref(&segment),
+                replacements,
+                &holes,
+                cuts,
+                now_ms,
+            )?
         };
 
         let mut state = self.lock();
@@ -147,9 +153,9 @@ impl Log {
 
     /// Puts new segments into the log, in place of `old` or between two others, and notes the `holes` that they leave.
     /// Returns false if the log has been cut or closed since it had so many `cuts`.
-    pub(super) fn replace_segment(
+    pub(super) fn replace_segments(
         &self,
-        old: Option<&Arc<Segment>>,
+        old: &[Arc<Segment>],
         replacements: Replacements,
         holes: &[Flaw],
         cuts: u64,
@@ -159,7 +165,7 @@ impl Log {
         let exclusion = self.flush.exclude();
         self.leave_journal(&exclusion)?;
         let mut state = self.lock();
-        if !self.is_uncut(&state, cuts) || old.is_some_and(|old| !self.has_segment(old)) {
+        if !self.is_uncut(&state, cuts) || old.iter().any(|old| !self.has_segment(old)) {
             return Ok(false);
         }
 
@@ -169,14 +175,14 @@ impl Log {
                 flaws.add(hole.clone());
             }
         })?;
-        if let Some(old) = old {
-            self.unlist_for_rewrite(&mut state, old.base_offset()..old.base_offset() + 1)?;
+        if let (Some(first), Some(last)) = (old.first(), old.last()) {
+            self.unlist_for_rewrite(&mut state, first.base_offset()..last.base_offset() + 1)?;
         }
 
         let _withdrawal = self.begin_withdrawal();
         let retired = replacements
             .commit(&self.home)
-            .and_then(|()| self.retire_segment(&mut state, old, now_ms));
+            .and_then(|()| self.retire_segments(&mut state, old, now_ms));
         if let Err(error) = retired {
             replacements.abandon();
             self.fail();
@@ -185,7 +191,7 @@ impl Log {
         let new = replacements.install().inspect_err(|_| self.fail())?;
 
         let mut segments = Vec::clone(&self.segments.load());
-        segments.retain(|segment| old.is_none_or(|old| old.id() != segment.id()));
+        segments.retain(|segment| old.iter().all(|old| old.id() != segment.id()));
         segments.extend(new);
         segments.sort_by_key(|segment| segment.base_offset());
         self.segments.store(Arc::new(segments));
@@ -194,25 +200,28 @@ impl Log {
         Ok(true)
     }
 
-    fn retire_segment(
+    fn retire_segments(
         &self,
         state: &mut LockedState,
-        old: Option<&Arc<Segment>>,
+        old: &[Arc<Segment>],
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        let Some(old) = old else {
-            return Ok(());
-        };
+        for segment in old {
+            // A file that waits under the same name is replaced by the rename.
+            state
+                .deletions
+                .retain(|deletion| deletion.segment.base_offset() != segment.base_offset());
+            segment.mark_deleted()?;
+            state.deletions.push(Deletion {
+                due_ms: now_ms.saturating_add(self.config.load().file_delete_delay_ms),
+                segment: Arc::clone(segment),
+            });
+        }
 
-        // A file that waits under the same name is replaced by the rename.
-        state
-            .deletions
-            .retain(|deletion| deletion.segment.base_offset() != old.base_offset());
-        old.mark_deleted()?;
-        state.deletions.push(Deletion {
-            due_ms: now_ms.saturating_add(self.config.load().file_delete_delay_ms),
-            segment: Arc::clone(old),
-        });
+        // Of several segments that become one, only the first keeps its base offset.
+        for segment in old.iter().skip(1) {
+            state.snapshots.remove(&self.home, segment.base_offset())?;
+        }
         Ok(())
     }
 }

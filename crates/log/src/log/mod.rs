@@ -22,6 +22,7 @@ mod flaws;
 mod flush;
 mod inspect;
 mod inventory;
+mod join;
 mod journaled;
 mod listing;
 mod offsets;

@@ -341,14 +341,9 @@ impl Log {
         // A segment at the hole's start is an empty one that keeps the log's start, or is from an interrupted repair.
         let old = segments
             .iter()
-            .find(|old| old.base_offset() == hole.base_offset);
-        self.replace_segment(
-            old.map(Arc::clone).as_ref(),
-            replacements,
-            &[],
-            hole.cuts,
-            now_ms,
-        )
+            .find(|old| old.base_offset() == hole.base_offset)
+            .map(Arc::clone);
+        self.replace_segments(old.as_slice(), replacements, &[], hole.cuts, now_ms)
     }
 
     /// Takes the leader epochs within `offsets` from the batches, since a recovery may have rebuilt them without.

@@ -180,6 +180,7 @@ async fn run(replicas: Arc<Replicas>) {
         let mut suspects = repairs.watched();
         suspects.retain(|partition| partition.log().is_suspect() && !partition.is_retired());
         let mut awaited = BTreeMap::new();
+        let mut repaired = Vec::new();
         let mut was_told = std::mem::take(&mut told);
         for partition in &suspects {
             let mut repair = Repair {
@@ -187,12 +188,19 @@ async fn run(replicas: Arc<Replicas>) {
                 partition,
                 told: was_told.remove(&key_of(partition)).unwrap_or_default(),
                 awaited: Vec::new(),
+                repaired: Vec::new(),
             };
             if repair.go_on().await.is_err() {
                 return tracing::debug!("no more repairs: the broker is stopping");
             }
             told.insert(key_of(partition), repair.told);
             awaited.insert(key_of(partition), repair.awaited);
+            repaired.extend(
+                repair
+                    .repaired
+                    .into_iter()
+                    .map(|offsets| (partition, offsets)),
+            );
         }
         *repairs.awaited.lock() = awaited;
         repairs.unwatch_settled();
@@ -204,6 +212,12 @@ async fn run(replicas: Arc<Replicas>) {
         {
             replicas.node().heartbeat_soon();
         }
+
+        // A join copies a whole segment, so all repairs and their news come first.
+        for (partition, offsets) in repaired {
+            join_segments(&replicas, partition, offsets).await;
+        }
+
         if suspects.is_empty() {
             repairs.woken.notified().await;
         } else {
@@ -213,6 +227,34 @@ async fn run(replicas: Arc<Replicas>) {
             )
             .await;
         }
+    }
+}
+
+/// Makes one file again of the segments around repaired offsets. The log is whole without that, so it is tried once.
+async fn join_segments(replicas: &Replicas, partition: &Arc<Partition>, offsets: Range<i64>) {
+    let environment = replicas.node().environment();
+    let log = Arc::clone(&partition.log());
+    let now_ms = environment.clock.now_ms();
+    let joining = log.clone();
+    let outcome = environment
+        .blocking(move || joining.join_segments(offsets, now_ms))
+        .await;
+    partition.check_log();
+
+    if let Ok(Err(error)) = outcome {
+        tracing::warn!(
+            "{}: its repaired segments are not joined: {error}",
+            partition.name()
+        );
+        note_error(replicas, &log, &error);
+    }
+}
+
+fn note_error(replicas: &Replicas, log: &Arc<Log>, error: &StorageError) {
+    if log.is_failed() {
+        replicas.log_dirs().give_up(log, error);
+    } else {
+        replicas.log_dirs().note_error(error);
     }
 }
 
@@ -226,6 +268,8 @@ struct Repair<'a> {
     /// The texts of the events so far. An attempt is repeated each second, and says only what is new.
     told: Vec<String>,
     awaited: Vec<i32>,
+    /// The offsets that this attempt has fetched.
+    repaired: Vec<Range<i64>>,
 }
 
 impl Repair<'_> {
@@ -263,6 +307,10 @@ impl Repair<'_> {
             Outcome::Repaired { offsets, source } => {
                 let source = format!("broker {source}");
                 tell_of_repair(self.replicas, self.partition, &offsets, &source);
+                match self.repaired.last_mut() {
+                    Some(last) if last.end == offsets.start => last.end = offsets.end,
+                    _ => self.repaired.push(offsets),
+                }
                 Ok(true)
             }
             Outcome::Lost(offsets) => {
@@ -353,11 +401,7 @@ impl Repair<'_> {
         match outcome.map_err(|_| Stopping)? {
             Ok(done) => Ok(Some(done)),
             Err(error) => {
-                if log.is_failed() {
-                    self.replicas.log_dirs().give_up(&log, &error);
-                } else {
-                    self.replicas.log_dirs().note_error(&error);
-                }
+                note_error(self.replicas, &log, &error);
                 self.tell_once(true, format!("its repair is tried again: {error}"));
                 Ok(None)
             }
