@@ -123,7 +123,61 @@ impl Log {
         // The batches are at least as compacted as the log was before the read, and at most as purged as it is now.
         offer.compacted_to = self.compacted_before(segment);
         offer.purged_offset = self.purged_offset();
+        // The losses are looked up after the read, which may have passed offsets that were given up meanwhile.
+        self.end_at_loss(&mut offer, offsets.start);
         Ok(offer)
+    }
+
+    /// Ends an offer at the first lost offset that it has no record for. The other replica would take that offset for
+    /// one that compaction has removed, and neither ask a third replica nor name a loss.
+    fn end_at_loss(&self, offer: &mut Offer, start_offset: i64) {
+        let mut length = 0;
+        let mut next_offset = start_offset;
+        let mut lost = None;
+        for batch in any_batches(&offer.batches).map_while(Result::ok) {
+            let Ok(entry) = BatchEntry::parse(0, batch.bytes()) else {
+                break;
+            };
+            // The empty batch that ends a loss stands for no record.
+            let is_empty = entry.header.is_some_and(|header| header.count == 0);
+            let gap_end = if is_empty && entry.base_offset == entry.last_offset {
+                entry.next_offset()
+            } else {
+                entry.base_offset
+            };
+            lost = self.first_lost_in(next_offset..gap_end);
+            if lost.is_some() {
+                break;
+            }
+            length += batch.bytes().len();
+            next_offset = entry.next_offset();
+        }
+        let Some(lost) = lost.or_else(|| self.first_lost_in(next_offset..offer.end_offset)) else {
+            return;
+        };
+
+        // Only compaction can account for offsets between the start and the loss that no batch has.
+        let is_compacted = self.config.load().compact || offer.compacted_to > start_offset;
+        offer.batches.truncate(length);
+        offer.is_lacking = length == 0 && (lost.start == start_offset || !is_compacted);
+        offer.end_offset = if offer.is_lacking {
+            lost.end
+        } else {
+            lost.start
+        };
+    }
+
+    /// Returns the first of these offsets that belong to a loss, accepted or not.
+    fn first_lost_in(&self, offsets: Range<i64>) -> Option<Range<i64>> {
+        if offsets.is_empty() {
+            return None;
+        }
+
+        let flaws = self.flaws().into_iter();
+        flaws
+            .filter(|flaw| matches!(flaw.kind, FlawKind::Lost | FlawKind::Accepted))
+            .map(|loss| loss.offsets.start.max(offsets.start)..loss.offsets.end.min(offsets.end))
+            .find(|lost| !lost.is_empty())
     }
 
     /// Returns the offset up to which the log is compacted, if `segment` is still part of it.

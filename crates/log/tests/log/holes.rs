@@ -30,6 +30,36 @@ fn after_crash(config: LogConfig) -> LogOpening {
     }
 }
 
+/// Lacks the offsets 2 and 3, and ends behind them.
+fn ending_in_hole() -> Log {
+    let (disk, _) = filled();
+    disk.erase(&segment(2)).unwrap();
+    disk.cut_short(&segment(4), 0).unwrap();
+    open_simulated(&disk, after_crash(small())).0
+}
+
+#[test]
+fn the_loss_of_another_replica_is_not_taken_for_compaction() {
+    let source = ending_in_hole();
+    source.give_up_offsets(0..i64::MAX, 0).unwrap();
+    source.inherit_loss(2..4, "a test");
+    let log = ending_in_hole();
+    let compacted = Arc::new(LogConfig {
+        compact: true,
+        ..small()
+    });
+    source.set_config(Arc::clone(&compacted));
+    log.set_config(compacted);
+
+    let hole = log.holes().remove(0);
+    let offer = source.offer(hole.offsets.clone(), 1000).unwrap();
+    assert_eq!(log.fill(&hole, &offer, 0).unwrap(), Filled::Lacking(4));
+    assert!(log.is_suspect());
+
+    // The empty batch at the end of the loss repairs nothing either.
+    assert!(source.offer(3..4, 1000).unwrap().is_lacking);
+}
+
 #[test]
 fn offsets_are_not_given_up_over_a_repair_that_is_under_way() {
     let (_, source) = filled();
