@@ -132,7 +132,7 @@ fn cluster(brokers: &[i32]) -> MetadataImage {
         .0
 }
 
-fn append(log: &Log, values: i64) {
+pub(crate) fn append(log: &Log, values: i64) {
     log.append_as_leader(&[batch(values)], LeaderAppend::client(5, 0))
         .unwrap();
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use klamm_log::FileSlice;
+use klamm_log::{FileSlice, Flaw, FlawKind};
 use klamm_replica::relay::Span;
 use klamm_replica::relay::section::{self, Head};
 
@@ -70,8 +70,8 @@ impl Piece {
     }
 }
 
-/// Finds the batches of a tail, in pieces of at most `bytes_max`. They end early if the log cannot be read, which a
-/// follower's Fetch then reports.
+/// Finds the batches of a tail, in pieces of at most `bytes_max`. They end early if the log cannot be read or has a
+/// loss, which a follower's Fetch then reports.
 pub(super) fn pieces(tail: &Tail, bytes_max: usize) -> Vec<Piece> {
     let log = tail.partition.log();
     let Span {
@@ -87,6 +87,16 @@ pub(super) fn pieces(tail: &Tail, bytes_max: usize) -> Vec<Piece> {
             break;
         };
         let Some(batches) = slice.data else { break };
+        // A section cannot name a loss. The flaws are read last, since a read passes over offsets that were just lost.
+        let passes = |flaw: &Flaw| {
+            flaw.kind == FlawKind::Lost
+                && flaw.offsets.start < slice.end_offset
+                && start_offset < flaw.offsets.end
+        };
+        if log.flaws().iter().any(passes) {
+            break;
+        }
+
         let previous_epoch = log.epoch_for_offset(start_offset - 1).unwrap_or(-1);
         pieces.push(Piece {
             partition: tail.partition.clone(),
@@ -158,4 +168,31 @@ fn read_one(pieces: &[Piece]) -> io::Result<Object> {
         object.sections.insert(follower_id, section);
     }
     Ok(object)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replicas::partition::tests::{append, partition};
+
+    #[test]
+    fn the_records_from_a_loss_on_are_left_to_a_fetch() {
+        let partition = partition("t");
+        for _ in 0..3 {
+            append(&partition.log(), 1);
+        }
+        let tail = Tail {
+            span: Span {
+                key: key_of(&partition),
+                leader_epoch: 5,
+                offsets: 0..3,
+            },
+            partition,
+            followers: Arc::from([2]),
+        };
+        assert_eq!(pieces(&tail, 1).len(), 3);
+
+        tail.partition.log().inherit_loss(1..2, "a test");
+        assert_eq!(pieces(&tail, 1).len(), 1);
+    }
 }
