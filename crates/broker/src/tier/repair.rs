@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use klamm_log::remote::{SegmentReader, StoreError};
 use klamm_log::{Filled, Hole, Offer};
+use klamm_records::{AnyBatch, any_batches};
 use klamm_replica::tier::Span;
 
 use super::{Tier, TierError};
@@ -14,47 +15,64 @@ use crate::replicas::partition::Partition;
 use crate::replicas::repair;
 
 impl Tier {
-    /// Repairs from the first hole on, until the store lacks some offsets. The catalog must be current.
+    /// Repairs each hole from its start on, until the store lacks some offsets. The catalog must be current.
     pub(super) async fn repair(&self, partition: &Partition) -> Result<(), TierError> {
-        while let Some(hole) = partition.log().holes().into_iter().next() {
-            let start = hole.offsets.start;
-            let span = self.look(partition, |remote, lineage| {
-                remote.spans(start, lineage).next()
-            });
-            let Some(span) = span else {
-                // The store may have the rest of the hole, as when its start has just expired there.
-                let copied = self.look(partition, |remote, lineage| {
-                    remote.first_copied_from(start, lineage)
-                });
-                let end = copied.unwrap_or(i64::MAX).min(hole.offsets.end);
-                partition.note_missing_in_tier(start..end);
+        let mut missing = Vec::new();
+        let mut passed_to = i64::MIN;
+        loop {
+            let holes = partition.log().holes();
+            let Some(hole) = holes.into_iter().find(|hole| hole.offsets.end > passed_to) else {
                 return Ok(());
             };
 
-            let offsets = start..span.offsets.end.min(hole.offsets.end);
-            if !self.fill(partition, hole, &span).await? {
-                partition.note_missing_in_tier(offsets);
-                return Ok(());
+            // A later hole may be filled while an earlier one waits for a replica that is down.
+            let offsets = hole.offsets.clone();
+            if let Some(end_offset) = self.repair_start(partition, hole).await? {
+                missing.push(offsets.start..end_offset.min(offsets.end));
+                passed_to = offsets.end;
             }
+            // Each repair makes the partition forget these.
+            partition.note_missing_in_tier(missing.clone());
         }
-        Ok(())
     }
 
-    /// Returns false if the store's copy is of no use for the start of the hole.
+    /// Fills the start of a hole. If the store cannot, returns the offset up to which it lacks the records.
+    async fn repair_start(
+        &self,
+        partition: &Partition,
+        hole: Hole,
+    ) -> Result<Option<i64>, TierError> {
+        let start = hole.offsets.start;
+        let span = self.look(partition, |remote, lineage| {
+            remote.spans(start, lineage).next()
+        });
+        let Some(span) = span else {
+            // The store may have the rest of the hole, as when its start has just expired there.
+            let copied = self.look(partition, |remote, lineage| {
+                remote.first_copied_from(start, lineage)
+            });
+            return Ok(Some(copied.unwrap_or(i64::MAX)));
+        };
+
+        let lacking_to = self.fill(partition, hole, &span).await?;
+        Ok(lacking_to.map(|end_offset| end_offset.min(span.offsets.end)))
+    }
+
+    /// Does that from one span. The offset that it returns may lie behind the span.
     async fn fill(
         &self,
         partition: &Partition,
         hole: Hole,
         span: &Span,
-    ) -> Result<bool, TierError> {
+    ) -> Result<Option<i64>, TierError> {
         // An empty mount point has no objects either.
         self.recognize_store().await?;
         let offer = match self.offer(partition, &hole, span).await {
             Ok(Some(offer)) => offer,
-            Ok(None) => return Ok(false),
+            Ok(None) => return Ok(Some(span.offsets.end)),
             Err(error @ (StoreError::Missing(_) | StoreError::Damaged { .. })) => {
                 tracing::warn!("{}: {error}", partition.name());
-                return Ok(false);
+                return Ok(Some(span.offsets.end));
             }
             Err(error) => return Err(error.into()),
         };
@@ -68,14 +86,15 @@ impl Tier {
         match filled? {
             Filled::Repaired(offsets) => {
                 repair::tell_of_repair(&self.replicas, partition, &offsets, "tiered storage");
-                Ok(true)
+                Ok(None)
             }
             Filled::Outdated => Err(TierError::Outdated),
-            Filled::Lacking(_) | Filled::Diverged | Filled::Unsafe => Ok(false),
+            Filled::Lacking(end_offset) => Ok(Some(end_offset)),
+            Filled::Diverged | Filled::Unsafe => Ok(Some(span.offsets.end)),
         }
     }
 
-    /// Returns the store's first batches of a hole. `None` if it has none, or they are damaged.
+    /// Returns the store's first batches of a hole, up to a damaged one. `None` if it has none.
     async fn offer(
         &self,
         partition: &Partition,
@@ -89,23 +108,46 @@ impl Tier {
             return Ok(None);
         };
 
-        let batches = found.pieces.concat();
-        let is_intact = klamm_records::any_batches(&batches)
-            .all(|batch| batch.is_ok_and(|batch| batch.check_crc().is_ok()));
-        if !is_intact {
-            return Ok(None);
+        let mut batches = found.pieces.concat();
+        let mut length = 0;
+        let mut end_offset = hole.offsets.start;
+        for batch in any_batches(&batches)
+            .map_while(Result::ok)
+            .take_while(is_intact)
+        {
+            length += batch.bytes().len();
+            end_offset = batch.last_offset() + 1;
         }
+
+        if length == 0 {
+            // The damage may be in the batch's own last offset, so the next intact batch says where it ends.
+            let next = any_batches(&batches).map_while(Result::ok).find(is_intact);
+            let lacking_to = match next {
+                Some(AnyBatch::V2(batch)) => batch.header().base_offset.min(found.end_offset),
+                _ => found.end_offset,
+            };
+            return Ok(Some(Offer {
+                is_lacking: true,
+                end_offset: lacking_to.max(hole.offsets.start + 1),
+                ..Offer::default()
+            }));
+        }
+        batches.truncate(length);
 
         // A span is of this log's history, and has only committed records.
         let log = partition.log();
         let witness_offset = hole.offsets.end.min(log.log_end_offset() - 1);
         Ok(Some(Offer {
             batches,
-            end_offset: found.end_offset,
+            end_offset,
             witness_offset,
             witness_epoch: log.epoch_for_offset(witness_offset).unwrap_or(-1),
-            high_watermark: found.end_offset,
+            high_watermark: end_offset,
             ..Offer::default()
         }))
     }
+}
+
+fn is_intact(batch: &AnyBatch<'_>) -> bool {
+    batch.check_crc().is_ok()
 }

@@ -81,8 +81,8 @@ pub(crate) struct Partition {
     gap_policy: Mutex<GapPolicy>,
     /// The leader epoch in which its coordinator could not be loaded, and why.
     load_failure: Mutex<Option<(i32, String)>>,
-    /// The offsets at the start of a hole of which tiered storage has no usable copy.
-    missing_in_tier: Mutex<Range<i64>>,
+    /// The offsets at the start of each hole of which tiered storage has no usable copy.
+    missing_in_tier: Mutex<Vec<Range<i64>>>,
     /// The leader epoch in which an exact mirror last truncated the log.
     truncated_in_epoch: AtomicI32,
     /// The bytes that mirrors have appended since the partition was opened.

@@ -44,7 +44,7 @@ impl Partition {
     pub(crate) fn note_repair(&self) {
         self.hints.clear();
         // Tiered storage is asked again about the holes that are left.
-        self.note_missing_in_tier(0..0);
+        self.note_missing_in_tier(Vec::new());
         self.wake_all();
     }
 
@@ -86,9 +86,9 @@ impl Partition {
         has_any
     }
 
-    /// Notes that tiered storage has no usable copy of these offsets, with which a hole begins.
-    pub(crate) fn note_missing_in_tier(&self, offsets: Range<i64>) {
-        *self.missing_in_tier.lock() = offsets;
+    /// Notes that tiered storage has no usable copy of these ranges. A hole begins with each.
+    pub(crate) fn note_missing_in_tier(&self, ranges: Vec<Range<i64>>) {
+        *self.missing_in_tier.lock() = ranges;
     }
 
     /// Returns the offset up to which tiered storage lacks the records from `offset` on. `None` while it may have them.
@@ -97,6 +97,7 @@ impl Partition {
             return Some(i64::MAX);
         }
         let missing = self.missing_in_tier.lock();
-        missing.contains(&offset).then_some(missing.end)
+        let found = missing.iter().find(|range| range.contains(&offset));
+        found.map(|range| range.end)
     }
 }

@@ -22,6 +22,15 @@ const TIER: [(&str, &str); 8] = [
     ("rlmm.config.remote.log.metadata.topic.num.partitions", "1"),
 ];
 
+/// The further settings of tiered storage that need only one broker.
+const TIER_ALONE: [(&str, &str); 2] = [
+    (
+        "rlmm.config.remote.log.metadata.topic.replication.factor",
+        "1",
+    ),
+    ("rlmm.config.remote.log.metadata.topic.min.isr", "1"),
+];
+
 #[test]
 fn aborted_records_stay_hidden_after_all_indexes_are_removed() {
     let mut site = Site::start(1, &[], &[]);
@@ -207,14 +216,7 @@ fn a_damaged_segment_is_repaired_before_it_goes_to_tiered_storage() {
 #[test]
 fn an_only_replica_is_repaired_from_tiered_storage_and_keeps_its_intact_segments() {
     let topic = ["remote.storage.enable=true", "local.retention.ms=3600000"];
-    let alone = [
-        (
-            "rlmm.config.remote.log.metadata.topic.replication.factor",
-            "1",
-        ),
-        ("rlmm.config.remote.log.metadata.topic.min.isr", "1"),
-    ];
-    let site = Site::start(1, &[&TIER[..], &alone].concat(), &topic);
+    let site = Site::start(1, &[&TIER[..], &TIER_ALONE].concat(), &topic);
     site.fill(0..RECORDS);
     let stored = |number| {
         let files = contents(&site.folder.path().join(CLUSTER_ID));
@@ -240,6 +242,36 @@ fn an_only_replica_is_repaired_from_tiered_storage_and_keeps_its_intact_segments
     site.damage_record(1, 5);
     site.klamm(&["cluster", "scrub"]);
     site.until_health_names(&["loss:", "offsets 5 to 5"]);
+}
+
+#[test]
+fn a_damaged_batch_in_tiered_storage_loses_no_other_batch() {
+    let topic = ["remote.storage.enable=true", "local.retention.ms=3600000"];
+    let site = Site::start(1, &[&TIER[..], &TIER_ALONE].concat(), &topic);
+    site.fill(0..RECORDS);
+    let stored = |number| {
+        let files = contents(&site.folder.path().join(CLUSTER_ID));
+        files.into_keys().find(|file| has_record(file, number))
+    };
+    until("the second segment is in the store", || {
+        stored(80).is_some()
+    });
+
+    flip_bit(&stored(5).unwrap(), "record 000005");
+    for number in [4, 5, 6, 20] {
+        site.damage_record(1, number);
+    }
+    site.klamm(&["cluster", "scrub"]);
+
+    site.until_health_names(&["loss:", "offsets 5 to 5"]);
+    for number in [4, 6, 20] {
+        let text = format!("offsets {number} to {number} are repaired from tiered storage");
+        until("the intact batch is repaired", || {
+            site.out(&["cluster", "events", "--kind", "repair"])
+                .contains(&text)
+        });
+    }
+    site.assert_serves((0..RECORDS).filter(|number| *number != 5));
 }
 
 #[test]
