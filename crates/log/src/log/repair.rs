@@ -75,7 +75,11 @@ impl Log {
         if flaws.iter().any(|flaw| flaw.kind == FlawKind::Doubted) {
             return Vec::new();
         }
+        self.holes_among(flaws, cuts)
+    }
 
+    /// Returns the holes among `flaws`, which were read after the log had so many `cuts`.
+    fn holes_among(&self, flaws: Vec<Flaw>, cuts: u64) -> Vec<Hole> {
         let holes = flaws.into_iter().filter(|flaw| flaw.kind.is_hole());
         holes
             .map(|flaw| Hole {
@@ -282,7 +286,10 @@ impl Log {
             let end = hole.offsets.end;
             end == self.log_end_offset() && offsets.start < end && end <= offsets.end
         };
-        if let Some(hole) = self.holes().pop().filter(is_at_end) {
+        // A person may give offsets up while a doubt is open. Its inspection moves no hole's end.
+        let cuts = self.cuts.load(Ordering::Acquire);
+        let last_hole = self.holes_among(self.flaws(), cuts).pop();
+        if let Some(hole) = last_hole.filter(is_at_end) {
             let last_offset = hole.offsets.end - 1;
             let bytes = BatchBuilder::new(last_offset)
                 .partition_leader_epoch(self.epoch_for_offset(last_offset).unwrap_or(-1))

@@ -61,6 +61,18 @@ fn the_loss_of_another_replica_is_not_taken_for_compaction() {
 }
 
 #[test]
+fn an_end_that_is_given_up_during_a_doubt_gets_its_empty_batch() {
+    let log = ending_in_hole();
+    log.doubt(0, "a test");
+    log.give_up_offsets(0..i64::MAX, 0).unwrap();
+    while log.inspect(0).unwrap().is_some() {}
+
+    let slice = log.read(3, i64::MAX, 1000, true, None).unwrap();
+    assert!(slice.data.is_some());
+    assert_eq!(slice.end_offset, 4);
+}
+
+#[test]
 fn offsets_are_not_given_up_over_a_repair_that_is_under_way() {
     let (_, source) = filled();
     let (disk, _) = filled();
