@@ -26,6 +26,10 @@ impl Log {
         }
 
         let _rewriting = self.rewriting.lock();
+        if self.has_left() {
+            return Ok(());
+        }
+
         let cuts = self.cuts.load(Ordering::Acquire);
         let segments = self.segments.load_full();
         let closed_count = segments.len() - 1;
