@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::support::dirs::{formatted, partition};
 use crate::support::interposed::{InterposedDisk, Moment};
 use crate::support::{
-    DIR, batch, marker, open_on, open_simulated, opening, read_all, simulated, sync_folders,
+    DIR, batch, marker, open_simulated, opening, read_all, simulated, sync_folders,
 };
 use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Disk};
@@ -457,28 +457,22 @@ fn an_uncleanable_log_is_tried_again_later_or_once_the_damage_is_deleted() {
 /// before the value that it deletes.
 #[test]
 fn what_comes_in_place_of_what_was_cut_meanwhile_is_not_compacted() {
-    let disk = simulated(1);
-    sync_folders(&disk);
-    let interposed = InterposedDisk::new(&disk);
-    let opening = LogOpening {
-        config: Arc::new(config()),
-        ..opening(DIR)
-    };
-    let log = Arc::new(open_on(Arc::new(interposed.clone()), opening).0);
+    let (_, log) = new_log(config());
     put(&log, &[("a", Some("1"))]);
     put(&log, &[("b", Some("1"))]);
     roll(&log);
-    let cut = log.clone();
+
+    // So small a round calls its throttle only once, when all segments are done.
     let remaining = 1;
-    interposed.during(Moment::Removal, ".log.cleaned", move || {
-        cut.truncate_to(remaining, 0).unwrap();
-    });
-    let cleanable = log.cleanable(0).unwrap();
+    let cut = |_| {
+        log.truncate_to(remaining, 0).unwrap();
+        Pace::GoOn
+    };
     assert!(matches!(
-        log.compact(&cleanable, MAP_BYTES, 0),
+        compact_throttled(&log, &cut),
         Err(CompactionError::Interrupted)
     ));
-    assert!(interposed.is_done());
+    assert_eq!(log.log_end_offset(), remaining);
     assert!(log.compacted_to() <= remaining, "{}", log.compacted_to());
     assert!(!log.is_uncleanable());
 }
