@@ -7,13 +7,13 @@ use std::sync::Arc;
 use klamm_log::disk::simulated::{Crash, SimulatedDisk};
 use klamm_log::disk::{self, Access, Disk};
 use klamm_log::{
-    AbortedTransaction, Filled, FlawKind, LeaderAppend, Loading, Log, LogConfig, LogDirs,
+    AbortedTransaction, Claim, Filled, FlawKind, LeaderAppend, Loading, Log, LogConfig, LogDirs,
     ReadError, ScrubPosition, TopicPartition, verify,
 };
 use klamm_protocol::Uuid;
 use klamm_random::Random;
 
-use crate::support::dirs::{formatted, metadata, partition};
+use crate::support::dirs::{claim, formatted, metadata, partition};
 use crate::support::{batch, marker, read_all, transactional};
 
 const FOLDER: &str = "/data/topic-0";
@@ -353,6 +353,8 @@ fn a_crash_while_a_transaction_index_is_rebuilt_does_not_make_the_wrong_one_trus
 
     for operations in 0.. {
         let node = Node::start(Node::filled().stop(true));
+        // The inventory is left to the kernel's write-back, which comes long before a disk decays.
+        node.disk.sync_volume(Path::new(FOLDER)).unwrap();
         let mut indexes = files(&node.disk, ".txnindex");
         indexes.retain(|path| node.disk.metadata(path).unwrap().size > 0);
         node.disk.corrupt(&indexes[0], 0, &[0; 34]).unwrap();
@@ -483,6 +485,48 @@ fn a_copy_whose_folder_is_gone_is_short_until_it_has_fetched_its_records_again()
 
     node.repair_from(&source);
     assert!(!node.log().is_suspect());
+}
+
+#[test]
+fn records_that_a_truncation_has_cut_are_not_missed_after_a_crash() {
+    let node = Node::filled();
+    let log = node.log();
+    let batch_start = log.segment_base_offsets()[2];
+    node.dirs.lower_high_watermark(&log, batch_start);
+    log.truncate_to(batch_start, 0).unwrap();
+    node.dirs.checkpoint_cut(&log).unwrap();
+    drop(log);
+
+    let node = Node::start(node.stop(false));
+    assert_eq!(node.log().log_end_offset(), batch_start);
+    assert_eq!(node.kinds(), []);
+}
+
+#[test]
+fn a_lost_end_is_passed_over_unless_a_mirror_fills_it_again() {
+    for is_mirrored in [false, true] {
+        let node = Node::filled();
+        let end_offset = node.log().log_end_offset();
+        let last_base_offset = *node.log().segment_base_offsets().last().unwrap();
+        let disk = node.stop(true);
+        disk.cut_short(files(&disk, ".log").last().unwrap(), 0)
+            .unwrap();
+
+        let node = Node::start(disk);
+        let claim = Claim {
+            topic_id: Uuid::from_u128(7),
+            is_mirrored,
+            config: config(),
+            ..claim(0)
+        };
+        let log = node.dirs.claim(&claim, 0).unwrap().log;
+        let expected = if is_mirrored {
+            last_base_offset
+        } else {
+            end_offset
+        };
+        assert_eq!(log.log_end_offset(), expected);
+    }
 }
 
 #[test]

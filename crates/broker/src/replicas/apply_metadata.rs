@@ -660,11 +660,13 @@ fn open_all(
 }
 
 fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateError> {
+    let mirror = wanted.settings.mirror.as_ref();
     let claim = Claim {
         partition: name_of(&wanted.name, wanted.id.partition),
         topic_id: wanted.id.topic_id,
         directory: Some(wanted.directory).filter(|id| !is_left_to_us(dirs, *id)),
         is_alone: wanted.is_alone,
+        is_mirrored: mirror.is_some_and(|state| state.role.is_mirrored()),
         config: wanted.settings.log.clone(),
     };
     dirs.claim(&claim, now_ms)

@@ -90,6 +90,23 @@ impl Checkpoint {
         }
     }
 
+    /// Lowers one log's entry. Writes only where it is higher.
+    pub(super) fn lower(
+        &mut self,
+        disk: &dyn Disk,
+        partition: &TopicPartition,
+        offset: i64,
+    ) -> Result<(), StorageError> {
+        let known = self.read(disk)?;
+        if known.get(partition) <= Some(offset) {
+            return Ok(());
+        }
+
+        let mut lowered = OffsetTable::clone(&known);
+        lowered.insert(&partition.topic, partition.partition, offset);
+        self.write(disk, lowered)
+    }
+
     /// Removes the file for good, which needs no room.
     fn remove(&mut self, disk: &dyn Disk) -> io::Result<()> {
         self.content = None;
@@ -137,23 +154,6 @@ impl Checkpoints {
     /// Whether the file of log starts is known to have an entry for this log.
     pub(super) fn has_log_start(&self, name: &TopicPartition) -> bool {
         self.log_starts.says(name, |offset| offset.is_some())
-    }
-
-    /// Lowers one log's recovery point. Writes only where it is higher.
-    pub(super) fn lower_recovery_point(
-        &mut self,
-        disk: &dyn Disk,
-        partition: &TopicPartition,
-        offset: i64,
-    ) -> Result<(), StorageError> {
-        let known = self.recovery_points.read(disk)?;
-        if known.get(partition) <= Some(offset) {
-            return Ok(());
-        }
-
-        let mut lowered = OffsetTable::clone(&known);
-        lowered.insert(&partition.topic, partition.partition, offset);
-        self.recovery_points.write(disk, lowered)
     }
 
     /// Whether the checkpoints are still true of a log that was truncated. They mostly are: a follower drops

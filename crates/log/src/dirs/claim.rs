@@ -34,6 +34,8 @@ pub struct Claim {
     pub directory: Option<Uuid>,
     /// Whether no other broker has a replica.
     pub is_alone: bool,
+    /// Whether a mirror or a restore writes it, and so copies the records again that its end has lost.
+    pub is_mirrored: bool,
     /// The settings of its log.
     pub config: Arc<LogConfig>,
 }
@@ -84,7 +86,7 @@ impl LogDirs {
         {
             tracing::error!("cannot write the topic id: {error}");
         }
-        if claim.is_alone && replica.log.is_short() {
+        if claim.is_alone && !claim.is_mirrored && replica.log.is_short() {
             if let Err(error) = replica.log.pass_lost_end(now_ms) {
                 tracing::warn!("{partition}: new records get the offsets of lost ones: {error}");
             }

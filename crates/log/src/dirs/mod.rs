@@ -531,7 +531,7 @@ impl LogDirs {
         }
         log.folder_is_new();
         // A log that was cut right before a crash may end before what its checkpoint says is on the device.
-        directory.checkpoints().lower_recovery_point(
+        directory.checkpoints().recovery_points.lower(
             &*self.disk,
             partition,
             log.log_end_offset(),

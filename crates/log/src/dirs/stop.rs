@@ -95,6 +95,31 @@ impl LogDirs {
         }
     }
 
+    /// Lowers a log's checkpointed high watermark, for a truncation below it. A start after a crash would otherwise
+    /// take the cut records for lost ones.
+    ///
+    /// The truncation goes on after an error, since it may be what makes room on a full disk.
+    pub fn lower_high_watermark(&self, log: &Log, offset: i64) {
+        let dir = log.dir();
+        let name = dir
+            .file_name()
+            .and_then(|name| TopicPartition::parse(name.to_str()?));
+        let directory = self
+            .online()
+            .find(|directory| dir.starts_with(directory.path()));
+        let Some((directory, name)) = directory.zip(name) else {
+            return;
+        };
+
+        let lowered = directory
+            .checkpoints()
+            .high_watermarks
+            .lower(&*self.disk, &name, offset);
+        if let Err(error) = self.on(directory, lowered) {
+            tracing::warn!("{name}: after a crash, its cut records may be named as lost: {error}");
+        }
+    }
+
     /// Checkpoints a log's recovery point after a truncation, since later appends are unverified
     /// whatever the checkpoint has said. On a full disk the checkpoint is removed instead. If that
     /// fails too, the log is [given up](Self::give_up).
@@ -156,7 +181,8 @@ impl LogDirs {
                 let lowered =
                     directory
                         .checkpoints()
-                        .lower_recovery_point(&*self.disk, partition, offset);
+                        .recovery_points
+                        .lower(&*self.disk, partition, offset);
                 self.on(&directory, lowered)
             }
             None => Ok(()),

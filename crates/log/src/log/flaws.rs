@@ -390,7 +390,8 @@ impl Log {
         self.flaws.is_unsaved.fetch_or(is_changed, Ordering::AcqRel);
     }
 
-    /// Ends the doubt about a follower's end, because it has all that its leader has. It does not wait for the disk.
+    /// Ends the doubt about the log's end: a follower has all that its leader has, or a mirror copies the rest again.
+    /// It does not wait for the disk.
     pub fn forget_short(&self) {
         let is_changed = !self.flaws.is_empty()
             && self

@@ -75,6 +75,7 @@ pub(crate) fn claim(number: i32) -> Claim {
         topic_id: TOPIC_ID,
         directory: None,
         is_alone: true,
+        is_mirrored: false,
         config: Arc::default(),
     }
 }

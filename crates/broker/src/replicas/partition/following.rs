@@ -323,6 +323,7 @@ impl Partition {
                 offset,
                 "a truncation has cut them below the high watermark",
             )?;
+            self.log_dirs.lower_high_watermark(&log, offset);
             tracing::warn!(
                 "{topic}-{index}: truncated to {offset}, below its high watermark {high_watermark}"
             );
@@ -362,7 +363,12 @@ impl Partition {
                 self.log_dirs.give_up(log, error)
             }
         })?;
-        Ok(self.log_dirs.checkpoint_cut(log)?)
+        self.log_dirs.checkpoint_cut(log)?;
+
+        // The cut may have taken a whole batch, or a periodic checkpoint may have come just before it.
+        self.log_dirs
+            .lower_high_watermark(log, log.log_end_offset());
+        Ok(())
     }
 
     /// Fails unless the replica still follows at `asked`. The caller holds the `leader` lock, so

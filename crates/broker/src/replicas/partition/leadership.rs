@@ -9,6 +9,7 @@ use std::task::Waker;
 
 use klamm_log::{Flaw, Log};
 use klamm_metadata::cluster::{BrokerRegistration, ClusterImage};
+use klamm_metadata::mirror_state::MirrorRole;
 use klamm_metadata::partition::Partition as Registration;
 use klamm_protocol::ErrorCode;
 use klamm_replica::{
@@ -134,6 +135,10 @@ impl Partition {
         let mut loss = None;
         if is_here {
             self.set_gap_policy(GapPolicy::Keep);
+            // A mirror goes on from the end of its copy, so it brings back what that end has lost.
+            if self.mirror_role().is_some_and(MirrorRole::is_mirrored) {
+                log.forget_short();
+            }
             loss = log.settle_end();
         }
 
