@@ -32,7 +32,6 @@ pub(crate) enum Moment {
     FileOpen,
     FileRead,
     FileSync,
-    Removal,
 }
 
 impl InterposedDisk {
@@ -154,7 +153,7 @@ impl Disk for InterposedDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.around(Moment::Removal, path, || self.disk.remove(path))
+        self.disk.remove(path)
     }
 
     fn remove_dir(&self, dir: &Path) -> io::Result<()> {
