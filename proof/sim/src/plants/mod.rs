@@ -98,6 +98,10 @@ impl Plants {
             Some(Plant::ConnectionsUnbounded) => &["max.connections=100000"],
             Some(Plant::AclIgnored) => &["super.users=User:ANONYMOUS"],
             Some(Plant::TombstoneMissed) => &["klamm.log.cleaner.wait.for.replicas=false"],
+            // The checkpoint would show the broker its own loss.
+            Some(Plant::CrashUnnoticed) => {
+                &["replica.high.watermark.checkpoint.interval.ms=3600000"]
+            }
             _ => &[],
         };
         settings

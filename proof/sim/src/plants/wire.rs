@@ -144,6 +144,18 @@ impl Plants {
                 partitions.for_each(|partition| alter(&mut partition.records));
             });
         }
+        // A follower that hears of removed tombstones would copy the log again.
+        if call.key == ApiKey::Fetch && call.is_from_node && self.is(Plant::TombstoneMissed) {
+            change::<FetchResponse<'_>>(body, call.version, |response| {
+                let partitions = response
+                    .responses
+                    .iter_mut()
+                    .flat_map(|topic| &mut topic.partitions);
+                for partition in partitions {
+                    partition.klamm_purged_offset = partition.klamm_purged_offset.min(0);
+                }
+            });
+        }
         if call.key == ApiKey::Fetch && call.is_from_node && self.is(Plant::TruncateToHighWatermark)
         {
             self.cut_to_high_watermark(call, body);
