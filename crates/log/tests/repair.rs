@@ -353,8 +353,6 @@ fn a_crash_while_a_transaction_index_is_rebuilt_does_not_make_the_wrong_one_trus
 
     for operations in 0.. {
         let node = Node::start(Node::filled().stop(true));
-        // The inventory is left to the kernel's write-back, which comes long before a disk decays.
-        node.disk.sync_volume(Path::new(FOLDER)).unwrap();
         let mut indexes = files(&node.disk, ".txnindex");
         indexes.retain(|path| node.disk.metadata(path).unwrap().size > 0);
         node.disk.corrupt(&indexes[0], 0, &[0; 34]).unwrap();

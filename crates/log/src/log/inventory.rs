@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::flaws::{Flaw, FlawKind};
-use super::{LockedState, Log, start_mark};
+use super::{LockedState, Log, snapshots, start_mark};
 use crate::checkpoint::summed;
 use crate::error::StorageError;
 use crate::files::Home;
@@ -143,6 +143,29 @@ impl Log {
 
     /// Lists the closed segments that are durable, unless the file has them all.
     pub fn save_inventory(&self) -> Result<(), StorageError> {
+        self.list_closed()?;
+        self.sync_seals()
+    }
+
+    /// Syncs a new file that has seals of transaction indexes. Nothing else shows that such an index is wrong, and a
+    /// power loss is a likely time for damage. Other entries are left to the kernel, to spare a sync for each log.
+    fn sync_seals(&self) -> Result<(), StorageError> {
+        if !std::mem::take(&mut self.lock().has_unsynced_seals) {
+            return Ok(());
+        }
+
+        let synced = snapshots::sync_file(&self.home, &self.home.join(INVENTORY_FILE))
+            .and_then(|()| self.home.sync_names());
+        // The folder of a deleted log may be gone by now.
+        if synced.is_ok() || self.has_left() {
+            return Ok(());
+        }
+
+        self.lock().has_unsynced_seals = true;
+        synced
+    }
+
+    fn list_closed(&self) -> Result<(), StorageError> {
         let segments = self.segments.load_full();
         let durable =
             segments[1..].partition_point(|next| next.base_offset() <= self.recovery_point());
@@ -281,6 +304,8 @@ impl Log {
     ) -> Result<(), StorageError> {
         // The old entries stay in memory until the file has lost them, so that a failed attempt is repeated.
         state.inventory = replace(&self.home, listed)?;
+        let has_seal = |entry: &Listed| entry.transactions.count > 0;
+        state.has_unsynced_seals = state.inventory.iter().any(has_seal);
         Ok(())
     }
 }

@@ -145,6 +145,8 @@ struct LockedState {
     deletions: Vec<Deletion>,
     /// The segments that the inventory's file lists.
     inventory: Vec<Listed>,
+    /// Whether that file has seals of transaction indexes, and was written since its last sync.
+    has_unsynced_seals: bool,
     /// Whether anything was written since the log was opened.
     is_changed: bool,
     is_closed: bool,
