@@ -268,8 +268,13 @@ impl Log {
 
     fn check_for_copy(&self, segment: &Segment) -> Result<(), StorageError> {
         segment.check_files()?;
-        segment.forget_checks(0..segment.size());
-        segment.check_once(0..segment.size(), || self.latest_epoch())
+
+        // Nothing rebuilds an index in the store, so the indexes are checked too.
+        let mut indexes = segment.begin_index_check()?;
+        segment.check(0..segment.size(), u64::MAX, self.latest_epoch(), |batch| {
+            indexes.meet(batch)
+        })?;
+        indexes.finish(segment)
     }
 
     /// Returns the producers at a segment's base offset, without taking the log's lock.

@@ -329,11 +329,17 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             position = entry.map_or(0, |entry| number(&entry[4..]) as u64);
         }
 
-        let mut next = self.batch_at(position).await?;
-        // An index that leads past the offset would make a reader skip records.
-        if position > 0 && next.is_none_or(|batch| batch.base_offset > offset) {
-            next = self.batch_at(0).await?;
-        }
+        // A wrong index leads into the middle of a batch, or past the offset, where a reader would skip records.
+        let indexed = self.batch_at(position).await;
+        let is_astray = match &indexed {
+            Ok(batch) => batch.is_none_or(|batch| batch.base_offset > offset),
+            Err(error) => matches!(error, StoreError::Damaged { .. }),
+        };
+        let mut next = if position > 0 && is_astray {
+            self.batch_at(0).await?
+        } else {
+            indexed?
+        };
 
         while let Some(batch) = next.filter(|batch| batch.last_offset < offset) {
             next = self.batch_at(batch.end()).await?;
