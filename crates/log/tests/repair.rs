@@ -32,6 +32,21 @@ fn config() -> Arc<LogConfig> {
     })
 }
 
+fn load(disk: &SimulatedDisk) -> LogDirs {
+    let dirs = formatted(disk, &["/data"]);
+    let config_of = |_: &TopicPartition| config();
+    let loading = Loading {
+        config_of: &config_of,
+        except: &metadata(),
+        threads: 1,
+        now_ms: 0,
+    };
+    let report = dirs.load(&loading).unwrap();
+    assert!(report.failed.is_empty(), "{:?}", report.failed);
+
+    dirs
+}
+
 impl Node {
     /// Has 40 committed batches of three leaders, with transactions that span segments.
     fn filled() -> Self {
@@ -66,17 +81,7 @@ impl Node {
     }
 
     fn start(disk: SimulatedDisk) -> Self {
-        let dirs = formatted(&disk, &["/data"]);
-        let config_of = |_: &TopicPartition| config();
-        let loading = Loading {
-            config_of: &config_of,
-            except: &metadata(),
-            threads: 1,
-            now_ms: 0,
-        };
-        let report = dirs.load(&loading).unwrap();
-        assert!(report.failed.is_empty(), "{:?}", report.failed);
-
+        let dirs = load(&disk);
         if dirs.get(&partition(0)).is_none() {
             let topic_id = Some(Uuid::from_u128(7));
             dirs.create(&partition(0), topic_id, None, config(), 0)
@@ -486,6 +491,34 @@ fn a_copy_whose_folder_is_gone_is_short_until_it_has_fetched_its_records_again()
 }
 
 #[test]
+fn a_folder_that_is_gone_is_still_missed_after_a_start_that_did_not_make_it() {
+    let disk = Node::filled().stop(true);
+    disk::remove_tree(&disk, Path::new(FOLDER)).unwrap();
+
+    let dirs = load(&disk);
+    dirs.checkpoint_high_watermarks().unwrap();
+    drop(dirs);
+    disk.restart(Crash::Process);
+
+    assert!(Node::start(disk).log().is_short());
+}
+
+#[test]
+fn a_folder_that_the_metadata_does_not_miss_leaves_nothing_to_a_later_topic() {
+    let disk = Node::filled().stop(true);
+    disk::remove_tree(&disk, Path::new(FOLDER)).unwrap();
+
+    let dirs = load(&disk);
+    dirs.forget_vanished();
+    dirs.create(&partition(0), Some(Uuid::from_u128(8)), None, config(), 0)
+        .unwrap();
+    drop(dirs);
+    disk.restart(Crash::Process);
+
+    assert_eq!(Node::start(disk).kinds(), []);
+}
+
+#[test]
 fn records_that_a_truncation_has_cut_are_not_missed_after_a_crash() {
     let node = Node::filled();
     let log = node.log();
@@ -599,6 +632,18 @@ fn a_segment_is_not_copied_for_offsets_that_a_repair_has_since_put_behind_it() {
         .log()
         .closed_segment(&seen, before.unwrap().offsets.clone());
     assert!(copied.unwrap().is_none());
+}
+
+#[test]
+fn a_segment_with_a_wrong_index_is_not_copied() {
+    let node = Node::start(Node::filled().stop(true));
+    let seen = node.log().local_segments(0).unwrap();
+    let offsets = seen.segments[0].offsets.clone();
+    let copy = || node.log().closed_segment(&seen, offsets.clone());
+    assert!(copy().unwrap().is_some());
+
+    flip(&node.disk, &files(&node.disk, ".index")[0], 7, 1);
+    assert!(copy().is_err_and(|error| error.is_damage()));
 }
 
 #[test]

@@ -31,6 +31,9 @@ pub(super) struct Checkpoints {
     pub(super) compacted_to: Checkpoint,
     /// Deleted partitions that may still have entries. A start drops those of partitions without a folder.
     pub(super) deleted: BTreeSet<TopicPartition>,
+    /// Partitions whose copy is gone. Their high watermarks stay until a new log has stored that it lacks those records,
+    /// since nothing else would tell another start.
+    pub(super) vanished: BTreeSet<TopicPartition>,
     /// The topic ids that this process has last written beside them.
     pub(super) topic_ids: TopicIds,
 }
@@ -147,6 +150,7 @@ impl Checkpoints {
             high_watermarks: file(REPLICATION_OFFSET_CHECKPOINT),
             compacted_to: file(CLEANER_OFFSET_CHECKPOINT),
             deleted: BTreeSet::new(),
+            vanished: BTreeSet::new(),
             topic_ids: TopicIds::new(),
         }
     }
@@ -210,13 +214,17 @@ impl Checkpoints {
             log_starts,
             high_watermarks,
             compacted_to,
+            vanished,
             ..
         } = self;
-        for checkpoint in [recovery_points, log_starts, high_watermarks, compacted_to] {
+        for checkpoint in [recovery_points, log_starts, compacted_to] {
             let kept = checkpoint.read(disk)?.without(&is_gone);
             checkpoint.write_if_changed(disk, kept)?;
         }
-        Ok(())
+
+        let is_forgotten = |name: &TopicPartition| is_gone(name) && !vanished.contains(name);
+        let kept = high_watermarks.read(disk)?.without(&is_forgotten);
+        high_watermarks.write_if_changed(disk, kept)
     }
 
     /// Removes the entries of [`Self::deleted`].

@@ -205,7 +205,7 @@ impl LogDirs {
             contents.vanished.remove(partition)
         };
         if let Some(vanished) = vanished {
-            self.note_replacement(&future, &vanished);
+            self.note_replacement(partition, &future, &vanished);
         }
         self.on(directory, log.sync_names())?;
 

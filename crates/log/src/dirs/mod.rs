@@ -380,7 +380,7 @@ impl LogDirs {
         let vanished = contents.vanished.remove(partition);
         drop(contents);
         if let Some(vanished) = vanished {
-            self.note_replacement(&replica, &vanished);
+            self.note_replacement(partition, &replica, &vanished);
         }
         Ok(replica)
     }

@@ -353,8 +353,17 @@ impl LogDirs {
     fn write_high_watermarks(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
         self.save_topic_ids(directory);
 
-        let checkpoint = &mut directory.checkpoints().high_watermarks;
+        let Checkpoints {
+            high_watermarks: checkpoint,
+            vanished,
+            ..
+        } = &mut *directory.checkpoints();
         let mut offsets = self.offsets_in(directory, |log| Some(log.high_watermark()));
+        for name in vanished.iter() {
+            if let Some(offset) = checkpoint.read(&*self.disk)?.get(name) {
+                offsets.insert(&name.topic, name.partition, offset);
+            }
+        }
         let (own_name, own_index) = OWN_ENTRY;
         offsets.insert(own_name, own_index, 1);
 

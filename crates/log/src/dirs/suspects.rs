@@ -79,27 +79,29 @@ impl LogDirs {
         (*log.dir() == *dir).then_some(log)
     }
 
-    /// Notes the partitions with committed records in a directory's checkpoint that have no folder there. One that
-    /// was being deleted or set aside has its folder under another name.
+    /// Notes and returns the partitions with committed records in a directory's checkpoint that have no folder there.
+    /// One that was being deleted or set aside has its folder under another name.
     pub(super) fn note_vanished(
         &self,
         without_folder: &BTreeSet<TopicPartition>,
         offsets: &Offsets,
         folders: &[((TopicPartition, FolderKind), String)],
-    ) {
+    ) -> BTreeSet<TopicPartition> {
         let deleted: BTreeSet<&TopicPartition> = folders
             .iter()
             .filter(|((_, kind), _)| *kind == FolderKind::Deleted)
             .map(|((partition, _), _)| partition)
             .collect();
 
-        for partition in without_folder
-            .iter()
-            .filter(|partition| !deleted.contains(partition))
-        {
+        let mut vanished = BTreeSet::new();
+        for partition in without_folder {
             let high_watermark = offsets.high_watermarks.get(partition).unwrap_or(0);
-            self.remember_copy(partition, high_watermark, "the partition's folder is gone");
+            if high_watermark > 0 && !deleted.contains(partition) {
+                self.remember_copy(partition, high_watermark, "the partition's folder is gone");
+                vanished.insert(partition.clone());
+            }
         }
+        vanished
     }
 
     /// Sets a copy aside that cannot be loaded, or has lost its topic's id, so that a new log can fetch the partition
@@ -122,6 +124,11 @@ impl LogDirs {
             (None, None) => return Ok(()),
         };
         self.remember_copy(partition, high_watermark, cause);
+        if high_watermark > 0 {
+            for directory in self.online() {
+                directory.checkpoints().vanished.insert(partition.clone());
+            }
+        }
         self.set_aside(partition, |id| id == topic_id, cause, now_ms)
             .map(drop)
     }
@@ -158,6 +165,12 @@ impl LogDirs {
     /// Forgets the copies that no new log has replaced. The metadata has no such replicas on this broker.
     pub fn forget_vanished(&self) {
         self.contents.write().vanished.clear();
+        for directory in self.online() {
+            let mut checkpoints = directory.checkpoints();
+            let mut vanished = std::mem::take(&mut checkpoints.vanished);
+            vanished.retain(|partition| self.get(partition).is_none());
+            checkpoints.deleted.append(&mut vanished);
+        }
     }
 
     pub(super) fn remember_copy(
@@ -179,13 +192,21 @@ impl LogDirs {
     }
 
     /// Makes a new log suspect, because it lacks the records of the copy before it.
-    pub(super) fn note_replacement(&self, replica: &Replica, vanished: &Vanished) {
+    pub(super) fn note_replacement(
+        &self,
+        partition: &TopicPartition,
+        replica: &Replica,
+        vanished: &Vanished,
+    ) {
         // The flaw holds in memory, and is stored when the disk allows.
         if let Err(error) = replica
             .log
             .note_short(vanished.high_watermark, vanished.cause)
         {
             self.note(&replica.directory, &error);
+        }
+        for directory in self.online() {
+            directory.checkpoints().vanished.remove(partition);
         }
         self.flaw_listener.tell();
     }
