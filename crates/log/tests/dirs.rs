@@ -184,7 +184,10 @@ fn records_that_are_missing_in_the_middle_are_known_after_an_orderly_stop() {
         (Some(1), 4),
         "after a stop"
     );
-    assert_eq!(log.give_up_offsets(0..i64::MAX, 0).unwrap()[0].offsets, 1..2);
+    assert_eq!(
+        log.give_up_offsets(0..i64::MAX, 0).unwrap()[0].offsets,
+        1..2
+    );
     assert_eq!(log.first_missing_offset(), None);
     dirs.close(8, 1).unwrap();
     drop((dirs, log));
