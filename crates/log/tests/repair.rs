@@ -1,10 +1,10 @@
 //! Damage to one copy of a log: it is noticed, no wrong record is read, and another copy repairs it.
 
-use std::io::IoSlice;
+use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use klamm_log::disk::simulated::{Crash, SimulatedDisk};
+use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Access, Disk};
 use klamm_log::{
     AbortedTransaction, Claim, Filled, FlawKind, LeaderAppend, Loading, Log, LogConfig, LogDirs,
@@ -516,6 +516,34 @@ fn a_folder_that_the_metadata_does_not_miss_leaves_nothing_to_a_later_topic() {
     disk.restart(Crash::Process);
 
     assert_eq!(Node::start(disk).kinds(), []);
+}
+
+#[test]
+fn a_folder_that_cannot_be_loaded_keeps_its_high_watermark_until_it_is_replaced() {
+    let disk = Node::filled().stop(true);
+    let load_failing = || {
+        let first = "/data/topic-0/00000000000000000000.log";
+        disk.inject(Fault::always(
+            Operation::Look,
+            first,
+            ErrorKind::InvalidData,
+        ));
+        let dirs = formatted(&disk, &["/data"]);
+        assert_eq!(crate::support::dirs::load(&dirs, 1).failed.len(), 1);
+        disk.heal();
+        dirs
+    };
+
+    load_failing().checkpoint_high_watermarks().unwrap();
+    disk.restart(Crash::Process);
+
+    let claim = Claim {
+        topic_id: Uuid::from_u128(7),
+        is_alone: false,
+        ..claim(0)
+    };
+    let dirs = load_failing();
+    assert!(dirs.claim(&claim, 0).unwrap().log.is_short());
 }
 
 #[test]

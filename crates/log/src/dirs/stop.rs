@@ -359,6 +359,12 @@ impl LogDirs {
             ..
         } = &mut *directory.checkpoints();
         let mut offsets = self.offsets_in(directory, |log| Some(log.high_watermark()));
+        // The log that replaces a failed folder learns only from this entry which records it lacks.
+        for (name, failed) in self.failed_in(directory) {
+            if failed.high_watermark > 0 {
+                offsets.insert(&name.topic, name.partition, failed.high_watermark);
+            }
+        }
         for name in vanished.iter() {
             if let Some(offset) = checkpoint.read(&*self.disk)?.get(name) {
                 offsets.insert(&name.topic, name.partition, offset);
