@@ -547,6 +547,24 @@ fn a_folder_that_cannot_be_loaded_keeps_its_high_watermark_until_it_is_replaced(
 }
 
 #[test]
+fn a_short_log_keeps_its_checkpointed_high_watermark_until_its_flaw_is_stored() {
+    let disk = Node::filled().stop(true);
+    disk::remove_tree(&disk, Path::new(FOLDER)).unwrap();
+    disk.inject(Fault::always(
+        Operation::Write,
+        ".klamm-suspect",
+        ErrorKind::StorageFull,
+    ));
+
+    let node = Node::start(disk);
+    node.dirs.checkpoint_high_watermarks().unwrap();
+    node.dirs.lower_high_watermark(&node.log(), 0);
+    node.disk.heal();
+
+    assert!(Node::start(node.stop(false)).log().is_short());
+}
+
+#[test]
 fn records_that_a_truncation_has_cut_are_not_missed_after_a_crash() {
     let node = Node::filled();
     let log = node.log();

@@ -111,6 +111,8 @@ impl LogDirs {
             return;
         };
 
+        // The entry is the only evidence of a lost end whose flaw is not stored.
+        let offset = offset.max(log.unsaved_short_end().unwrap_or(offset));
         let lowered = directory
             .checkpoints()
             .high_watermarks
@@ -358,7 +360,10 @@ impl LogDirs {
             vanished,
             ..
         } = &mut *directory.checkpoints();
-        let mut offsets = self.offsets_in(directory, |log| Some(log.high_watermark()));
+        // Until a short log has stored its flaw, only its entry tells another start.
+        let committed_end = |log: &Log| log.unsaved_short_end().or(Some(log.high_watermark()));
+        let mut offsets = self.offsets_in(directory, committed_end);
+
         // The log that replaces a failed folder learns only from this entry which records it lacks.
         for (name, failed) in self.failed_in(directory) {
             if failed.high_watermark > 0 {

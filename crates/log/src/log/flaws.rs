@@ -274,6 +274,19 @@ impl Log {
         self.flaws.is_unsaved()
     }
 
+    /// Returns the end of the committed records that the log lacks, if the file of flaws may not have it.
+    pub(crate) fn unsaved_short_end(&self) -> Option<i64> {
+        if !self.flaws.is_unsaved() {
+            return None;
+        }
+
+        let flaws = self.flaws().into_iter();
+        flaws
+            .filter(|flaw| flaw.kind == FlawKind::Short)
+            .map(|flaw| flaw.offsets.end)
+            .max()
+    }
+
     fn first_flaw(&self, is_wanted: impl Fn(FlawKind) -> bool) -> Option<i64> {
         let flaws = self.flaws();
         let first = flaws.iter().find(|flaw| is_wanted(flaw.kind))?;
