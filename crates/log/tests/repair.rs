@@ -565,6 +565,32 @@ fn a_short_log_keeps_its_checkpointed_high_watermark_until_its_flaw_is_stored() 
 }
 
 #[test]
+fn a_folder_that_is_gone_is_still_missed_by_its_topic_after_a_claim_that_failed() {
+    for later_id in [7, 8] {
+        let disk = Node::filled().stop(true);
+        disk::remove_tree(&disk, Path::new(FOLDER)).unwrap();
+        let claim_of = |topic_id: u128| Claim {
+            topic_id: Uuid::from_u128(topic_id),
+            is_alone: false,
+            ..claim(0)
+        };
+
+        let dirs = load(&disk);
+        disk.inject(Fault::always(
+            Operation::Write,
+            FOLDER,
+            ErrorKind::StorageFull,
+        ));
+        assert!(dirs.claim(&claim_of(7), 0).is_err());
+        dirs.forget_vanished();
+        disk.heal();
+
+        let log = dirs.claim(&claim_of(later_id), 0).unwrap().log;
+        assert_eq!(log.is_short(), later_id == 7);
+    }
+}
+
+#[test]
 fn records_that_a_truncation_has_cut_are_not_missed_after_a_crash() {
     let node = Node::filled();
     let log = node.log();

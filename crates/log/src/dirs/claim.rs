@@ -73,6 +73,7 @@ impl LogDirs {
         }
         self.restore_topic_id(claim)?;
         self.set_unusable_aside(claim, now_ms)?;
+        self.claim_vanished(partition, claim.topic_id);
 
         let replica = match (self.get(partition), self.future(partition)) {
             (Some(current), None) => current,

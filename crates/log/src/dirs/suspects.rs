@@ -21,6 +21,8 @@ pub(super) struct Vanished {
     /// The end of its committed records.
     high_watermark: i64,
     cause: &'static str,
+    /// The topic for which the metadata has asked for the replica, while no log could be made.
+    claimed_by: Option<Uuid>,
 }
 
 impl LogDirs {
@@ -162,14 +164,45 @@ impl LogDirs {
         Ok(())
     }
 
-    /// Forgets the copies that no new log has replaced. The metadata has no such replicas on this broker.
+    /// Forgets the copies that no claim has asked for. The metadata has no such replicas on this broker. The others
+    /// stay, since a full disk may have put their new logs off.
     pub fn forget_vanished(&self) {
-        self.contents.write().vanished.clear();
+        let mut contents = self.contents.write();
+        contents
+            .vanished
+            .retain(|_, copy| copy.claimed_by.is_some());
+        let claimed: BTreeSet<TopicPartition> = contents.vanished.keys().cloned().collect();
+        drop(contents);
+
+        self.release_high_watermarks(|partition| !claimed.contains(partition));
+    }
+
+    /// Notes that the metadata has a replica in place of a copy that is gone. A later topic of that name misses nothing.
+    pub(super) fn claim_vanished(&self, partition: &TopicPartition, topic_id: Uuid) {
+        let mut contents = self.contents.write();
+        let Some(copy) = contents.vanished.get_mut(partition) else {
+            return;
+        };
+        if *copy.claimed_by.get_or_insert(topic_id) == topic_id {
+            return;
+        }
+
+        contents.vanished.remove(partition);
+        // Checkpoints are locked before the contents.
+        drop(contents);
+        self.release_high_watermarks(|name| name == partition);
+    }
+
+    /// Lets the checkpoints drop the entries that they have kept for these copies.
+    fn release_high_watermarks(&self, is_meant: impl Fn(&TopicPartition) -> bool) {
         for directory in self.online() {
             let mut checkpoints = directory.checkpoints();
-            let mut vanished = std::mem::take(&mut checkpoints.vanished);
-            vanished.retain(|partition| self.get(partition).is_none());
-            checkpoints.deleted.append(&mut vanished);
+            let mut released: BTreeSet<TopicPartition> = checkpoints
+                .vanished
+                .extract_if(.., |partition| is_meant(partition))
+                .collect();
+            released.retain(|partition| self.get(partition).is_none());
+            checkpoints.deleted.append(&mut released);
         }
     }
 
@@ -183,6 +216,7 @@ impl LogDirs {
             let vanished = Vanished {
                 high_watermark,
                 cause,
+                claimed_by: None,
             };
             self.contents
                 .write()
