@@ -38,6 +38,15 @@ pub(crate) enum FollowError {
     Storage(#[from] StorageError),
 }
 
+/// What becomes of the committed records that a truncation removes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CutRecords {
+    /// The leader does not have them, so a start must not miss them.
+    Dropped,
+    /// The log is short without them. Until it has stored that flaw, only its checkpointed high watermark shows it.
+    FetchedAgain,
+}
+
 impl Partition {
     /// Returns the position of the next fetch: the log end, or a gap in the middle of the log.
     /// `None` if this broker leads.
@@ -172,7 +181,7 @@ impl Partition {
         let _leader = self.leader.lock();
         self.check_following(asked)?;
         let high_watermark = log.high_watermark();
-        self.truncate_to(asked.fetch_offset)?;
+        self.cut_to(asked.fetch_offset, CutRecords::FetchedAgain)?;
         self.note_refetch(&log, high_watermark)
     }
 
@@ -273,9 +282,10 @@ impl Partition {
 
         self.hints.clear();
         let now_ms = self.environment.clock.now_ms();
-        self.finish_truncation(
+        self.finish_cut(
             &log,
             log.truncate_fully_and_start_at(leader_start, leader_start, now_ms),
+            CutRecords::FetchedAgain,
         )?;
         self.note_refetch(&log, high_watermark)
     }
@@ -303,6 +313,10 @@ impl Partition {
     }
 
     pub(super) fn truncate_to(&self, offset: i64) -> Result<(), FollowError> {
+        self.cut_to(offset, CutRecords::Dropped)
+    }
+
+    fn cut_to(&self, offset: i64, records: CutRecords) -> Result<(), FollowError> {
         let log = self.log.load();
         let end = log.log_end_offset();
         let high_watermark = log.high_watermark();
@@ -323,7 +337,9 @@ impl Partition {
                 offset,
                 "a truncation has cut them below the high watermark",
             )?;
-            self.log_dirs.lower_high_watermark(&log, offset);
+            if records == CutRecords::Dropped {
+                self.log_dirs.lower_high_watermark(&log, offset);
+            }
             tracing::warn!(
                 "{topic}-{index}: truncated to {offset}, below its high watermark {high_watermark}"
             );
@@ -334,20 +350,30 @@ impl Partition {
         }
 
         self.hints.clear();
-        self.finish_truncation(
+        self.finish_cut(
             &log,
             log.truncate_to(offset, self.environment.clock.now_ms())
                 .map(drop),
+            records,
         )
+    }
+
+    fn finish_truncation(
+        &self,
+        log: &Log,
+        cut: Result<(), StorageError>,
+    ) -> Result<(), FollowError> {
+        self.finish_cut(log, cut, CutRecords::Dropped)
     }
 
     /// Handles the outcome of a truncation. After a success it lowers the checkpointed recovery
     /// point at once: the records that will be appended there are not flushed, so a recovery must
     /// verify them.
-    fn finish_truncation(
+    fn finish_cut(
         &self,
         log: &Log,
         cut: Result<(), StorageError>,
+        records: CutRecords,
     ) -> Result<(), FollowError> {
         self.check_log();
         cut.inspect_err(|error| {
@@ -366,8 +392,10 @@ impl Partition {
         self.log_dirs.checkpoint_cut(log)?;
 
         // The cut may have taken a whole batch, or a periodic checkpoint may have come just before it.
-        self.log_dirs
-            .lower_high_watermark(log, log.log_end_offset());
+        if records == CutRecords::Dropped {
+            self.log_dirs
+                .lower_high_watermark(log, log.log_end_offset());
+        }
         Ok(())
     }
 
