@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use klamm_log::Log;
+use klamm_log::{Log, RecordPosition, StorageError};
 use klamm_protocol::extensions::old_spellings::list_record_times::offset_in_question;
 use klamm_protocol::messages::ListOffsetsRequest;
 use klamm_protocol::messages::list_offsets_request::ListOffsetsPartition;
@@ -54,7 +54,7 @@ type View = Option<Isolation>;
 struct Special {
     timestamp: i64,
     since: i16,
-    find: fn(&Log, View) -> Result<Found, ErrorCode>,
+    find: fn(&Log, View) -> Result<Found, StorageError>,
 }
 
 const SPECIALS: &[Special] = &[
@@ -276,16 +276,14 @@ impl Question {
             EARLIEST => Ok(at_offset(&log, tier.log_start_offset(partition).await?)),
             EARLIEST_PENDING_UPLOAD => Ok(at_offset(&log, tier.copied_to(partition).await?)),
             LATEST_TIERED => Ok(at_offset(&log, tier.last_copied(partition).await?)),
-            MAX_TIMESTAMP => visible(
-                &log,
-                Ok(tier.max_timestamp_record(partition).await?),
-                self.asker.view,
-            ),
-            time => visible(
-                &log,
-                Ok(tier.offset_for_timestamp(partition, time).await?),
-                self.asker.view,
-            ),
+            MAX_TIMESTAMP => {
+                let found = tier.max_timestamp_record(partition).await?;
+                Ok(visible(&log, found, self.asker.view))
+            }
+            time => {
+                let found = tier.offset_for_timestamp(partition, time).await?;
+                Ok(visible(&log, found, self.asker.view))
+            }
         })
     }
 }
@@ -332,7 +330,10 @@ fn find(
     };
 
     if asked.timestamp >= 0 {
-        let found = at_time(&log, asked.timestamp, asker.view)?;
+        let at_time = log
+            .offset_for_timestamp(asked.timestamp)
+            .map_err(|error| partition.search_error(&error))?;
+        let found = visible(&log, at_time, asker.view);
         return if found.offset < 0 && !end_is_known {
             Err(not_available)
         } else {
@@ -356,7 +357,7 @@ fn find(
     if special.timestamp == LATEST && !end_is_known {
         return Err(not_available);
     }
-    (special.find)(&log, asker.view)
+    (special.find)(&log, asker.view).map_err(|error| partition.search_error(&error))
 }
 
 /// Returns the end offset of the visible part of the log.
@@ -368,7 +369,7 @@ fn visible_end(log: &Log, view: View) -> i64 {
     }
 }
 
-fn latest(log: &Log, view: View) -> Result<Found, ErrorCode> {
+fn latest(log: &Log, view: View) -> Result<Found, StorageError> {
     let leader_epoch = log.latest_epoch().unwrap_or(-1);
     Ok(Found {
         timestamp: -1,
@@ -377,7 +378,7 @@ fn latest(log: &Log, view: View) -> Result<Found, ErrorCode> {
     })
 }
 
-fn earliest(log: &Log, _: View) -> Result<Found, ErrorCode> {
+fn earliest(log: &Log, _: View) -> Result<Found, StorageError> {
     let leader_epoch = log.earliest_epoch().unwrap_or(-1);
     Ok(Found {
         timestamp: -1,
@@ -386,12 +387,11 @@ fn earliest(log: &Log, _: View) -> Result<Found, ErrorCode> {
     })
 }
 
-fn max_timestamp(log: &Log, view: View) -> Result<Found, ErrorCode> {
-    let found = log.max_timestamp_record();
-    visible(log, found, view)
+fn max_timestamp(log: &Log, view: View) -> Result<Found, StorageError> {
+    Ok(visible(log, log.max_timestamp_record()?, view))
 }
 
-fn earliest_local(log: &Log, _: View) -> Result<Found, ErrorCode> {
+fn earliest_local(log: &Log, _: View) -> Result<Found, StorageError> {
     Ok(at_offset(log, log.local_log_start_offset()))
 }
 
@@ -404,31 +404,18 @@ fn at_offset(log: &Log, offset: i64) -> Found {
 }
 
 /// The answer for a topic that is not tiered.
-fn nothing_tiered(_: &Log, _: View) -> Result<Found, ErrorCode> {
+fn nothing_tiered(_: &Log, _: View) -> Result<Found, StorageError> {
     Ok(Found::NONE)
 }
 
-fn at_time(log: &Log, timestamp: i64, view: View) -> Result<Found, ErrorCode> {
-    let found = log.offset_for_timestamp(timestamp);
-    visible(log, found, view)
-}
-
-fn visible(
-    log: &Log,
-    found: Result<Option<klamm_log::RecordPosition>, klamm_log::StorageError>,
-    view: View,
-) -> Result<Found, ErrorCode> {
+fn visible(log: &Log, found: Option<RecordPosition>, view: View) -> Found {
     match found {
-        Ok(Some(at)) if at.offset < visible_end(log, view) => Ok(Found {
+        Some(at) if at.offset < visible_end(log, view) => Found {
             timestamp: at.timestamp,
             offset: at.offset,
             leader_epoch: at.leader_epoch.unwrap_or(-1),
-        }),
-        Ok(_) => Ok(Found::NONE),
-        Err(error) => {
-            tracing::error!("cannot look up an offset by timestamp: {error}");
-            Err(ErrorCode::KAFKA_STORAGE_ERROR)
-        }
+        },
+        _ => Found::NONE,
     }
 }
 

@@ -225,7 +225,7 @@ impl SharedPartition {
                         let search = move || searched.offset_for_timestamp(timestamp);
                         let found = shares.node().environment().helped(Help::Read, search).await;
                         let found = found.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-                        found.map_err(Into::into)
+                        Ok(found.map_err(|error| self.partition.search_error(&error))?)
                     }
                 };
                 found.map_err(|error| {

@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use klamm_log::{FlawKind, Log};
+use klamm_log::{FlawKind, Log, StorageError};
+use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::fetch_response::KlammLoss;
 
 use super::Partition;
@@ -84,6 +85,17 @@ impl Partition {
             }
         }
         has_any
+    }
+
+    /// Returns the answer to a search by time that has failed. The file that it could not read is inspected, since a
+    /// time index has no other reader.
+    pub(crate) fn search_error(&self, error: &StorageError) -> ErrorCode {
+        self.log_dirs.note_error(error);
+        tracing::error!(
+            "{}: cannot look up an offset by timestamp: {error}",
+            self.name()
+        );
+        ErrorCode::KAFKA_STORAGE_ERROR
     }
 
     /// Notes that tiered storage has no usable copy of these ranges. A hole begins with each.
