@@ -223,7 +223,7 @@ impl Checkpoints {
         }
 
         let is_forgotten = |name: &TopicPartition| is_gone(name) && !vanished.contains(name);
-        let kept = high_watermarks.read(disk)?.without(&is_forgotten);
+        let kept = high_watermarks.read(disk)?.without(is_forgotten);
         high_watermarks.write_if_changed(disk, kept)
     }
 
