@@ -257,9 +257,12 @@ impl<'a> PartitionChange<'a> {
             .into_iter()
             .chain([&current])
             .chain(&self.replicas);
+        // A move may leave one replica, which has caught up since its broker's last report. No later report would
+        // elect it, because the logs of an only replica are not compared.
+        let is_alone = self.replicas.len() == 1;
         let mut candidates = in_order.copied().filter(|broker| {
             self.may_lead(*broker)
-                && (*broker == current || !logs.is_short(id, self.partition, *broker))
+                && (*broker == current || is_alone || !logs.is_short(id, self.partition, *broker))
         });
 
         // A damaged log leads only if all are damaged. A present leader is replaced by a planned election.

@@ -6,6 +6,7 @@ use klamm_protocol::messages::broker_heartbeat_request::KlammLog;
 use klamm_protocol::messages::{BrokerRegistrationRequest, ConfigRecord, ElectLeadersRequest};
 
 use crate::cluster::{Cluster, directory, registration};
+use crate::several_brokers::{propose, reassign};
 
 fn three() -> Cluster {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
@@ -243,4 +244,17 @@ fn a_damaged_log_leads_only_while_all_are_damaged() {
     cluster.decide(|controller, _| controller.balance_leaders());
     assert_eq!(leader(&cluster), 3);
     assert_eq!(cluster.partition("t", 0).isr.len(), 3);
+}
+
+#[test]
+fn a_replica_that_has_caught_up_since_its_report_leads_when_a_move_leaves_it_alone() {
+    let mut cluster = Cluster::with_brokers(&[1, 2]);
+    cluster.create_assigned("t", &[&[1, 2]]);
+    report(&mut cluster, 2, short(0, 120));
+    assert_eq!(*cluster.partition("t", 0).isr, [1]);
+    propose(&mut cluster, &[1, 2], |_| {});
+
+    reassign(&mut cluster, Some(&[2]));
+    assert_eq!(*cluster.partition("t", 0).replicas, [2]);
+    assert_eq!(leader(&cluster), 2);
 }

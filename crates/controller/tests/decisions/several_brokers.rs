@@ -40,7 +40,7 @@ fn fence_overdue(cluster: &mut Cluster) -> Vec<i32> {
 }
 
 /// The leader of `t` proposes an ISR.
-fn propose(
+pub(crate) fn propose(
     cluster: &mut Cluster,
     isr: &[i32],
     edit: impl FnOnce(&mut AlterPartitionRequest),
@@ -323,7 +323,7 @@ fn elections_on_request_and_by_balancing() {
     assert!(cluster.controller.balance_leaders().records.is_empty());
 }
 
-fn reassign(cluster: &mut Cluster, replicas: Option<&[i32]>) -> ErrorCode {
+pub(crate) fn reassign(cluster: &mut Cluster, replicas: Option<&[i32]>) -> ErrorCode {
     let partition = ReassignablePartition {
         partition_index: 0,
         replicas: replicas.map(<[i32]>::to_vec),
