@@ -38,7 +38,7 @@ pub(crate) enum FollowError {
     Storage(#[from] StorageError),
 }
 
-/// What becomes of the committed records that a truncation removes.
+/// A truncation either drops committed records for good, or has them fetched again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CutRecords {
     /// The leader does not have them, so a start must not miss them.
