@@ -840,3 +840,53 @@ fn a_batch_inside_a_record_is_not_taken_for_one_of_the_log() {
     let inspected = log.inspect(0).unwrap().unwrap();
     assert_eq!(inspected.holes[0].offsets, 0..1);
 }
+
+#[test]
+fn a_folder_that_is_gone_is_missed_although_the_trash_has_an_earlier_topic_of_its_name() {
+    let node = Node::filled();
+    node.dirs.delete(&partition(0), 0).unwrap();
+    node.dirs
+        .create(&partition(0), Some(Uuid::from_u128(8)), None, config(), 0)
+        .unwrap();
+    node.log()
+        .append_as_leader(&[batch(0, &["a"])], LeaderAppend::client(0, 0))
+        .unwrap();
+    node.log().advance_high_watermark(i64::MAX);
+
+    let disk = node.stop(true);
+    disk::remove_tree(&disk, Path::new(FOLDER)).unwrap();
+    assert!(Node::start(disk).log().is_short());
+}
+
+#[test]
+fn a_start_on_a_full_disk_leaves_the_evidence_of_a_missing_segment() {
+    for number in [0, 2] {
+        let disk = Node::filled().stop(true);
+        disk.erase(&files(&disk, ".log")[number]).unwrap();
+        disk.inject(Fault::always(
+            Operation::Write,
+            ".klamm-suspect",
+            ErrorKind::StorageFull,
+        ));
+
+        let node = Node::start(disk);
+        assert_eq!(node.kinds(), [FlawKind::Missing]);
+        node.disk.heal();
+        assert_eq!(Node::start(node.stop(false)).kinds(), [FlawKind::Missing]);
+    }
+}
+
+#[test]
+fn a_missing_segment_does_not_make_the_transaction_indexes_of_the_others_trusted() {
+    let source = Node::filled();
+    let disk = Node::filled().stop(true);
+    disk.erase(&files(&disk, ".log")[0]).unwrap();
+
+    let disk = Node::start(disk).stop(false);
+    disk.erase(&files(&disk, ".txnindex")[0]).unwrap();
+
+    let node = Node::start(disk);
+    node.scrub();
+    node.repair_from(&source);
+    assert_eq!(node.consume(), source.consume());
+}

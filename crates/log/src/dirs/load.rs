@@ -282,7 +282,7 @@ impl LogDirs {
             .names()
             .filter(|name| name != except && current.get(name).is_none())
             .collect();
-        checkpoints.vanished = self.note_vanished(&checkpoints.deleted, &offsets, names);
+        checkpoints.vanished = self.note_vanished(directory, &checkpoints.deleted, &offsets, names);
 
         match checkpoints.forget_deleted(&*self.disk) {
             // They are removed before a new log takes one of the names.

@@ -8,7 +8,7 @@ use klamm_layout::names::{FileKind, FolderKind, TopicPartition, parse_folder_nam
 use klamm_protocol::Uuid;
 
 use super::checkpoints::Offsets;
-use super::{LogDirs, Replica};
+use super::{LogDirectory, LogDirs, Replica};
 use crate::checkpoint::{MetaProperties, PartitionMetadata};
 use crate::error::StorageError;
 use crate::log::Log;
@@ -85,13 +85,18 @@ impl LogDirs {
     /// One that was being deleted or set aside has its folder under another name.
     pub(super) fn note_vanished(
         &self,
+        directory: &LogDirectory,
         without_folder: &BTreeSet<TopicPartition>,
         offsets: &Offsets,
         folders: &[((TopicPartition, FolderKind), String)],
     ) -> BTreeSet<TopicPartition> {
         let deleted: BTreeSet<&TopicPartition> = folders
             .iter()
-            .filter(|((_, kind), _)| *kind == FolderKind::Deleted)
+            .filter(|((partition, kind), name)| {
+                *kind == FolderKind::Deleted
+                    && without_folder.contains(partition)
+                    && !self.is_of_other_topic(directory, name, &partition.topic)
+            })
             .map(|((partition, _), _)| partition)
             .collect();
 
@@ -104,6 +109,15 @@ impl LogDirs {
             }
         }
         vanished
+    }
+
+    /// Whether a folder in the trash is that of an earlier topic of its name, and so explains no missing folder.
+    fn is_of_other_topic(&self, directory: &LogDirectory, folder_name: &str, topic: &str) -> bool {
+        let in_folder = self.topic_id_in(&directory.path().join(folder_name));
+        match (in_folder, self.listed_topic_id(directory, topic)) {
+            (Some(in_folder), Some(listed)) => in_folder != listed,
+            _ => false,
+        }
     }
 
     /// Sets a copy aside that cannot be loaded, or has lost its topic's id, so that a new log can fetch the partition

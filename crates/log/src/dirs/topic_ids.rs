@@ -62,9 +62,18 @@ impl LogDirs {
 
     /// Whether all folders of this topic's name in the directory had this id when the file was written.
     pub(super) fn had_topic(&self, directory: &LogDirectory, topic: &str, topic_id: Uuid) -> bool {
+        self.listed_topic_id(directory, topic) == Some(topic_id)
+    }
+
+    /// Returns the id that the file has for a topic.
+    pub(super) fn listed_topic_id(&self, directory: &LogDirectory, topic: &str) -> Option<Uuid> {
+        let parse = |line: &str| {
+            let (name, id) = line.split_once(' ')?;
+            Some((name.to_owned(), id.parse::<Uuid>().ok()?))
+        };
         let path = directory.path().join(TOPIC_IDS_FILE);
-        let wanted = format!("{topic} {topic_id}");
-        let matches = summed::read(&*self.disk, &path, |line| Some(line == wanted));
-        matches.is_ok_and(|matches| matches.unwrap_or_default().contains(&true))
+        let listed = summed::read(&*self.disk, &path, parse).ok()??;
+        let (_, topic_id) = listed.into_iter().find(|(name, _)| name == topic)?;
+        Some(topic_id)
     }
 }

@@ -434,7 +434,7 @@ impl LogDirs {
         Some(folder)
     }
 
-    fn topic_id_in(&self, folder: &Path) -> Option<Uuid> {
+    pub(super) fn topic_id_in(&self, folder: &Path) -> Option<Uuid> {
         let metadata = PartitionMetadata::read(&*self.disk, folder).ok()??;
         Some(metadata.topic_id).filter(|id| !id.is_zero())
     }

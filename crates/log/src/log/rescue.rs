@@ -174,8 +174,11 @@ impl Evidence {
             match segments.partition_point(|segment| segment.base_offset() <= start) {
                 0 => {
                     let empty = Segment::empty(home, start);
-                    // Without room for its file, the next start makes it again.
-                    let _ = empty.file().handle_or_create();
+                    // The file hides that the first segment is gone, so the hole is stored first. Without room for
+                    // them, the next start finds the hole again.
+                    if self.flaws.write(home).is_ok() {
+                        let _ = empty.file().handle_or_create();
+                    }
                     segments.insert(0, Arc::new(empty));
                 }
                 above if segments[above - 1].base_offset() < start => {
@@ -252,15 +255,6 @@ impl Evidence {
         let end_offset = segments.get(number + 1).map(|next| next.base_offset());
         let survey = self.survey(home, segment, end_offset, opening)?;
 
-        // The entry would call the rewritten segment damaged, and the holes are stored before their evidence goes.
-        if let Some(entry) = self
-            .inventory
-            .iter_mut()
-            .find(|entry| entry.offsets.start == base_offset)
-        {
-            *entry = entry.bare();
-            inventory::replace(home, self.inventory.clone())?;
-        }
         for (offsets, cause) in survey.holes(end_offset) {
             self.flaws.add(Flaw::new(FlawKind::Gap, offsets, cause));
         }
@@ -268,10 +262,21 @@ impl Evidence {
             self.cause_of_end = survey.runs.last().and_then(|run| run.damage.clone());
         }
 
-        let rewritten = self
-            .flaws
-            .write(home)
-            .and_then(|()| rewrite(home, segment, &survey, opening, report));
+        // The entry would call the rewritten segment damaged.
+        let mut entries = self.inventory.iter_mut();
+        let entry = entries.find(|entry| entry.offsets.start == base_offset);
+        let is_listed = entry.is_some();
+        if let Some(entry) = entry {
+            *entry = entry.bare();
+        }
+
+        // The holes are stored before the entry and the damaged bytes go, since those are their evidence.
+        let rewritten = self.flaws.write(home).and_then(|()| {
+            if is_listed {
+                inventory::replace(home, self.inventory.clone())?;
+            }
+            rewrite(home, segment, &survey, opening, report)
+        });
         match rewritten {
             // The recovery then cuts the log at the damage, and it is suspect for its end.
             Err(error) if error.is_full() => report.repairs.push(error.to_string()),
@@ -353,24 +358,8 @@ impl Evidence {
             ));
         }
 
-        // The entries that the recovery has outdated go, once the flaws are stored. Any index may have been rebuilt.
-        let segment_at = |entry: &Listed| {
-            let segment = &opened.segments[floor(&opened.segments, entry.offsets.start)];
-            (segment.base_offset() == entry.offsets.start).then_some(segment)
-        };
-        let is_true =
-            |entry: &Listed| segment_at(entry).is_some_and(|segment| segment.size() >= entry.size);
-        let is_outdated = !self.rescued.is_empty() || !self.inventory.iter().all(is_true);
-        if is_outdated && !opening.is_contiguous {
-            match self.flaws.write(home) {
-                Err(error) if error.is_full() => {}
-                written => written?,
-            }
-            let present = self
-                .inventory
-                .iter()
-                .filter(|entry| segment_at(entry).is_some());
-            self.inventory = inventory::replace(home, present.map(Listed::bare).collect())?;
+        if !opening.is_contiguous {
+            self.drop_outdated_entries(home, opening, &opened.segments)?;
         }
 
         let is_news = self.stored_flaws.as_ref() != Some(&self.flaws);
@@ -378,6 +367,42 @@ impl Evidence {
         opened.inventory = std::mem::take(&mut self.inventory);
         opened.purged_offset = self.purged_offset;
         Ok(is_news)
+    }
+
+    /// Takes what the recovery has outdated off the inventory, once the flaws that it shows are stored.
+    fn drop_outdated_entries(
+        &mut self,
+        home: &Home,
+        opening: &LogOpening,
+        segments: &Segments,
+    ) -> Result<(), StorageError> {
+        let segment_of = |entry: &Listed| {
+            let segment = &segments[floor(segments, entry.offsets.start)];
+            (segment.base_offset() == entry.offsets.start).then_some(segment)
+        };
+        let is_true =
+            |entry: &Listed| segment_of(entry).is_some_and(|segment| segment.size() >= entry.size);
+        if self.rescued.is_empty() && self.inventory.iter().all(is_true) {
+            return Ok(());
+        }
+
+        // The recovery may have rebuilt any index from the recovery point on. The seals below it still hold.
+        let mut kept = Vec::new();
+        for entry in &self.inventory {
+            if is_true(entry) && entry.is_closed && entry.offsets.end <= opening.recovery_point {
+                kept.push(entry.clone());
+            } else if segment_of(entry).is_some() {
+                kept.push(entry.bare());
+            }
+        }
+
+        self.inventory = match self.flaws.write(home) {
+            Ok(()) => inventory::replace(home, kept)?,
+            // The file stays, so that the next start finds the flaws again.
+            Err(error) if error.is_full() => kept,
+            Err(error) => return Err(error),
+        };
+        Ok(())
     }
 }
 
