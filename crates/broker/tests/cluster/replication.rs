@@ -77,17 +77,12 @@ fn a_leader_that_comes_back_follows_the_new_one() {
     replicated.cluster.start_all(&[old]);
     replicated.settles();
     for id in 1..=3 {
-        let found = replicated.values(id);
-        assert_eq!(
-            found.first().map(String::as_str),
-            Some("everywhere"),
-            "node {id}"
-        );
-        assert_eq!(
-            found.last().map(String::as_str),
-            Some("without it"),
-            "node {id}"
-        );
+        // A read stops early while a new leader does not know its high watermark yet.
+        until(&format!("node {id} has the acknowledged records"), || {
+            let found = replicated.values(id);
+            found.first().is_some_and(|first| first == "everywhere")
+                && found.last().is_some_and(|last| last == "without it")
+        });
     }
 }
 
