@@ -100,8 +100,8 @@ pub(crate) const CHECKED_RANGES_MAX: usize = 32;
 /// another thread, and readers at the tail meet them whenever a segment is closed.
 pub(crate) const CHECKED_WITHOUT_WAITING_BYTES_MAX: u64 = 256 << 10;
 
-/// The bytes that the device is asked to read ahead at a time. A kernel may ignore what a larger hint adds.
-pub(crate) const PREFETCH_STEP_BYTES: usize = 128 << 10;
+/// The bytes that a check of CRCs reads at a time. They stay in the processor's cache between the read and the sum.
+pub(crate) const CHECK_READ_BYTES: usize = 128 << 10;
 
 /// The bytes that a stored batch may decompress to on any thread. A larger one waits for its turn.
 pub(crate) const UNPACKED_FREELY_BYTES_MAX: usize = 8 << 20;

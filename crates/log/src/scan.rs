@@ -293,6 +293,43 @@ impl<'a> Batches<'a> {
 
     /// The next batch and its bytes; `None` at the end.
     pub fn next_batch(&mut self) -> Result<Option<(BatchEntry, &[u8])>, ScanError> {
+        let Some(entry) = self.peek()? else {
+            return Ok(None);
+        };
+        Ok(Some((entry, self.take(&entry)?)))
+    }
+
+    /// Verifies the next batch piece by piece, so that a large one needs no buffer of its size. `None` at the end.
+    pub(crate) fn skip_batch(&mut self) -> Result<Option<BatchEntry>, ScanError> {
+        let Some(entry) = self.peek()? else {
+            return Ok(None);
+        };
+        let Some(header) = entry.header else {
+            return self.take(&entry).map(|_| Some(entry));
+        };
+
+        let position = entry.position;
+        let mut computed = 0;
+        self.position += BatchHeader::ATTRIBUTES_AT as u64;
+        while self.position < entry.end() {
+            self.fill(1)
+                .map_err(|source| ScanError::Read { position, source })?;
+            let buffered_end = self.buffered_at + self.buffered as u64;
+            let length = entry.end().min(buffered_end) - self.position;
+            computed = crc32c::crc32c_append(computed, self.bytes(length));
+            self.position += length;
+        }
+
+        let stored = header.crc;
+        if stored != computed {
+            let what = BatchError::Crc { stored, computed }.into();
+            return Err(ScanError::Malformed { position, what });
+        }
+        Ok(Some(entry))
+    }
+
+    /// Reads the header at the position. `None` at the end.
+    fn peek(&mut self) -> Result<Option<BatchEntry>, ScanError> {
         let position = self.position;
         let left = self.end.saturating_sub(self.position);
         if left == 0 {
@@ -300,9 +337,9 @@ impl<'a> Batches<'a> {
         }
 
         let malformed = |what| ScanError::Malformed { position, what };
-        let read = |source| ScanError::Read { position, source };
         let head = left.min(BatchHeader::SIZE as u64);
-        self.fill(head).map_err(read)?;
+        self.fill(head)
+            .map_err(|source| ScanError::Read { position, source })?;
         let entry = BatchEntry::parse(position, self.bytes(head)).map_err(malformed)?;
         if entry.size > left || entry.size > BATCH_BYTES_MAX {
             return Err(malformed(BatchDamage::Size {
@@ -310,15 +347,25 @@ impl<'a> Batches<'a> {
                 left,
             }));
         }
+        Ok(Some(entry))
+    }
 
-        self.fill(entry.size).map_err(read)?;
+    /// Reads and verifies the batch at the position, and moves behind it.
+    fn take(&mut self, entry: &BatchEntry) -> Result<&[u8], ScanError> {
+        let position = entry.position;
+        self.fill(entry.size)
+            .map_err(|source| ScanError::Read { position, source })?;
         self.position = entry.end();
+
         let at = (position - self.buffered_at) as usize;
         let bytes = &self.buffer[at..at + entry.size as usize];
-        AnyBatch::parse(bytes)
-            .and_then(|batch| batch.check_crc())
-            .map_err(|e| malformed(e.into()))?;
-        Ok(Some((entry, bytes)))
+        match AnyBatch::parse(bytes).and_then(|batch| batch.check_crc()) {
+            Ok(()) => Ok(bytes),
+            Err(error) => Err(ScanError::Malformed {
+                position,
+                what: error.into(),
+            }),
+        }
     }
 
     fn bytes(&self, length: u64) -> &[u8] {

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::{Segment, SegmentEnd};
-use crate::bounds::CHECKED_RANGES_MAX;
+use crate::bounds::{CHECK_READ_BYTES, CHECKED_RANGES_MAX};
 use crate::disk::waiting;
 use crate::error::StorageError;
 use crate::scan::{BatchEntry, Batches, Headers};
@@ -114,12 +114,13 @@ impl Segment {
     ) -> Result<u64, StorageError> {
         let end = self.end();
         let file = self.handle()?;
-        let mut batches = Batches::new(&*file, bytes.start, bytes.end);
+        let mut batches =
+            Batches::new(&*file, bytes.start, bytes.end).reading_at_a_time(CHECK_READ_BYTES);
         let mut previous = None;
         let mut position = bytes.start;
 
         while position - bytes.start < bytes_max {
-            let Some((batch, _)) = batches.next_batch().map_err(|e| self.scan_error(e))? else {
+            let Some(batch) = batches.skip_batch().map_err(|e| self.scan_error(e))? else {
                 break;
             };
             self.check_order(previous.as_ref(), &batch, end, epoch_max)?;

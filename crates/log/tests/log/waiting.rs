@@ -118,3 +118,25 @@ fn a_prepared_append_reads_nothing_from_the_device() {
     append(&log, batch(100, &["next"])).unwrap();
     assert_eq!(cold_reads.load(Ordering::Relaxed), 0);
 }
+
+/// The check reads a batch in pieces.
+#[test]
+fn a_wrong_bit_is_found_in_any_part_of_a_large_batch() {
+    for damaged_at in [None, Some(21), Some(131_071), Some(131_072), Some(700_000)] {
+        let (disk, log) = new_log(LogConfig::default());
+        let value = "x".repeat(400_000);
+        for timestamp in 0..2 {
+            append(&log, batch(timestamp, &[&value])).unwrap();
+        }
+        if let Some(position) = damaged_at {
+            disk.corrupt(Path::new(SEGMENT), position, b"y").unwrap();
+        }
+
+        disk.drop_caches();
+        match log.read_to_send(0, i64::MAX, 1_000_000, true, None) {
+            Ok(slice) => assert_eq!((slice.end_offset, damaged_at), (2, None)),
+            Err(ReadError::Storage(error)) => assert!(error.is_damage() && damaged_at.is_some()),
+            Err(error) => panic!("{error}"),
+        }
+    }
+}
