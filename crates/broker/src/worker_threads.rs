@@ -48,10 +48,11 @@ impl WorkerThreads {
             count => count,
         };
 
-        let reading = Helpers::new("klamm-read", READING_THREADS_MAX)?;
-        let computing = Helpers::new("klamm-compute", workers)?;
+        let reading = Helpers::new("klamm-read", READING_THREADS_MAX, Priority::Normal)?;
+        // These can keep every core busy, and a worker that wakes must not wait for the end of their turn.
+        let computing = Helpers::new("klamm-compute", workers, Priority::Low)?;
         // The internal topics have a thread beside those of `log.cleaner.threads`.
-        let compacting = Helpers::new("klamm-cleaner", CLEANER_THREADS_MAX + 1)?;
+        let compacting = Helpers::new("klamm-cleaner", CLEANER_THREADS_MAX + 1, Priority::Normal)?;
 
         let (stopping, _) = tokio::sync::watch::channel(false);
         let mut threads = Vec::new();
@@ -163,13 +164,26 @@ struct Helpers {
     runtime: parking_lot::Mutex<Option<Runtime>>,
 }
 
+/// How the kernel weighs a helper against the other threads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Priority {
+    Normal,
+    Low,
+}
+
 impl Helpers {
-    fn new(name: &str, threads_max: usize) -> io::Result<Self> {
+    fn new(name: &str, threads_max: usize, priority: Priority) -> io::Result<Self> {
+        let prepare_thread = move || {
+            klamm_invariants::watch_this_thread();
+            if priority == Priority::Low {
+                klamm_system::lower_thread_priority();
+            }
+        };
         let runtime = Builder::new_current_thread()
             .max_blocking_threads(threads_max)
             .thread_keep_alive(Duration::from_millis(BLOCKING_THREAD_IDLE_MS))
             .thread_name(name)
-            .on_thread_start(klamm_invariants::watch_this_thread)
+            .on_thread_start(prepare_thread)
             .build()?;
         Ok(Self {
             handle: runtime.handle().clone(),
