@@ -890,3 +890,32 @@ fn a_missing_segment_does_not_make_the_transaction_indexes_of_the_others_trusted
     node.repair_from(&source);
     assert_eq!(node.consume(), source.consume());
 }
+
+#[test]
+fn records_above_the_other_replicas_high_watermark_are_not_taken_for_lost() {
+    let source = Node::filled();
+    let node = Node::filled();
+    let end_offset = node.log().log_end_offset();
+    let last = files(&node.disk, ".log").pop().unwrap();
+    let size = node.disk.metadata(&last).unwrap().size;
+
+    let disk = node.stop(false);
+    disk.cut_short(&last, size - 1).unwrap();
+    let node = Node::start(disk);
+    let claim = Claim {
+        topic_id: Uuid::from_u128(7),
+        config: config(),
+        ..claim(0)
+    };
+    let log = node.dirs.claim(&claim, 0).unwrap().log;
+    let hole = log.holes().remove(0);
+    assert_eq!(hole.offsets.end, end_offset);
+
+    let mut offer = source.log().offer(hole.offsets.clone(), 1000).unwrap();
+    offer.high_watermark = hole.offsets.start;
+    assert_eq!(log.fill(&hole, &offer, 0).unwrap(), Filled::Unsafe);
+
+    offer.high_watermark = end_offset;
+    let filled = log.fill(&hole, &offer, 0).unwrap();
+    assert_eq!(filled, Filled::Repaired(hole.offsets));
+}

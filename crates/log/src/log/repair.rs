@@ -61,7 +61,8 @@ pub enum Filled {
     Lacking(i64),
     /// The other replica has another history.
     Diverged,
-    /// The two logs together could bring back a deleted key or an aborted record.
+    /// The two logs together could bring back a deleted key or an aborted record, or the other replica does not know
+    /// yet that its records are committed.
     Unsafe,
     /// The log has changed since the hole was named.
     Outdated,
@@ -372,10 +373,15 @@ impl Log {
         if may_skip && limit == offer.end_offset.min(hole.offsets.end) {
             end_offset = limit;
         }
-        if end_offset <= hole.offsets.start {
-            return Err(Filled::Lacking(hole.offsets.end));
+        if end_offset > hole.offsets.start {
+            return Ok((batches, end_offset));
         }
-        Ok((batches, end_offset))
+
+        // A high watermark lags after a start, and says nothing about what the replica lacks.
+        if limit < offer.end_offset.min(hole.offsets.end) {
+            return Err(Filled::Unsafe);
+        }
+        Err(Filled::Lacking(hole.offsets.end))
     }
 
     /// Makes the batches a segment of the log. Returns false if the log has changed.
