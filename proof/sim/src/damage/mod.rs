@@ -22,6 +22,8 @@ use crate::machine::Machine;
 use crate::random::Dice;
 use crate::shape::LOG_DIRS;
 
+const LEDGER_FILE: &str = ".klamm-quorum";
+
 /// How many files are tried before a damage is left out.
 const TRIES_MAX: usize = 8;
 
@@ -101,6 +103,15 @@ pub(crate) struct Scene<'s> {
 pub(crate) struct Decay {
     copies: Copies,
     old_copies: BTreeMap<usize, Files>,
+    /// For each dynamic voter, the one of its two memories that may be damaged.
+    forgotten: BTreeMap<usize, Memory>,
+}
+
+/// What tells a voter which metadata records it has acknowledged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Memory {
+    Log,
+    Ledger,
 }
 
 impl Decay {
@@ -117,10 +128,12 @@ impl Decay {
                 (0..TRIES_MAX).find_map(|_| {
                     let path = pick(&dice, &candidates)?;
                     let bytes = harm.draw_bytes(&dice, files[path].len());
-                    let is_admitted = target != Target::Segment
-                        || self
-                            .copies
-                            .admit(damage.reach, &scene, &files, path, &bytes);
+                    let is_admitted = if target == Target::Segment {
+                        self.copies
+                            .admit(damage.reach, &scene, &files, path, &bytes)
+                    } else {
+                        self.admit_to_voter(scene.victim, path)
+                    };
                     is_admitted
                         .then(|| harm.apply(scene.victim, &dice, path, &files[path], bytes))?
                 })
@@ -164,6 +177,29 @@ impl Decay {
             }
         }
     }
+
+    /// Leaves a dynamic voter its metadata log or its ledger. It may be one of only two voters. Without both it cannot
+    /// know that, since the lost records may have added a third, and so it must not vote.
+    fn admit_to_voter(&mut self, victim: &Machine, path: &Path) -> bool {
+        let memory = if path.ends_with(LEDGER_FILE) {
+            Memory::Ledger
+        } else if path.iter().any(|name| name == METADATA_FOLDER) {
+            Memory::Log
+        } else {
+            return true;
+        };
+
+        let mut settings = victim.settings.iter();
+        let is_static = settings.any(|setting| setting.starts_with("controller.quorum.voters="));
+        is_static
+            || !is_voter(victim)
+            || *self.forgotten.entry(victim.node).or_insert(memory) == memory
+    }
+}
+
+fn is_voter(machine: &Machine) -> bool {
+    let mut settings = machine.settings.iter();
+    settings.any(|setting| setting.starts_with("process.roles=") && setting.contains("controller"))
 }
 
 impl Harm {
@@ -217,11 +253,8 @@ fn pick<'p>(dice: &Dice, paths: &[&'p PathBuf]) -> Option<&'p PathBuf> {
 /// Replaces a node's files. A voter keeps its metadata log, because no quorum is safe from a voter that forgets what
 /// it has acknowledged and cannot know that.
 fn put_back(victim: &Machine, present: &Files, old: &Files) {
-    let is_voter = victim
-        .settings
-        .iter()
-        .any(|setting| setting.starts_with("process.roles=") && setting.contains("controller"));
-    let is_of_quorum = |name: &OsStr| name == METADATA_FOLDER || name == ".klamm-quorum";
+    let is_voter = is_voter(victim);
+    let is_of_quorum = |name: &OsStr| name == METADATA_FOLDER || name == LEDGER_FILE;
     let is_replaced = |path: &Path| !is_voter || !path.iter().any(is_of_quorum);
 
     // The entries of a log directory are its files and the partitions' folders.
