@@ -824,3 +824,37 @@ fn a_throttled_round_ends_when_its_log_is_doubted_or_closed() {
         assert_eq!(asked.get(), 3);
     }
 }
+
+#[test]
+fn a_round_removes_nothing_once_the_policy_has_changed() {
+    for change_at in 0.. {
+        let (_, log) = new_log(LogConfig {
+            segment_bytes: 250_000,
+            ..config()
+        });
+        for _ in 0..4 {
+            put(&log, &[("a", Some(&"x".repeat(70_000)))]);
+        }
+
+        let asked = Cell::new(0);
+        let size_at_change = Cell::new(None);
+        let change = |_: u64| {
+            if asked.replace(asked.get() + 1) == change_at {
+                let compact = false;
+                log.set_config(Arc::new(LogConfig {
+                    compact,
+                    ..config()
+                }));
+                size_at_change.set(Some(log.size()));
+            }
+            Pace::GoOn
+        };
+        let round = compact_throttled(&log, &change);
+
+        let Some(size) = size_at_change.get() else {
+            assert!(change_at > 3 && round.unwrap().bytes_after < 100_000);
+            break;
+        };
+        assert_eq!(log.size(), size, "{change_at}");
+    }
+}

@@ -68,7 +68,9 @@ impl Log {
         let is_same = is_there && self.cuts.load(Ordering::Acquire) == cuts;
         // A tombstone must stay while a repair may yet bring back what it deletes.
         let is_whole = self.first_suspect_offset().is_none();
-        if is_same && is_whole && !state.is_closed && !self.is_failed() {
+        // The policy may have changed during the round, and the records are then to stay.
+        let is_wanted = self.config().compact;
+        if is_same && is_whole && is_wanted && !state.is_closed && !self.is_failed() {
             Ok(segments)
         } else {
             Err(CompactionError::Interrupted)

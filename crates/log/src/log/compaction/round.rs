@@ -104,7 +104,7 @@ impl<'a> Round<'a> {
     /// Counts bytes that were read or written, and waits if the throttle says so.
     pub(super) fn count(&self, bytes: u64) -> Result<(), CompactionError> {
         // A deletion waits for the round, so the round ends at once.
-        if self.log.has_left() {
+        if self.log.has_left() || !self.log.config().compact {
             return Err(CompactionError::Interrupted);
         }
 
@@ -129,6 +129,7 @@ impl<'a> Round<'a> {
     /// Whether the round can still replace segments. A deletion and a repair wait for its end.
     fn is_wanted(&self) -> bool {
         !self.log.has_left()
+            && self.log.config().compact
             && self.log.first_suspect_offset().is_none()
             && self.log.is_uncut(&self.log.lock(), self.cuts)
     }
