@@ -919,3 +919,33 @@ fn records_above_the_other_replicas_high_watermark_are_not_taken_for_lost() {
     let filled = log.fill(&hole, &offer, 0).unwrap();
     assert_eq!(filled, Filled::Repaired(hole.offsets));
 }
+
+#[test]
+fn a_hole_grows_if_the_unlisted_segment_behind_it_is_removed() {
+    let node = Node::start(Node::filled().stop(true));
+    flip(&node.disk, &files(&node.disk, ".log")[1], 100, 1);
+    node.scrub();
+    node.log().inspect(0).unwrap();
+    let hole = node.log().holes().remove(0).offsets;
+    let base_offsets = node.log().segment_base_offsets();
+    let behind = base_offsets.binary_search(&hole.end).unwrap();
+
+    let disk = node.stop(true);
+    disk.erase(&files(&disk, ".log")[behind]).unwrap();
+    let holes = Node::start(disk).log().holes();
+    assert_eq!(holes[0].offsets, hole.start..base_offsets[behind + 1]);
+}
+
+#[test]
+fn a_scrub_finds_a_last_index_entry_whose_offset_no_batch_has() {
+    let node = Node::start(Node::filled().stop(true));
+    let index = &files(&node.disk, ".index")[1];
+    flip(
+        &node.disk,
+        index,
+        node.disk.metadata(index).unwrap().size - 8,
+        1,
+    );
+    node.scrub();
+    assert_eq!(node.log().inspect(0).unwrap().unwrap().holes, []);
+}

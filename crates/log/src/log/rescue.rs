@@ -5,6 +5,7 @@
 //! damage, and the recovery starts again.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT;
@@ -117,7 +118,9 @@ impl Evidence {
         self.drop_deleted_holes(listing, opening);
         self.compare_start(listing, opening);
 
-        // A hole that ends at no segment was truncated since, or never came to be.
+        self.widen_holes(&segments);
+
+        // A hole that still ends at no segment was truncated since, or never came to be.
         self.flaws
             .0
             .retain(|flaw| !flaw.kind.is_hole() || listing.logs.contains_key(&flaw.offsets.end));
@@ -126,6 +129,30 @@ impl Evidence {
         }
         self.make_room_for_holes(home, &mut segments);
         segments
+    }
+
+    /// Widens each hole whose following segment is gone. A suspect log lists no new segments, so in a compacted one
+    /// nothing else shows that.
+    fn widen_holes(&mut self, segments: &Segments) {
+        let holes: Vec<Flaw> = self.flaws.of_kind(FlawKind::is_hole).cloned().collect();
+        for hole in holes {
+            let Range { start, end } = hole.offsets;
+            let above = segments.partition_point(|segment| segment.base_offset() <= start);
+            let Some(next) = segments.get(above).filter(|next| next.base_offset() > end) else {
+                continue;
+            };
+
+            // Records within the hole show that it is outdated.
+            let is_open = segments[..above].last().is_none_or(|before| {
+                before
+                    .find_next_offset()
+                    .is_ok_and(|next_offset| next_offset <= start)
+            });
+            if is_open {
+                let offsets = start..next.base_offset();
+                self.flaws.add(Flaw { offsets, ..hole });
+            }
+        }
     }
 
     /// Drops the holes that eviction or retention has passed since the flaws were stored. Such a hole would move the

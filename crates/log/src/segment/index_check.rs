@@ -22,6 +22,8 @@ pub(crate) struct IndexCheck {
     largest_timestamp: i64,
     /// The offset behind the batches so far.
     next_offset: i64,
+    /// The offset of the offset index's last entry, which some batch has to reach.
+    last_indexed_offset: Option<i64>,
     has_wrong_offset: bool,
     has_wrong_time: bool,
 }
@@ -46,6 +48,7 @@ impl Segment {
         let times_ascend = times
             .is_sorted_by(|one, next| one.offset <= next.offset && one.timestamp < next.timestamp);
         Ok(IndexCheck {
+            last_indexed_offset: offsets.last().map(|entry| entry.offset),
             offsets: offsets.into(),
             times: times.into(),
             largest_timestamp: -1,
@@ -78,6 +81,7 @@ impl IndexCheck {
     /// Fails if an entry does not fit the batches, or belongs to none.
     pub(crate) fn finish(&mut self, segment: &Segment) -> Result<(), StorageError> {
         self.confirm_times_below(self.next_offset);
+        self.has_wrong_offset |= self.last_indexed_offset >= Some(self.next_offset);
 
         let wrong = if self.has_wrong_offset || !self.offsets.is_empty() {
             segment.offset_index.file()
