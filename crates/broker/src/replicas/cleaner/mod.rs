@@ -6,7 +6,7 @@
 mod round;
 mod throttle;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use self::throttle::Throttle;
+use self::throttle::Throttles;
 use crate::environment::{Help, Place};
 use crate::internal_topics::is_internal;
 use crate::limits::{CLEANER_LOOK_MS, CLEANER_THREADS_MAX};
@@ -28,7 +28,7 @@ use crate::replicas::replication::key_of;
 /// What both lanes share.
 struct Cleaner {
     replicas: Arc<Replicas>,
-    throttle: Mutex<Throttle>,
+    throttles: Mutex<Throttles>,
     users: Lane,
     internal: Lane,
     /// Tells the running rounds that the broker has stopped.
@@ -43,10 +43,10 @@ enum Topics {
 
 #[derive(Default)]
 struct Lane {
-    /// The partitions whose round is running.
-    running: Mutex<BTreeSet<FetchKey>>,
+    /// The partitions whose round is running, each with its dirty ratio.
+    running: Mutex<BTreeMap<FetchKey, f64>>,
     round_ended: Notify,
-    /// The largest dirty share of a partition that was due at the latest look.
+    /// The largest dirty share of a partition that was due or in a round at the latest look.
     dirty_percent_max: AtomicU64,
 }
 
@@ -68,7 +68,7 @@ pub(super) fn start(replicas: &Arc<Replicas>) {
     let environment = replicas.node().environment();
     let cleaner = Arc::new(Cleaner {
         replicas: replicas.clone(),
-        throttle: Mutex::new(Throttle::new(environment.clock.monotonic_ms())),
+        throttles: Mutex::new(Throttles::new(environment.clock.monotonic_ms())),
         users: Lane::default(),
         internal: Lane::default(),
         is_stopped: AtomicBool::new(false),
@@ -97,9 +97,9 @@ impl Cleaner {
             else {
                 return tracing::debug!("no more compaction: the broker is stopping");
             };
-            for partition in due {
+            for (dirty_ratio, partition) in due {
                 self.wait_for_thread(topics).await;
-                self.clone().begin_round(topics, partition);
+                self.clone().begin_round(topics, partition, dirty_ratio);
             }
         }
     }
@@ -120,8 +120,8 @@ impl Cleaner {
         }
     }
 
-    /// Returns the lane's partitions that are due and have no round, the dirtiest first. Waits for the disk.
-    fn due(&self, topics: Topics) -> Vec<Arc<Partition>> {
+    /// Returns the lane's partitions that are due and have no round, by falling dirty ratio. Waits for the disk.
+    fn due(&self, topics: Topics) -> Vec<(f64, Arc<Partition>)> {
         let lane = self.lane(topics);
         let running = lane.running.lock().clone();
         let clock = &self.replicas.node().environment().clock;
@@ -131,7 +131,7 @@ impl Cleaner {
         let mut due: Vec<(f64, Arc<Partition>)> = hosted
             .partitions_of_topics(|partition| partition.log().config().compact)
             .filter(|partition| is_internal(partition.topic()) == (topics == Topics::Internal))
-            .filter(|partition| !running.contains(&key_of(partition)))
+            .filter(|partition| !running.contains_key(&key_of(partition)))
             .filter_map(|partition| {
                 let cleanable = round::due(&self.replicas, partition, now_ms)?;
                 Some((cleanable.dirty_ratio(), Arc::clone(partition)))
@@ -139,7 +139,8 @@ impl Cleaner {
             .collect();
         due.sort_by(|(one, _), (other, _)| other.total_cmp(one));
 
-        let dirty_percent = due.first().map_or(0.0, |(ratio, _)| ratio * 100.0);
+        let dirtiest_due = due.first().map_or(0.0, |(ratio, _)| *ratio);
+        let dirty_percent = running.into_values().fold(dirtiest_due, f64::max) * 100.0;
         lane.dirty_percent_max.store(dirty_percent as u64, Relaxed);
         let of_users = self.users.dirty_percent_max.load(Relaxed);
         let of_internal = self.internal.dirty_percent_max.load(Relaxed);
@@ -152,7 +153,7 @@ impl Cleaner {
             counts.cleaner_ran_ms.store(clock.monotonic_ms(), Relaxed);
         }
 
-        due.into_iter().map(|(_, partition)| partition).collect()
+        due
     }
 
     async fn wait_for_thread(&self, topics: Topics) {
@@ -164,11 +165,14 @@ impl Cleaner {
         }
     }
 
-    fn begin_round(self: Arc<Self>, topics: Topics, partition: Arc<Partition>) {
-        self.lane(topics).running.lock().insert(key_of(&partition));
+    fn begin_round(self: Arc<Self>, topics: Topics, partition: Arc<Partition>, dirty_ratio: f64) {
+        self.lane(topics)
+            .running
+            .lock()
+            .insert(key_of(&partition), dirty_ratio);
         let executors = self.replicas.node().environment().executors.clone();
         let compact = move || {
-            round::run(&self, &partition);
+            round::run(&self, topics, &partition);
 
             let lane = self.lane(topics);
             lane.running.lock().remove(&key_of(&partition));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use klamm_log::{Cleanable, CleanerLimits, CompactionError, Pace};
 
-use super::Cleaner;
+use super::{Cleaner, Topics};
 use crate::limits::CLEANER_PAUSE_MS;
 use crate::replicas::Replicas;
 use crate::replicas::log_maintenance::note_error_of;
@@ -37,7 +37,7 @@ pub(super) fn due(replicas: &Replicas, partition: &Partition, now_ms: i64) -> Op
 }
 
 /// Compacts the partition if that is still due. Waits for the disk and for the throttle.
-pub(super) fn run(cleaner: &Cleaner, partition: &Partition) {
+pub(super) fn run(cleaner: &Cleaner, topics: Topics, partition: &Partition) {
     let replicas = &*cleaner.replicas;
     let now_ms = replicas.node().environment().clock.now_ms();
     // The log is taken first. If a move replaces it before the look, it is closed and refuses the round.
@@ -55,7 +55,7 @@ pub(super) fn run(cleaner: &Cleaner, partition: &Partition) {
         map_bytes: (config.log_cleaner_dedupe_buffer_size / i64::from(threads)).max(0) as u64,
         load_factor: config.log_cleaner_io_buffer_load_factor,
         buffer_bytes: (config.log_cleaner_io_buffer_size / threads / 2).max(0) as usize,
-        throttle: &|bytes| pace(cleaner, &ticket, bytes),
+        throttle: &|bytes| pace(cleaner, topics, &ticket, bytes),
     };
 
     let topic = partition.topic();
@@ -85,23 +85,23 @@ pub(super) fn run(cleaner: &Cleaner, partition: &Partition) {
 }
 
 /// Counts a round's bytes, and sleeps for a moment if they are not allowed yet. `ticket` is its place in the queue.
-fn pace(cleaner: &Cleaner, ticket: &Cell<u64>, bytes: u64) -> Pace {
+fn pace(cleaner: &Cleaner, topics: Topics, ticket: &Cell<u64>, bytes: u64) -> Pace {
     if cleaner.is_stopped.load(Relaxed) {
         return Pace::Stop;
     }
 
     let node = cleaner.replicas.node();
     let bytes_per_second = node.config().log_cleaner_io_max_bytes_per_second;
-    let mut throttle = cleaner.throttle.lock();
+    let mut throttles = cleaner.throttles.lock();
     if bytes > 0 {
-        ticket.set(throttle.spend(bytes));
+        ticket.set(throttles.spend(topics, bytes));
     }
     let now_ms = node.environment().clock.monotonic_ms();
-    if throttle.allows(ticket.get(), bytes_per_second, now_ms) {
+    if throttles.allows(topics, ticket.get(), bytes_per_second, now_ms) {
         return Pace::GoOn;
     }
 
-    drop(throttle);
+    drop(throttles);
     std::thread::sleep(Duration::from_millis(CLEANER_PAUSE_MS));
     Pace::Wait
 }
