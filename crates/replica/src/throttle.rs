@@ -56,6 +56,14 @@ impl Throttle {
         self.within_bound_at_ms(now_ms) > now_ms
     }
 
+    /// Returns how many more bytes the bound allows now.
+    pub fn room_bytes(&mut self, now_ms: i64) -> u64 {
+        self.forget_before(now_ms);
+        let allowed =
+            u128::from(self.bytes_per_second_max) * self.elapsed_ms(now_ms) as u128 / 1000;
+        u64::try_from(allowed.saturating_sub(self.bytes())).unwrap_or(u64::MAX)
+    }
+
     /// Returns the first millisecond at which the rate is within the bound again, if nothing is
     /// sent until then; `now_ms` if it is within it now. It is never later than the expiry of all
     /// windows.
@@ -68,14 +76,9 @@ impl Throttle {
             return now_ms;
         }
 
-        let bytes: u128 = self
-            .windows
-            .iter()
-            .map(|(_, bytes)| u128::from(*bytes))
-            .sum();
         let needed_ms = match u128::from(self.bytes_per_second_max) {
             0 => u128::MAX,
-            bound => (bytes * 1000).div_ceil(bound),
+            bound => (self.bytes() * 1000).div_ceil(bound),
         };
         if needed_ms <= self.elapsed_ms(now_ms) as u128 {
             return now_ms;
@@ -85,6 +88,11 @@ impl Throttle {
         let kept_ms = self.window_ms.saturating_mul(self.windows_max as i64);
         let wait_ms = i64::try_from(needed_ms).unwrap_or(i64::MAX).min(kept_ms);
         oldest_ms.saturating_add(wait_ms).max(now_ms + 1)
+    }
+
+    fn bytes(&self) -> u128 {
+        let windows = self.windows.iter();
+        windows.map(|(_, bytes)| u128::from(*bytes)).sum()
     }
 
     fn elapsed_ms(&self, now_ms: i64) -> i64 {
@@ -111,6 +119,17 @@ mod tests {
         let mut throttle = Throttle::new(1000, 11);
         throttle.set_bound(bound);
         throttle
+    }
+
+    #[test]
+    fn the_room_is_what_the_time_has_allowed_and_nothing_has_used() {
+        let mut throttle = Throttle::new(1000, 11);
+        throttle.set_bound(100);
+        assert_eq!(throttle.room_bytes(0), 100);
+
+        throttle.record(150, 0);
+        assert_eq!(throttle.room_bytes(1000), 0);
+        assert_eq!(throttle.room_bytes(4000), 250);
     }
 
     #[test]

@@ -10,6 +10,12 @@ const FETCH_SPACING_US: u64 = 250;
 const PERIOD_US_MIN: u64 = 1000;
 /// A line that is not used for so many periods starts over.
 const IDLE_PERIODS_MAX: u64 = 16;
+/// A line that carries fewer bytes in a round trip has no queue, so its answers show its delay.
+const QUIET_BYTES_MAX: u64 = 32 << 10;
+/// A delay has grown if the quiet answers of so long a time have all shown that.
+const GROWTH_PROOF_US: u64 = 2_000_000;
+/// It must have doubled and grown by this much, since a busy node delays answers too.
+const GROWTH_US_MIN: u64 = 1000;
 
 /// The measure of one connection.
 #[derive(Debug, Clone)]
@@ -22,6 +28,14 @@ pub struct Window {
     bytes: u64,
     period_start_us: u64,
     period_bytes: u64,
+    growth: Option<Growth>,
+}
+
+/// The latest answers, if all were quiet and took much longer than the shortest round trip.
+#[derive(Debug, Clone, Copy)]
+struct Growth {
+    since_us: u64,
+    shortest_us: u64,
 }
 
 impl Window {
@@ -34,6 +48,7 @@ impl Window {
             bytes: 0,
             period_start_us: 0,
             period_bytes: 0,
+            growth: None,
         }
     }
 
@@ -68,6 +83,7 @@ impl Window {
     pub fn note_answer(&mut self, round_trip_us: u64, record_bytes: usize, now_us: u64) {
         self.round_trip_us = self.round_trip_us.min(round_trip_us);
         self.period_bytes += record_bytes as u64;
+        self.note_growth(round_trip_us, now_us);
 
         // A flush takes longer with more bytes, so it counts only up to a round trip.
         let line_us = self.round_trip_us + self.flush_us.min(self.round_trip_us);
@@ -85,6 +101,25 @@ impl Window {
 
         self.period_start_us = now_us;
         self.period_bytes = 0;
+    }
+
+    /// Raises the round trip of a line that has become longer, as after a change of its route.
+    fn note_growth(&mut self, round_trip_us: u64, now_us: u64) {
+        let is_quiet = self.bytes.max(self.period_bytes) <= QUIET_BYTES_MAX;
+        if !is_quiet || round_trip_us < 2 * self.round_trip_us + GROWTH_US_MIN {
+            self.growth = None;
+            return;
+        }
+
+        let growth = self.growth.get_or_insert(Growth {
+            since_us: now_us,
+            shortest_us: round_trip_us,
+        });
+        growth.shortest_us = growth.shortest_us.min(round_trip_us);
+        if now_us - growth.since_us >= GROWTH_PROOF_US {
+            self.round_trip_us = growth.shortest_us;
+            self.growth = None;
+        }
     }
 }
 
@@ -111,6 +146,21 @@ mod tests {
         assert_eq!(window.fetches(), 13);
         window.note_answer(100, 0, 3);
         assert_eq!(window.fetches(), 1);
+    }
+
+    #[test]
+    fn a_longer_delay_counts_only_if_a_quiet_line_keeps_showing_it() {
+        let fetches_after = |round_trips_us: [u64; 5], record_bytes: usize| {
+            let mut window = Window::new(96, 100);
+            for (number, round_trip_us) in (1..).zip(round_trips_us) {
+                window.note_answer(round_trip_us, record_bytes, number * 500_000);
+            }
+            window.fetches()
+        };
+
+        assert_eq!(fetches_after([9000, 5000, 9000, 9000, 9000], 100), 21);
+        assert_eq!(fetches_after([9000, 150, 9000, 9000, 9000], 100), 1);
+        assert_eq!(fetches_after([9000; 5], MEGABYTE), 1);
     }
 
     /// Returns the window after ten round trips on a line that carries `line_bytes` in each.

@@ -101,6 +101,11 @@ impl Bound {
         }
     }
 
+    /// Whether so many more bytes would stay within the bound.
+    pub(crate) fn has_room(&self, bytes: usize, now_ms: i64) -> bool {
+        !self.is_set() || self.throttle.lock().room_bytes(now_ms) >= bytes as u64
+    }
+
     /// Returns when the rate is within the bound again, or `None` if it is now.
     pub(crate) fn due_ms(&self, now_ms: i64) -> Option<i64> {
         if !self.is_set() {

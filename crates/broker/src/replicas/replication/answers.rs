@@ -49,9 +49,19 @@ impl Followed {
         !self.is_caught_up && self.is_throttled(replicas)
     }
 
-    /// Whether the leader must not send ahead, because the records would exceed the throttle or be dropped.
-    pub(super) fn is_stepwise(&self, replicas: &Replicas) -> bool {
-        self.failures > 0 || self.obeys_throttle(replicas) || self.partition.has_gap()
+    /// Whether the leader must not send ahead, because the records would be dropped or could exceed the throttle.
+    pub(super) fn is_stepwise(&self, replicas: &Replicas, window_bytes: usize) -> bool {
+        // One window may be under way already, and the leader sends another before it hears of a change.
+        let is_near_throttle = || {
+            let now_ms = replicas.node().environment().clock.monotonic_ms();
+            !replicas
+                .throttles()
+                .follower
+                .has_room(2 * window_bytes, now_ms)
+        };
+        self.failures > 0
+            || self.partition.has_gap()
+            || (self.obeys_throttle(replicas) && is_near_throttle())
     }
 }
 

@@ -470,9 +470,12 @@ impl Task {
         for (key, position) in &request.partitions {
             let mut wanted =
                 fetch_partition(key.partition, position, config.replica_fetch_max_bytes);
-            if let Some(followed) = self.followed.get(key).filter(|_| pipeline.is_some()) {
+            if let Some(pipeline) = &pipeline
+                && let Some(followed) = self.followed.get(key)
+            {
+                let window_bytes = pipeline.window_bytes as usize;
                 wanted.klamm_run = self.fetcher.run(*key).unwrap_or_default();
-                wanted.klamm_is_stepwise = followed.is_stepwise(&self.replicas);
+                wanted.klamm_is_stepwise = followed.is_stepwise(&self.replicas, window_bytes);
             }
 
             match topics
