@@ -949,3 +949,40 @@ fn a_scrub_finds_a_last_index_entry_whose_offset_no_batch_has() {
     node.scrub();
     assert_eq!(node.log().inspect(0).unwrap().unwrap().holes, []);
 }
+
+/// A recovery takes the producers from the flushed batches, and the aborts behind them from those producers.
+#[test]
+fn a_wrong_bit_in_a_flushed_header_hides_no_later_abort() {
+    let filled = || {
+        let node = Node::start(SimulatedDisk::seeded(1));
+        let log = node.log();
+        let leader = LeaderAppend::client(0, 0);
+        log.append_as_leader(&[batch(0, &["a"])], leader).unwrap();
+        log.append_as_leader(&[transactional((9, 0), 0, &["t"])], leader)
+            .unwrap();
+        for _ in 0..2 {
+            log.append_as_leader(&[batch(0, &["a"])], leader).unwrap();
+        }
+        log.flush(i64::MAX).unwrap();
+        node.dirs.checkpoint_offsets().unwrap();
+
+        let abort = marker((9, 0), false, 0);
+        log.append_as_leader(&[abort], LeaderAppend::coordinator(0, 0))
+            .unwrap();
+        log.advance_high_watermark(i64::MAX);
+        node.dirs.checkpoint_high_watermarks().unwrap();
+        node
+    };
+
+    // These are the highest bytes of the first batch's base offset and of its last offset delta.
+    let source = filled();
+    for position in [0, 23] {
+        let disk = filled().stop(false);
+        flip(&disk, &files(&disk, ".log")[0], position, 1);
+
+        let node = Node::start(disk);
+        node.scrub();
+        node.repair_from(&source);
+        assert_eq!(node.consume(), source.consume(), "{position}");
+    }
+}

@@ -760,16 +760,14 @@ impl ProducerLoader<'_> {
             first.map_or(size, |batch| batch.position)
         };
 
-        segment.for_each_header(start, |batch| {
-            if batch.last_offset >= offsets.end {
-                return Ok(ControlFlow::Break(()));
-            }
+        // One wrong bit in a header could hide a transaction, and the indexes built from that would be trusted.
+        segment.for_each_checked(start, offsets.end, |batch| {
             let has_producer = batch.header.is_some_and(|header| header.has_producer_id());
             if batch.base_offset >= offsets.start && has_producer {
                 let marker = self.marker(segment, batch)?;
                 aborted.extend(replay(states, batch, marker));
             }
-            Ok(ControlFlow::Continue(()))
+            Ok(())
         })
     }
 

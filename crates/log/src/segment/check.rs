@@ -140,6 +140,52 @@ impl Segment {
         Ok(position)
     }
 
+    /// Visits the batches from the position `start` on that end at or before `end_offset`. Their CRCs and the order of
+    /// their offsets are checked. The batch at `end_offset` is not read, since it may be a torn write.
+    pub(crate) fn for_each_checked(
+        &self,
+        start: u64,
+        end_offset: i64,
+        mut visit: impl FnMut(&BatchEntry) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let size = self.size();
+        if start >= size {
+            return Ok(());
+        }
+
+        let out_of_order = |batch: &BatchEntry| {
+            let what = format!(
+                "the batch at byte {} has the offset {} out of order",
+                batch.position, batch.base_offset
+            );
+            Err(StorageError::damaged("read", &self.log.path(), what))
+        };
+        let file = self.handle()?;
+        let mut batches = Batches::new(&*file, start, size).reading_at_a_time(CHECK_READ_BYTES);
+        let mut next_offset = self.base_offset;
+
+        while next_offset < end_offset
+            && let Some(batch) = batches.skip_batch().map_err(|e| self.scan_error(e))?
+        {
+            if batch.base_offset < next_offset {
+                return out_of_order(&batch);
+            }
+            next_offset = batch.next_offset();
+
+            if next_offset <= end_offset {
+                visit(&batch)?;
+                continue;
+            }
+
+            // Only its successor shows that a wrong base offset has put this batch behind the end.
+            let successor = Headers::new(&*file, batch.end(), size).next_batch();
+            if matches!(successor, Ok(Some(successor)) if successor.base_offset < next_offset) {
+                return out_of_order(&batch);
+            }
+        }
+        Ok(())
+    }
+
     /// Checks what a batch's CRC leaves out: its offset and its leader epoch.
     pub(crate) fn check_order(
         &self,
