@@ -92,6 +92,11 @@ impl PeerConnection {
         self.link.is_login_due()
     }
 
+    /// Returns when [`PeerConnection::is_login_due`] becomes true. `None` if the session does not expire.
+    pub fn login_due_at(&self) -> Option<Instant> {
+        self.link.login_due
+    }
+
     /// Renews a login that is about to expire. No request may be in flight.
     ///
     /// # Errors

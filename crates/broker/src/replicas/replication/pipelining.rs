@@ -176,7 +176,12 @@ impl Task {
                 .fetcher
                 .next_due_ms(now_ms)
                 .map(|due_ms| Instant::now() + Duration::from_millis((due_ms - now_ms) as u64));
-            let wake_at = due_at.into_iter().chain(in_flight.give_up_at).min();
+            // The last fetch of a drain has to reach the leader before the session expires.
+            let login_at = connection.login_due_at().filter(|_| drain == Drain::NotDue);
+            let wake_at = [due_at, login_at, in_flight.give_up_at]
+                .into_iter()
+                .flatten()
+                .min();
             let since = oldest.at.max(in_flight.answered_at);
             let answer = tokio::select! {
                 biased;

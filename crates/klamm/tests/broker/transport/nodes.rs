@@ -1,5 +1,9 @@
 //! A cluster whose controllers demand certificates and whose brokers demand logins.
 
+use std::time::Instant;
+
+use klamm_harness::waiting::until;
+
 use klamm_harness::process::Server;
 
 use super::site::{ALICE, Site};
@@ -52,6 +56,15 @@ fn nodes_authenticate_each_other_and_strangers_stay_out() {
     let client = site.client(&second, ALICE);
     client.out("topic create orders --partitions 1 --replication-factor 2");
     client.assert_round_trip("orders", 1000);
+
+    // The follower is idle from now on, and has to log in again all the same.
+    let idle_since = Instant::now();
+    until("two sessions to pass", || {
+        idle_since.elapsed().as_secs() > 4
+    });
+    for node in [&first, &second] {
+        assert!(!node.log().contains("the session has expired"));
+    }
 
     let untrusted = start(
         &site,
