@@ -858,3 +858,29 @@ fn a_round_removes_nothing_once_the_policy_has_changed() {
         assert_eq!(log.size(), size, "{change_at}");
     }
 }
+
+#[test]
+fn a_segment_that_goes_with_a_power_loss_right_after_its_compaction_is_missed() {
+    let (disk, log) = new_log(config());
+    for key in ["a", "b", "c", "d"] {
+        put(&log, &[(key, Some(&"x".repeat(300)))]);
+    }
+    log.flush(i64::MAX).unwrap();
+    log.compact(&log.cleanable(0).unwrap(), MAP_BYTES, 0)
+        .unwrap();
+    let compacted_to = log.compacted_to();
+    assert_eq!(compacted_to, 3);
+
+    drop(log);
+    disk.restart(Crash::Power);
+    disk.erase(&Path::new(DIR).join("00000000000000000001.log"))
+        .unwrap();
+    let opening = LogOpening {
+        config: Arc::new(config()),
+        compacted_to,
+        is_own: true,
+        ..opening(DIR)
+    };
+    let (log, _) = open_simulated(&disk, opening);
+    assert_eq!(log.first_missing_offset(), Some(1));
+}

@@ -33,8 +33,12 @@ fn config() -> Arc<LogConfig> {
 }
 
 fn load(disk: &SimulatedDisk) -> LogDirs {
+    load_with(disk, &config())
+}
+
+fn load_with(disk: &SimulatedDisk, config: &Arc<LogConfig>) -> LogDirs {
     let dirs = formatted(disk, &["/data"]);
-    let config_of = |_: &TopicPartition| config();
+    let config_of = |_: &TopicPartition| Arc::clone(config);
     let loading = Loading {
         config_of: &config_of,
         except: &metadata(),
@@ -985,4 +989,20 @@ fn a_wrong_bit_in_a_flushed_header_hides_no_later_abort() {
         node.repair_from(&source);
         assert_eq!(node.consume(), source.consume(), "{position}");
     }
+}
+
+#[test]
+fn an_unlisted_segment_of_a_compacted_log_is_missed_above_its_compaction() {
+    let compacted = Arc::new(LogConfig {
+        compact: true,
+        ..LogConfig::clone(&config())
+    });
+    let node = Node::filled();
+    let base_offsets = node.log().segment_base_offsets();
+
+    let disk = node.stop(false);
+    disk.erase(&files(&disk, ".log")[1]).unwrap();
+    let _ = disk.erase(&Path::new(FOLDER).join(".klamm-segments"));
+    let log = load_with(&disk, &compacted).get(&partition(0)).unwrap().log;
+    assert_eq!(log.first_missing_offset(), Some(base_offsets[1]));
 }

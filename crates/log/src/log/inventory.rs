@@ -44,7 +44,10 @@ impl Listed {
     /// Returns an entry that says no more than that a segment begins there. It stays true when the segment is
     /// rewritten. Without it, a log that lost its first segment would just begin later.
     pub(super) fn bare(&self) -> Self {
-        let start = self.offsets.start;
+        Self::beginning_at(self.offsets.start)
+    }
+
+    fn beginning_at(start: i64) -> Self {
         Self {
             offsets: start..start + 1,
             size: 0,
@@ -144,24 +147,25 @@ impl Log {
     /// Lists the closed segments that are durable, unless the file has them all.
     pub fn save_inventory(&self) -> Result<(), StorageError> {
         self.list_closed()?;
-        self.sync_seals()
+        self.sync_inventory()
     }
 
-    /// Syncs a new file that has seals of transaction indexes. Nothing else shows that such an index is wrong, and a
-    /// power loss is a likely time for damage. Other entries are left to the kernel, to spare a sync for each log.
-    fn sync_seals(&self) -> Result<(), StorageError> {
-        if !std::mem::take(&mut self.lock().has_unsynced_seals) {
+    /// Syncs a new file that has seals of transaction indexes, or is that of a compacted log. Nothing else shows such
+    /// damage, and a power loss is a likely time for it. Other files are left to the kernel, to spare a sync for each log.
+    pub(super) fn sync_inventory(&self) -> Result<(), StorageError> {
+        if !std::mem::take(&mut self.lock().is_inventory_unsynced) {
             return Ok(());
         }
 
         let synced = snapshots::sync_file(&self.home, &self.home.join(INVENTORY_FILE))
             .and_then(|()| self.home.sync_names());
-        // The folder of a deleted log may be gone by now.
-        if synced.is_ok() || self.has_left() {
+        // The folder of a deleted log may be gone by now, and another thread may be replacing the file.
+        let is_gone = synced.as_ref().is_err_and(StorageError::is_not_found);
+        if synced.is_ok() || is_gone || self.has_left() {
             return Ok(());
         }
 
-        self.lock().has_unsynced_seals = true;
+        self.lock().is_inventory_unsynced = true;
         synced
     }
 
@@ -196,6 +200,21 @@ impl Log {
         if state.is_closed || !Arc::ptr_eq(&segments, &self.segments.load()) {
             return Ok(());
         }
+
+        // A gap that a follower has copied is no loss, which only the entries on both of its sides can say.
+        let mut later = segments[durable].base_offset()..self.compacted_to();
+        if self.config.load().compact && segments[durable - 1].end().next_offset < later.start {
+            listed.push(Listed::beginning_at(later.start));
+            later.start += 1;
+        }
+
+        // Compaction also lists segments above the recovery point.
+        let compacted = state
+            .inventory
+            .iter()
+            .filter(|entry| later.contains(&entry.offsets.start));
+        listed.extend(compacted.map(Listed::bare));
+
         if !unexplained.is_empty() {
             self.change_flaws(&state, |flaws| {
                 for flaw in unexplained {
@@ -204,6 +223,29 @@ impl Log {
             })?;
         }
         self.replace_inventory(&mut state, listed)
+    }
+
+    /// Lists all segments below `end_offset` durably, before the log counts as compacted up to there. From then on, a
+    /// missing one would look like the work of compaction.
+    pub(super) fn list_compacted(&self, end_offset: i64) -> Result<(), StorageError> {
+        let mut state = self.lock();
+        let mut listed = state.inventory.clone();
+        for segment in self.segments.load().iter() {
+            let base_offset = segment.base_offset();
+            if base_offset < end_offset
+                && segment.size() > 0
+                && find(&state.inventory, base_offset).is_none()
+            {
+                listed.push(Listed::beginning_at(base_offset));
+            }
+        }
+
+        if listed.len() > state.inventory.len() && !state.is_closed {
+            listed.sort_by_key(|entry| entry.offsets.start);
+            self.replace_inventory(&mut state, listed)?;
+        }
+        drop(state);
+        self.sync_inventory()
     }
 
     /// Returns the offsets between two segments, if the log was opened with them and nothing accounts for them.
@@ -304,8 +346,9 @@ impl Log {
     ) -> Result<(), StorageError> {
         // The old entries stay in memory until the file has lost them, so that a failed attempt is repeated.
         state.inventory = replace(&self.home, listed)?;
-        let has_seal = |entry: &Listed| entry.transactions.count > 0;
-        state.has_unsynced_seals = state.inventory.iter().any(has_seal);
+        let is_compacted = self.config.load().compact;
+        let is_only_evidence = |entry: &Listed| is_compacted || entry.transactions.count > 0;
+        state.is_inventory_unsynced = state.inventory.iter().any(is_only_evidence);
         Ok(())
     }
 }

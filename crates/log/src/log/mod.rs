@@ -145,8 +145,8 @@ struct LockedState {
     deletions: Vec<Deletion>,
     /// The segments that the inventory's file lists.
     inventory: Vec<Listed>,
-    /// Whether that file has seals of transaction indexes, and was written since its last sync.
-    has_unsynced_seals: bool,
+    /// Whether that file is the only evidence of some damage, and was written since its last sync.
+    is_inventory_unsynced: bool,
     /// Whether anything was written since the log was opened.
     is_changed: bool,
     is_closed: bool,

@@ -236,7 +236,7 @@ impl Log {
                 snapshots,
                 deletions: Vec::new(),
                 inventory,
-                has_unsynced_seals: false,
+                is_inventory_unsynced: false,
                 is_changed: false,
                 is_closed: false,
                 leader_epoch: -1,

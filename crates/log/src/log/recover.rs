@@ -399,7 +399,7 @@ impl<'a> Recovery<'a> {
             .then(|| format!("offsets {expected} to {} are missing", base_offset - 1))
     }
 
-    /// Notes a gap between two segments. A compacted log has none, since lost records look like compacted ones.
+    /// Notes a gap between two segments. Those of a compacted log are judged before the recovery.
     fn note_gap(&mut self, before: &[Arc<Segment>], segment: &Segment) {
         let Some(expected) = before.last().map(|before| before.end().next_offset) else {
             return;

@@ -119,6 +119,7 @@ impl Evidence {
         self.compare_start(listing, opening);
 
         self.widen_holes(&segments);
+        self.compare_uncompacted(&segments, opening);
 
         // A hole that still ends at no segment was truncated since, or never came to be.
         self.flaws
@@ -131,8 +132,8 @@ impl Evidence {
         segments
     }
 
-    /// Widens each hole whose following segment is gone. A suspect log lists no new segments, so in a compacted one
-    /// nothing else shows that.
+    /// Widens each hole whose following segment is gone. A suspect log lists no new segments, so the inventory does
+    /// not show that.
     fn widen_holes(&mut self, segments: &Segments) {
         let holes: Vec<Flaw> = self.flaws.of_kind(FlawKind::is_hole).cloned().collect();
         for hole in holes {
@@ -151,6 +152,41 @@ impl Evidence {
             if is_open {
                 let offsets = start..next.base_offset();
                 self.flaws.add(Flaw { offsets, ..hole });
+            }
+        }
+    }
+
+    /// Notes the gaps of a compacted log that the inventory cannot judge and its own compaction has not made. A follower
+    /// may have copied such a gap, so only the other replicas can tell whether it had records.
+    fn compare_uncompacted(&mut self, segments: &Segments, opening: &LogOpening) {
+        if !opening.config.compact || !opening.is_own || opening.is_contiguous {
+            return;
+        }
+
+        let uncompacted_from = opening.compacted_to.max(opening.log_start_offset);
+        for pair in segments.windows(2) {
+            let end = pair[1].base_offset();
+            let is_listed = |segment: &Arc<Segment>| {
+                inventory::find(&self.inventory, segment.base_offset()).is_some()
+            };
+            if end <= uncompacted_from || pair.iter().all(is_listed) {
+                continue;
+            }
+
+            // The recovery or the first read meets a damaged segment again.
+            let Ok(next_offset) = pair[0].find_next_offset() else {
+                continue;
+            };
+            let start = next_offset.max(uncompacted_from);
+            let is_known = self
+                .flaws
+                .0
+                .iter()
+                .any(|flaw| flaw.offsets.start < end && start < flaw.offsets.end);
+            if start < end && !is_known {
+                let cause = "no segment has them";
+                self.flaws
+                    .add(Flaw::new(FlawKind::Unexplained, start..end, cause));
             }
         }
     }

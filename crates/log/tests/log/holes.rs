@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use klamm_log::Filled;
+use klamm_log::{Filled, FlawKind};
 
 use super::*;
 
@@ -98,8 +98,17 @@ fn offsets_are_not_given_up_over_a_repair_that_is_under_way() {
     assert_eq!(values(&log, 0).len(), 4);
 }
 
+/// Until the gap is listed, the other replicas are asked whether it had records.
 #[test]
 fn an_empty_segment_that_a_roll_has_replaced_is_not_missed() {
+    assert_eq!(
+        flaws_after_a_roll_over_a_gap(false),
+        [FlawKind::Unexplained]
+    );
+    assert_eq!(flaws_after_a_roll_over_a_gap(true), []);
+}
+
+fn flaws_after_a_roll_over_a_gap(is_listed: bool) -> Vec<FlawKind> {
     let (disk, log) = filled();
     log.flush(5).unwrap();
     log.save_inventory().unwrap();
@@ -122,7 +131,11 @@ fn an_empty_segment_that_a_roll_has_replaced_is_not_missed() {
     let log = recover();
     log.append_as_follower(&bytes, i32::MAX, 0).unwrap();
     assert_eq!(log.segment_base_offsets(), [0, far]);
+    if is_listed {
+        log.flush(i64::MAX).unwrap();
+        log.save_inventory().unwrap();
+    }
     drop(log);
 
-    assert!(!recover().is_suspect());
+    recover().flaws().iter().map(|flaw| flaw.kind).collect()
 }

@@ -218,6 +218,7 @@ impl Log {
 
         // The last bytes count too, or many small logs would escape the throttle.
         round.pace()?;
+        self.list_compacted(end_offset)?;
 
         let _state = self.lock();
         if self.cuts.load(Ordering::Acquire) != cleanable.cuts {

@@ -34,6 +34,7 @@ impl Log {
             &mut self.lock(),
             cleaned.base_offset()..last_base_offset + 1,
         )?;
+        self.sync_inventory()?;
 
         cleaned
             .change_stage(Stage::Swap)
