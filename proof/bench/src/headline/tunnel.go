@@ -24,8 +24,8 @@ const (
 	device = "line"
 	// Jumbo frames, as between the machines of a cloud.
 	mtu = 9000
-	// The line holds this many packets, so that it loses none.
-	packetsMax = 1 << 16
+	// The line holds this many packets, so that it loses none. Linux refuses a queue of more than 32,767.
+	packetsMax = 1 << 14
 )
 
 type packet struct {
