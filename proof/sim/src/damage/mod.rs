@@ -107,7 +107,7 @@ pub(crate) struct Decay {
     forgotten: BTreeMap<usize, Memory>,
 }
 
-/// What tells a voter which metadata records it has acknowledged.
+/// A voter knows from these files which metadata records it has acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Memory {
     Log,
