@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use klamm_harness::process::Server;
@@ -34,14 +35,18 @@ pub(crate) fn assert_refused(data: &Path, arguments: &[&str], parts: &[&str]) {
     assert!(contents(data) == before, "the folder was changed: {err}");
 }
 
-/// All files below a folder; none where there is no folder.
+/// All files below a folder; none where there is no folder. One that a running node renames meanwhile is left out.
 pub(crate) fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(folder).into_iter().flatten() {
         let path = entry.unwrap().path();
-        match path.is_dir() {
-            true => found.extend(contents(&path)),
-            false => drop(found.insert(path.clone(), fs::read(&path).unwrap())),
+        if path.is_dir() {
+            found.extend(contents(&path));
+            continue;
+        }
+        match fs::read(&path) {
+            Ok(bytes) => drop(found.insert(path, bytes)),
+            Err(error) => assert_eq!(error.kind(), ErrorKind::NotFound, "{}", path.display()),
         }
     }
     found
