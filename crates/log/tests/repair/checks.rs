@@ -1,0 +1,209 @@
+//! Wrong bytes in batches, indexes and checkpoints are found, and nothing is derived from them.
+
+use std::path::Path;
+
+use klamm_log::disk::simulated::{Crash, SimulatedDisk};
+use klamm_log::disk::{self, Disk};
+use klamm_log::{FlawKind, LeaderAppend, verify};
+
+use super::{FOLDER, Node, files, flip};
+use crate::support::{batch, marker, transactional};
+
+#[test]
+fn a_crash_while_a_transaction_index_is_rebuilt_does_not_make_the_wrong_one_trusted() {
+    let source = Node::filled();
+    let expected = source.consume();
+
+    for operations in 0.. {
+        let node = Node::start(Node::filled().stop(true));
+        let mut indexes = files(&node.disk, ".txnindex");
+        indexes.retain(|path| node.disk.metadata(path).unwrap().size > 0);
+        node.disk.corrupt(&indexes[0], 0, &[0; 34]).unwrap();
+        node.consume();
+        assert_eq!(node.kinds(), [FlawKind::Doubted]);
+
+        node.disk.crash_after(operations);
+        let _ = node.log().inspect(0);
+        let is_done = !node.disk.is_down();
+        let disk = node.disk.clone();
+        drop(node);
+        disk.restart(Crash::Power);
+
+        let node = Node::start(disk);
+        node.consume();
+        node.repair_from(&source);
+        assert_eq!(node.consume(), expected, "{operations}");
+        if is_done {
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_scrub_finds_each_wrong_bit_of_a_time_index_and_of_an_offset_index_position() {
+    for (ending, bytes) in [(".timeindex", 0..8), (".index", 4..8)] {
+        for position in bytes {
+            let node = Node::start(Node::filled().stop(true));
+            flip(&node.disk, &files(&node.disk, ending)[1], position, 2);
+            node.scrub();
+            assert_eq!(node.log().inspect(0).unwrap().unwrap().holes, []);
+            assert_eq!(verify(&node.stop(true), Path::new(FOLDER)).unwrap(), []);
+        }
+    }
+}
+
+#[test]
+fn a_segment_with_a_wrong_index_is_not_copied() {
+    let node = Node::start(Node::filled().stop(true));
+    let seen = node.log().local_segments(0).unwrap();
+    let offsets = seen.segments[0].offsets.clone();
+    let copy = || node.log().closed_segment(&seen, offsets.clone());
+    assert!(copy().unwrap().is_some());
+
+    flip(&node.disk, &files(&node.disk, ".index")[0], 7, 1);
+    assert!(copy().is_err_and(|error| error.is_damage()));
+}
+
+#[test]
+fn zeros_that_end_in_a_base_offset_move_no_batch() {
+    let whole = Node::filled();
+    let first = Path::new(FOLDER).join("00000000000000000000.log");
+    let content = disk::read_file(&whole.disk, &first, u64::MAX).unwrap();
+    let size = klamm_records::batches(&content)
+        .flatten()
+        .next()
+        .unwrap()
+        .bytes()
+        .len();
+
+    let disk = Node::filled().stop(true);
+    disk.corrupt(&first, size as u64 - 4, &[0; 12]).unwrap();
+    let node = Node::start(disk);
+    node.scrub();
+    node.repair_from(&whole);
+    assert!(node.consume() == whole.consume());
+}
+
+#[test]
+fn an_old_checkpoint_of_leader_epochs_is_rebuilt_after_a_clean_stop() {
+    let expected = Node::filled().log().epochs();
+    let disk = Node::filled().stop(true);
+    let checkpoint = Path::new(FOLDER).join("leader-epoch-checkpoint");
+    disk::replace_file(&disk, &checkpoint, b"0\n1\n0 0\n", true).unwrap();
+
+    assert_eq!(Node::start(disk).log().epochs(), expected);
+}
+
+#[test]
+fn a_wrong_leader_epoch_in_a_batch_is_corrected_by_the_recovery() {
+    let whole = Node::filled();
+    // The second batch of each segment, but not one at which an epoch begins or ends.
+    for path in files(&whole.disk, ".log") {
+        let content = disk::read_file(&whole.disk, &path, u64::MAX).unwrap();
+        let batches: Vec<_> = klamm_records::batches(&content).flatten().collect();
+        let epoch_of = |number: usize| Some(batches.get(number)?.header().partition_leader_epoch);
+        if epoch_of(0) != epoch_of(2) {
+            continue;
+        }
+
+        for mask in [1, 64] {
+            let disk = Node::filled().stop(false);
+            flip(&disk, &path, batches[0].bytes().len() as u64 + 15, mask);
+            let node = Node::start(disk);
+            assert_eq!(node.log().epochs(), whole.log().epochs(), "{path:?}");
+            assert!(node.consume() == whole.consume(), "{path:?}");
+        }
+    }
+}
+
+#[test]
+fn a_wrong_digit_in_the_checkpoint_of_log_starts_deletes_nothing() {
+    let node = Node::filled();
+    node.log().advance_log_start(10);
+    let disk = node.stop(true);
+
+    let checkpoint = Path::new("/data/log-start-offset-checkpoint");
+    let text = String::from_utf8(disk::read_file(&disk, checkpoint, u64::MAX).unwrap()).unwrap();
+    disk.corrupt(checkpoint, text.find(" 10\n").unwrap() as u64, b" 50")
+        .unwrap();
+    assert!(Node::start(disk).log().log_start_offset() <= 10);
+}
+
+#[test]
+fn a_batch_inside_a_record_is_not_taken_for_one_of_the_log() {
+    let node = Node::start(SimulatedDisk::seeded(1));
+    let log = node.log();
+    let mut inner = klamm_records::BatchBuilder::new(0);
+    let record = |value| klamm_records::NewRecord {
+        timestamp: 0,
+        key: None,
+        value: Some(value),
+        headers: &[],
+    };
+    inner.append(&record(b"forged"));
+    let inner = inner.finish().into_bytes();
+    let mut outer = klamm_records::BatchBuilder::new(0);
+    outer.append(&record(&inner));
+    log.append_as_leader(
+        &[outer.finish(), batch(0, &["next"])],
+        LeaderAppend::client(0, 0),
+    )
+    .unwrap();
+
+    // The outer batch loses its magic byte, so its length cannot be trusted.
+    flip(&node.disk, &files(&node.disk, ".log")[0], 16, 0x40);
+    node.dirs.doubt(&log, 0, "a test");
+    let inspected = log.inspect(0).unwrap().unwrap();
+    assert_eq!(inspected.holes[0].offsets, 0..1);
+}
+
+#[test]
+fn a_scrub_finds_a_last_index_entry_whose_offset_no_batch_has() {
+    let node = Node::start(Node::filled().stop(true));
+    let index = &files(&node.disk, ".index")[1];
+    flip(
+        &node.disk,
+        index,
+        node.disk.metadata(index).unwrap().size - 8,
+        1,
+    );
+    node.scrub();
+    assert_eq!(node.log().inspect(0).unwrap().unwrap().holes, []);
+}
+
+/// A recovery takes the producers from the flushed batches, and the aborts behind them from those producers.
+#[test]
+fn a_wrong_bit_in_a_flushed_header_hides_no_later_abort() {
+    let filled = || {
+        let node = Node::start(SimulatedDisk::seeded(1));
+        let log = node.log();
+        let leader = LeaderAppend::client(0, 0);
+        log.append_as_leader(&[batch(0, &["a"])], leader).unwrap();
+        log.append_as_leader(&[transactional((9, 0), 0, &["t"])], leader)
+            .unwrap();
+        for _ in 0..2 {
+            log.append_as_leader(&[batch(0, &["a"])], leader).unwrap();
+        }
+        log.flush(i64::MAX).unwrap();
+        node.dirs.checkpoint_offsets().unwrap();
+
+        let abort = marker((9, 0), false, 0);
+        log.append_as_leader(&[abort], LeaderAppend::coordinator(0, 0))
+            .unwrap();
+        log.advance_high_watermark(i64::MAX);
+        node.dirs.checkpoint_high_watermarks().unwrap();
+        node
+    };
+
+    // These are the highest bytes of the first batch's base offset and of its last offset delta.
+    let source = filled();
+    for position in [0, 23] {
+        let disk = filled().stop(false);
+        flip(&disk, &files(&disk, ".log")[0], position, 1);
+
+        let node = Node::start(disk);
+        node.scrub();
+        node.repair_from(&source);
+        assert_eq!(node.consume(), source.consume(), "{position}");
+    }
+}
