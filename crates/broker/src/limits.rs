@@ -25,7 +25,8 @@ pub struct Bounds {
     pub follower_flushes_max: usize,
     /// Fetches that a follower may have in flight on one connection. With 1, it is offered no pipeline.
     pub fetches_in_flight_max: usize,
-    /// Bytes of records that may be under way to each fetcher before the leader waits for it.
+    /// Bytes of records that may be under way to each fetcher before the leader waits for it. It is less than a
+    /// full batch, so that a narrow line has only one of those, behind which the other partitions wait.
     pub fetch_window_bytes_min: usize,
     /// Bytes by which the windows of all fetchers of a node may exceed that. At the bound they stop growing.
     pub fetch_budget_bytes: usize,
@@ -55,7 +56,7 @@ impl Default for Bounds {
             assignments_per_request_max: 2250,
             follower_flushes_max: BLOCKING_THREADS_MAX,
             fetches_in_flight_max: 96,
-            fetch_window_bytes_min: 1 << 20,
+            fetch_window_bytes_min: 256 << 10,
             fetch_budget_bytes: 256 << 20,
             light_frame_bytes_max: 64 * 1024,
             large_session_partitions: 64,
