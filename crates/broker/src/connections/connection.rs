@@ -5,6 +5,9 @@
 //! keeps its place in the order of answers, but later requests are handled meanwhile; unless they must see
 //! its effect (a topic that is created).
 //!
+//! A connection with large requests takes turns with the others of its worker. So followers fetch a producer's first
+//! batch while its next ones still arrive, and nobody waits for all of them.
+//!
 //! A connection that should move to another worker first answers the requests that it has begun, and begins no more.
 
 use std::collections::VecDeque;
@@ -27,7 +30,7 @@ use crate::connections::send_buffer::SendBuffer;
 use crate::controller::dead_brokers;
 use crate::environment::Place;
 use crate::handlers::dispatch;
-use crate::limits::{AUTHENTICATION_MS_MAX, SHUTDOWN_GRACE_MS};
+use crate::limits::{AUTHENTICATION_MS_MAX, CONNECTION_TURN_BYTES, SHUTDOWN_GRACE_MS};
 use crate::response::{LaterResponse, Outcome, RequestError, Response};
 use crate::security::peer::{ListenerRole, Peer};
 use crate::worker_threads::worker_pool;
@@ -173,6 +176,8 @@ struct Connection {
     is_held: bool,
     /// The bytes of the ready answers in `unanswered`.
     ready_bytes: usize,
+    /// The bytes of the requests that were handled since the task was woken.
+    turn_bytes: usize,
     requests_in_flight_max: usize,
     unsent_bytes_max: usize,
     send_buffer: SendBuffer,
@@ -223,6 +228,7 @@ impl Connection {
             muted: None,
             is_held: false,
             ready_bytes: 0,
+            turn_bytes: 0,
             requests_in_flight_max: bounds.requests_in_flight_max,
             unsent_bytes_max: bounds.unsent_bytes_max,
             send_buffer: SendBuffer::new(broker.socket_buffers().send),
@@ -245,12 +251,19 @@ impl Connection {
     }
 
     fn try_poll(&mut self, cx: &mut Context<'_>) -> Result<(), Closed> {
+        self.turn_bytes = 0;
         loop {
             let handled_all = self.handle_frames()?;
             self.poll_answers(cx)?;
             self.poll_send(cx)?;
             self.poll_muted(cx);
             if !self.may_handle() {
+                return Ok(());
+            }
+
+            if self.is_turn_over() {
+                // This wakes the task again, but only after the worker has looked at its other sockets.
+                let _ = pin!(tokio::task::yield_now()).poll(cx);
                 return Ok(());
             }
             if handled_all && self.poll_read(cx)?.is_pending() {
@@ -298,13 +311,18 @@ impl Connection {
     /// Handles the requests that have arrived whole, as long as there is room for their answers. False when
     /// some are left.
     fn handle_frames(&mut self) -> Result<bool, Closed> {
-        while self.may_handle() {
+        while self.may_handle() && !self.is_turn_over() {
             let Some(range) = self.inbound.next_frame()? else {
                 return Ok(true);
             };
+            self.turn_bytes += range.len();
             self.handle_frame(range)?;
         }
         Ok(false)
+    }
+
+    fn is_turn_over(&self) -> bool {
+        self.turn_bytes >= CONNECTION_TURN_BYTES
     }
 
     /// Checks whether a quota keeps the connection from being read, and has the task woken when

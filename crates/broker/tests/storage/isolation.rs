@@ -191,6 +191,27 @@ fn the_first_append_after_a_start_holds_only_its_own_connection() {
 }
 
 #[test]
+fn requests_that_take_several_turns_are_all_answered_in_order() {
+    let node = start(&[]);
+    node.create_topic("live", &[]);
+    let large = requests::batch(0, &[vec![7; 300_000]]);
+    let small = requests::batch(0, &["a"]);
+    let batches = [&large, &small, &large, &large, &small];
+
+    // A small request arrives with the end of a large one, so no socket wakes its connection again.
+    let mut producer = node.client();
+    for batch in batches {
+        producer.send(&requests::produce("live", 0, batch), 9);
+    }
+
+    for (offset, _) in (0..).zip(batches) {
+        let response = producer.receive::<ProduceRequest<'_>>(9);
+        let answer = &response.responses[0].partition_responses[0];
+        assert_eq!(answer.base_offset, offset);
+    }
+}
+
+#[test]
 fn the_first_marker_after_a_start_holds_no_producer() {
     let node = restarted(with_old_records());
     let device = SlowDevice::of(&node);
