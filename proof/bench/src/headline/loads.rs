@@ -44,6 +44,12 @@ impl Load {
     }
 }
 
+/// The load that runs the most code most often. It warms up a new cluster.
+pub(super) const BUSY: Load = load(
+    "transaction-beside-load",
+    &["A transaction beside 2,400 records a second, ms"],
+);
+
 /// The loads that the aim for the worst one is about.
 pub(super) static SIXTEEN: [Load; 16] = [
     load("one-by-one", &["One record, until it is acknowledged, ms"]),
@@ -52,10 +58,7 @@ pub(super) static SIXTEEN: [Load; 16] = [
         &["One record beside 2,400 others a second, ms"],
     ),
     load("transaction", &["A transaction over three partitions, ms"]),
-    load(
-        "transaction-beside-load",
-        &["A transaction beside 2,400 records a second, ms"],
-    ),
+    BUSY,
     load(
         "commit-beside-load",
         &["An offset commit beside 2,400 records a second, ms"],

@@ -39,8 +39,8 @@ const SETTINGS: [(&str, &str); 2] = [
     ("min.insync.replicas", "2"),
     ("log.cleaner.backoff.ms", "100"),
 ];
-/// The everyday load is light, so it may warm up for this many times as long as the others.
-const EVERYDAY_WARM_UPS: u32 = 5;
+/// A new cluster and the everyday load may warm up for this many times as long as the other loads.
+const LONG_WARM_UPS: u32 = 5;
 const SMOKE: Size = Size {
     counted: Duration::from_secs(1),
     divisor: 10,
@@ -82,7 +82,7 @@ pub(crate) struct Headline {
     #[arg(long, value_name = "S", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
 
-    /// The seconds after which no further round of a load's warm-up begins
+    /// The seconds after which no further round of a load's warm-up begins; a new cluster gets five times as many
     #[arg(long, value_name = "S", default_value_t = 45)]
     warm_up: u32,
 
@@ -305,6 +305,10 @@ impl Headline {
         }
         cluster.add_line(launcher, &routes, self.tls)?;
         cluster.start()?;
+
+        // A light load would take hours to warm up the code that all loads share.
+        let label = format!("a new cluster at {round_trip_ms} ms of {target}");
+        self.warm_up(&cluster, &loads::BUSY, LONG_WARM_UPS, &label)?;
         Ok(Site {
             cluster,
             _line: line,
@@ -313,38 +317,46 @@ impl Headline {
 
     /// Warms the cluster up with a load, and then adds the rounds that count to `turn`.
     fn turn(&self, cluster: &Cluster, load: &Load, mut turn: Turn, label: &str) -> Result<Turn> {
-        let run = |kind: &str| -> Result<Round> {
-            let round = round::run(cluster, load, self.size())?;
-            let cpu_seconds = figure(round.usage.cpu_seconds);
-            eprintln!(
-                "{label}, {kind}: {}, {cpu_seconds} s of CPU",
-                figure(round.figures[0])
-            );
-            Ok(round)
-        };
-
-        // Klamm has no compiler, so it gets one round.
         let warm_ups = if load.driver == Driver::Everyday {
-            EVERYDAY_WARM_UPS
+            LONG_WARM_UPS
         } else {
             1
         };
-        let cap = Duration::from_secs(self.warm_up.into()) * warm_ups;
-        let began = Instant::now();
-        let mut is_warm = self.smoke;
-        while !is_warm && began.elapsed() < cap {
-            is_warm = !run("warm-up")?.usage.is_compiling();
-        }
+        self.warm_up(cluster, load, warm_ups, label)?;
 
         let mut cold_rounds = 0;
         for _ in 0..self.rounds() {
-            let round = run("counted")?;
+            let round = self.round(cluster, load, &format!("{label}, counted"))?;
             cold_rounds += u32::from(round.usage.is_compiling());
             turn.cpu_seconds.push(round.usage.cpu_seconds);
             turn.rounds.push(round.figures);
         }
         turn.is_cold = 2 * cold_rounds > self.rounds();
         Ok(turn)
+    }
+
+    /// Repeats a load until no compiler is busy, or for `warm_ups` times `--warm-up`. So Klamm gets one round.
+    fn warm_up(&self, cluster: &Cluster, load: &Load, warm_ups: u32, label: &str) -> Result<()> {
+        let cap = Duration::from_secs(self.warm_up.into()) * warm_ups;
+        let label = format!("{label}, warm-up");
+        let began = Instant::now();
+
+        let mut is_warm = self.smoke;
+        while !is_warm && began.elapsed() < cap {
+            is_warm = !self.round(cluster, load, &label)?.usage.is_compiling();
+        }
+        Ok(())
+    }
+
+    fn round(&self, cluster: &Cluster, load: &Load, label: &str) -> Result<Round> {
+        let round = round::run(cluster, load, self.size())?;
+        eprintln!(
+            "{label}: {}, {} s of CPU, {} of them in compilers",
+            figure(round.figures[0]),
+            figure(round.usage.cpu_seconds),
+            figure(round.usage.compiler_seconds),
+        );
+        Ok(round)
     }
 
     /// The bare machine has no delay and no TLS, so it stands only beside loads without either.

@@ -145,12 +145,22 @@ fn part(saved: &Saved) -> String {
     let mut part = format!(
         "![{}]({CHART})\n\n{table}\n{}\n",
         chart::TITLE,
-        saved.setting
+        without_commit(&saved.setting)
     );
     if saved.turns.iter().any(|turn| turn.is_cold) {
         part += "† marks rounds in which Kafka's JVMs still compiled, which favours Klamm.\n";
     }
     part
+}
+
+/// The setting names a build as in `` `klamm 0.3.0 (1a2b3c4d)` ``. The manual names versions by number alone.
+fn without_commit(setting: &str) -> String {
+    let shortened = || {
+        let (version, rest) = setting.split_once(")`")?;
+        let (number, _) = version.rsplit_once(" (")?;
+        Some(format!("{number}`{rest}"))
+    };
+    shortened().unwrap_or_else(|| setting.to_owned())
 }
 
 fn quotient(saved: &Saved, case: Case<'_>, number: usize) -> Option<String> {
@@ -175,11 +185,13 @@ mod tests {
             .with("bulk", 0, 1.0, 4.0)
             .with("bulk", 20, 3.0, 2.0);
         saved.turns[3].is_cold = true;
+        saved.setting = "Of `klamm 0.3.0 (1a2b3c4d)` on Xeon(R).".to_owned();
         write(&saved, &path).unwrap();
 
         let page = fs::read_to_string(&path).unwrap();
         assert!(page.starts_with("before\n") && page.ends_with("\nafter\n"));
         assert!(!page.contains("outdated"));
+        assert!(page.contains("Of `klamm 0.3.0` on Xeon(R).\n"));
         let rows: Vec<&str> = page
             .lines()
             .filter(|line| line.starts_with('|'))

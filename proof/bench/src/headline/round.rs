@@ -20,7 +20,7 @@ use crate::target::Cluster;
 use crate::wire::{Topic, now_ms};
 
 /// A warm Kafka carries this many records a second on two cores, with room to spare.
-const EVERYDAY_RATE: u32 = 500;
+const EVERYDAY_RATE: u32 = 200;
 /// A round of the everyday load is this many times as long as the others.
 const EVERYDAY_LENGTH: u32 = 5;
 const TOOL_PARTITIONS: i32 = 12;
@@ -51,7 +51,7 @@ pub(super) struct Round {
 pub(super) struct Usage {
     pub(super) cpu_seconds: f64,
     /// The part of it that the JVMs' compilers took.
-    compiler_seconds: f64,
+    pub(super) compiler_seconds: f64,
 }
 
 impl Usage {
