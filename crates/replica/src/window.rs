@@ -14,7 +14,7 @@ const IDLE_PERIODS_MAX: u64 = 16;
 const QUIET_BYTES_MAX: u64 = 32 << 10;
 /// A delay has grown if the quiet answers of so long a time have all shown that.
 const GROWTH_PROOF_US: u64 = 2_000_000;
-/// It must have doubled and grown by this much, since a busy node delays answers too.
+/// It must have grown by a quarter and by this much, since a busy node delays answers too.
 const GROWTH_US_MIN: u64 = 1000;
 
 /// The measure of one connection.
@@ -103,10 +103,12 @@ impl Window {
         self.period_bytes = 0;
     }
 
-    /// Raises the round trip of a line that has become longer, as after a change of its route.
+    /// Raises the round trip of a line that has become longer, as after a change of its route. That can take two steps,
+    /// because the fetches in flight at the change had the longer line only on their way back.
     fn note_growth(&mut self, round_trip_us: u64, now_us: u64) {
         let is_quiet = self.bytes.max(self.period_bytes) <= QUIET_BYTES_MAX;
-        if !is_quiet || round_trip_us < 2 * self.round_trip_us + GROWTH_US_MIN {
+        let grown_us_min = self.round_trip_us + self.round_trip_us / 4 + GROWTH_US_MIN;
+        if !is_quiet || round_trip_us < grown_us_min {
             self.growth = None;
             return;
         }
@@ -161,6 +163,16 @@ mod tests {
         assert_eq!(fetches_after([9000, 5000, 9000, 9000, 9000], 100), 21);
         assert_eq!(fetches_after([9000, 150, 9000, 9000, 9000], 100), 1);
         assert_eq!(fetches_after([9000; 5], MEGABYTE), 1);
+    }
+
+    #[test]
+    fn an_answer_that_had_only_half_of_a_longer_delay_does_not_hide_the_rest() {
+        let mut window = Window::new(96, 100);
+        window.note_answer(5050, 100, 500_000);
+        for number in 2..=10 {
+            window.note_answer(10_000, 100, number * 500_000);
+        }
+        assert_eq!(window.fetches(), 41);
     }
 
     /// Returns the window after ten round trips on a line that carries `line_bytes` in each.
