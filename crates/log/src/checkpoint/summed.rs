@@ -47,6 +47,15 @@ pub(crate) fn replace(
     write_text(disk, path, &text(lines), true)
 }
 
+/// Replaces the file in one step, without waiting for the device. A power loss may leave it damaged.
+pub(crate) fn replace_unsynced(
+    disk: &dyn Disk,
+    path: &Path,
+    lines: impl IntoIterator<Item = String>,
+) -> Result<(), StorageError> {
+    write_text(disk, path, &text(lines), false)
+}
+
 /// Writes a file that does not exist, without waiting for the device. A crash may leave it damaged.
 pub(crate) fn create(
     disk: &dyn Disk,

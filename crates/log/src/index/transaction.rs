@@ -114,6 +114,11 @@ impl TransactionIndex {
         *self.content.lock() = Content::Distrusted;
     }
 
+    /// Whether this process has read or written entries.
+    pub(crate) fn has_known_entries(&self) -> bool {
+        matches!(&*self.content.lock(), Content::Read(checksums) if !checksums.is_empty())
+    }
+
     /// Returns the seal of all entries.
     pub(crate) fn seal(&self) -> Result<TransactionSeal, StorageError> {
         self.with_checksums(|checksums| {

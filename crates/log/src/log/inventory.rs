@@ -117,16 +117,25 @@ pub(super) fn seal(listed: &[Listed], segment: &Segment) {
     }
 }
 
-/// Replaces the file, and returns what it lists. The old one goes first, which a full disk allows too. The new one is
+/// Replaces the file, and returns what it lists. A full disk allows only the removal of the old one, so the new one is
 /// then left out.
 pub(super) fn replace(home: &Home, listed: Vec<Listed>) -> Result<Vec<Listed>, StorageError> {
-    remove(home)?;
     if listed.is_empty() {
-        return Ok(listed);
+        return remove(home).map(|()| listed);
     }
 
+    // Nothing but a seal shows the damage of a transaction index, so a failure must leave the old file.
     let path = home.join(INVENTORY_FILE);
-    match summed::create(home.disk(), &path, listed.iter().map(Listed::line)) {
+    let lines = listed.iter().map(Listed::line);
+    let written = if listed.iter().any(|entry| entry.transactions.count > 0) {
+        home.name_changed();
+        summed::replace_unsynced(home.disk(), &path, lines)
+    } else {
+        remove(home)?;
+        summed::create(home.disk(), &path, lines)
+    };
+
+    match written {
         Ok(()) => Ok(listed),
         Err(error) if error.is_full() || error.is_shortage() => remove(home).map(|()| Vec::new()),
         Err(error) => Err(error),
@@ -273,8 +282,10 @@ impl Log {
 
     /// Also lists the last segment of a log that stops, if it has aborted transactions.
     pub(super) fn list_active(&self, state: &mut LockedState) -> Result<(), StorageError> {
+        // The files of an idle log are not read for this. A recovery may have built its index, though.
         let active = self.active();
-        if !state.is_changed && state.producers.len() == 0 {
+        let is_idle = !state.is_changed && state.producers.len() == 0;
+        if is_idle && !active.transaction_index().has_known_entries() {
             return Ok(());
         }
 

@@ -1,12 +1,14 @@
 //! Wrong bytes in batches, indexes and checkpoints are found, and nothing is derived from them.
 
+use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
 
-use klamm_log::disk::simulated::{Crash, SimulatedDisk};
+use klamm_log::disk::simulated::{Crash, Fault, Operation, SimulatedDisk};
 use klamm_log::disk::{self, Disk};
-use klamm_log::{FlawKind, LeaderAppend, verify};
+use klamm_log::{FlawKind, LeaderAppend, LogConfig, verify};
 
-use super::{FOLDER, Node, files, flip};
+use super::{FOLDER, Node, config, files, flip};
 use crate::support::{batch, marker, transactional};
 
 #[test]
@@ -206,4 +208,62 @@ fn a_wrong_bit_in_a_flushed_header_hides_no_later_abort() {
         node.repair_from(&source);
         assert_eq!(node.consume(), source.consume(), "{position}");
     }
+}
+
+/// Appends an aborted transaction of a new producer.
+fn abort_one(node: &Node) {
+    let log = node.log();
+    let records = transactional((10, 0), 0, &["t"]);
+    log.append_as_leader(&[records], LeaderAppend::client(2, 0))
+        .unwrap();
+    log.append_as_leader(
+        &[marker((10, 0), false, 0)],
+        LeaderAppend::coordinator(2, 0),
+    )
+    .unwrap();
+    log.advance_high_watermark(i64::MAX);
+}
+
+/// Empties a transaction index, and checks that a start and a repair bring its aborts back.
+fn assert_rebuilt(disk: SimulatedDisk, index: &Path, source: &Node) {
+    disk.cut_short(index, 0).unwrap();
+    let node = Node::start(disk);
+    node.log().advance_high_watermark(i64::MAX);
+    node.scrub();
+    node.repair_from(source);
+    assert_eq!(node.consume(), source.consume());
+}
+
+#[test]
+fn a_failed_write_of_the_list_of_segments_leaves_the_seals() {
+    let [source, node] = [(); 2].map(|()| Node::start(Node::filled().stop(true)));
+    abort_one(&source);
+    abort_one(&node);
+
+    let fault = Fault::always(Operation::Write, ".klamm-segments", ErrorKind::Other);
+    node.disk.inject(fault);
+    drop(node.dirs.close(1, 1));
+    node.disk.heal();
+
+    let disk = node.stop(false);
+    let first = files(&disk, ".txnindex").remove(0);
+    assert_rebuilt(disk, &first, &source);
+}
+
+#[test]
+fn a_recovered_transaction_index_is_sealed_although_its_producers_have_expired() {
+    let [source, node] = [(); 2].map(|()| Node::filled());
+    abort_one(&source);
+    abort_one(&node);
+
+    let node = Node::start(node.stop(false));
+    node.log().set_config(Arc::new(LogConfig {
+        producer_id_expiration_ms: 1,
+        ..LogConfig::clone(&config())
+    }));
+    node.log().remove_expired_producers(1 << 50);
+
+    let disk = node.stop(true);
+    let last = files(&disk, ".txnindex").pop().unwrap();
+    assert_rebuilt(disk, &last, &source);
 }
