@@ -365,8 +365,13 @@ impl Partition {
     /// `NOT_LEADER_OR_FOLLOWER` or `KAFKA_STORAGE_ERROR`.
     pub(crate) async fn committed(&self, appended: &Appended) -> Result<(), ErrorCode> {
         self.commits(appended.end_offset, appended.leader_epoch)
-            .await
-            .map(drop)
+            .await?;
+
+        // The high watermark also passes records that the disk has lost before a follower fetched them.
+        if self.has_lost(appended.base_offset..appended.end_offset) {
+            return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+        }
+        Ok(())
     }
 
     /// Waits until the records below `end_offset` are committed, which this broker had in its log

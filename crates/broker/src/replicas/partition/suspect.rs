@@ -60,6 +60,15 @@ impl Partition {
         self.leadership().lasts_since(leader_epoch).then_some(cause)
     }
 
+    /// Whether no replica has one of these offsets.
+    pub(super) fn has_lost(&self, offsets: Range<i64>) -> bool {
+        self.log.load().flaws().iter().any(|flaw| {
+            matches!(flaw.kind, FlawKind::Lost | FlawKind::Accepted)
+                && flaw.offsets.start < offsets.end
+                && offsets.start < flaw.offsets.end
+        })
+    }
+
     /// Returns the losses that no person has accepted. A new replica must name them too, or a move would hide them.
     pub(super) fn losses_to_tell(&self) -> Vec<KlammLoss> {
         let flaws = self.log.load().flaws().into_iter();

@@ -627,6 +627,33 @@ fn a_hand_over_names_the_followers_that_lack_acknowledged_records_and_holds_new_
 }
 
 #[test]
+fn a_write_that_is_lost_before_its_commit_is_not_acknowledged() {
+    let partition = partition("t");
+    partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
+    let writes = [(); 3].map(|()| produce(&partition, &mut DueFlushes::default()));
+
+    partition
+        .log()
+        .inherit_loss(1..2, "the disk cannot read it");
+    let fetch = FollowerFetch {
+        replica_id: 2,
+        broker_epoch: 100,
+        fetch_offset: 3,
+        log_start_offset: 0,
+        offered_end_offset: None,
+        sent_end_offset: None,
+    };
+    partition.follower_fetched(5, fetch).unwrap();
+
+    let answer = |write| futures_util::FutureExt::now_or_never(partition.committed(write));
+    let refused = Err(ErrorCode::KAFKA_STORAGE_ERROR);
+    assert_eq!(
+        writes.each_ref().map(answer),
+        [Ok(()), refused, Ok(())].map(Some)
+    );
+}
+
+#[test]
 fn a_replica_that_was_given_up_does_not_start_from_the_tier() {
     let partition = partition("t");
     partition.follow(2, &led(5), &cluster(&[1, 2]).cluster);
