@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use crate::bounds::SNAPSHOT_BYTES_MAX;
@@ -11,6 +12,7 @@ use crate::dump::{
     self, read_offset_index, read_snapshot, read_time_index, read_transaction_index,
 };
 use crate::error::StorageError;
+use crate::log::stored_losses;
 use crate::scan::{BatchEntry, Batches, ScanError};
 use klamm_layout::epochs::EpochStart;
 use klamm_layout::names::{FileKind, parse_file_name};
@@ -39,6 +41,8 @@ pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<Vec<Finding>, StorageError>
         dir,
         findings: Vec::new(),
         batches: BTreeMap::new(),
+        // A damaged list explains nothing.
+        losses: stored_losses(disk, dir).unwrap_or_default(),
     };
     let entries = disk
         .list(dir)
@@ -75,6 +79,8 @@ struct Verifier<'a> {
     findings: Vec<Finding>,
     /// The batches of each segment.
     batches: BTreeMap<i64, Vec<BatchEntry>>,
+    /// The offsets that the folder names as lost.
+    losses: Vec<Range<i64>>,
 }
 
 impl Verifier<'_> {
@@ -83,6 +89,10 @@ impl Verifier<'_> {
             file: file.to_owned(),
             what: what.into(),
         });
+    }
+
+    fn is_lost(&self, offset: i64) -> bool {
+        self.losses.iter().any(|lost| lost.contains(&offset))
     }
 
     fn open(&self, name: &str) -> Result<Box<dyn File>, StorageError> {
@@ -251,6 +261,11 @@ impl Verifier<'_> {
 
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
         for entry in entries {
+            // The entry is all that is left of a lost marker, and it keeps the aborted records from readers.
+            if self.is_lost(entry.last_offset) {
+                continue;
+            }
+
             let is_marker = |batch: &&BatchEntry| {
                 let header = batch.header.filter(|header| header.attributes.is_control());
                 batch.last_offset == entry.last_offset

@@ -14,12 +14,14 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
 use super::{LockedState, Log, floor};
 use crate::checkpoint::summed;
+use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::files::Home;
 
@@ -75,6 +77,11 @@ impl FlawKind {
     /// Whether the offsets lie between two segments, and may yet be fetched.
     pub fn is_hole(self) -> bool {
         matches!(self, Self::Missing | Self::Gap | Self::Unexplained)
+    }
+
+    /// Whether no replica has the offsets.
+    pub fn is_loss(self) -> bool {
+        matches!(self, Self::Lost | Self::Accepted)
     }
 
     fn stops_reads(self) -> bool {
@@ -169,10 +176,15 @@ impl FlawList {
 
     /// Whether the loss of these offsets is known, so that their absence is no news.
     pub(super) fn explains(&self, offset: i64) -> bool {
-        self.0.iter().any(|flaw| {
-            matches!(flaw.kind, FlawKind::Lost | FlawKind::Accepted)
-                && flaw.offsets.contains(&offset)
-        })
+        self.of_kind(FlawKind::is_loss)
+            .any(|flaw| flaw.offsets.contains(&offset))
+    }
+
+    /// Whether one of these offsets has a flaw of any kind.
+    pub(super) fn touches(&self, offsets: Range<i64>) -> bool {
+        self.0
+            .iter()
+            .any(|flaw| flaw.offsets.start < offsets.end && offsets.start < flaw.offsets.end)
     }
 
     pub(super) fn of_kind(
@@ -181,6 +193,16 @@ impl FlawList {
     ) -> impl Iterator<Item = &Flaw> {
         self.0.iter().filter(move |flaw| is_wanted(flaw.kind))
     }
+}
+
+/// Returns the offsets that a folder names as lost, whether or not a person has accepted that.
+pub(crate) fn stored_losses(disk: &dyn Disk, dir: &Path) -> Result<Vec<Range<i64>>, StorageError> {
+    let flaws = summed::read(disk, &dir.join(FLAWS_FILE), Flaw::parse)?;
+    let losses = flaws.into_iter().flatten();
+    Ok(losses
+        .filter(|flaw| flaw.kind.is_loss())
+        .map(|flaw| flaw.offsets)
+        .collect())
 }
 
 /// The flaws of an open log. They change with the log's lock held, except that a doubt may be added at any time.

@@ -8,6 +8,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use klamm_protocol::{Reader, Writer};
+
 use super::flaws::{Flaw, FlawKind};
 use super::{LockedState, Log, snapshots, start_mark};
 use crate::checkpoint::summed;
@@ -17,6 +19,7 @@ use crate::index::{TimestampOffset, TransactionSeal};
 use crate::segment::Segment;
 
 pub(super) const INVENTORY_FILE: &str = ".klamm-segments";
+const FIELD_COUNT: usize = 8;
 
 /// A durable segment. The last one of a log may have grown since.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,9 +70,30 @@ impl Listed {
 
     fn parse(line: &str) -> Option<Self> {
         let numbers: Option<Vec<i64>> = line.split(' ').map(|field| field.parse().ok()).collect();
-        let [start, end, size, timestamp, offset, count, crc, is_closed] = numbers?[..] else {
-            return None;
-        };
+        Self::from_fields(numbers?.try_into().ok()?)
+    }
+
+    fn line(&self) -> String {
+        self.fields().map(|field| field.to_string()).join(" ")
+    }
+
+    /// Reads an entry from the summary of its log.
+    pub(super) fn decode(summary: &mut Reader<'_>) -> Option<Self> {
+        let mut fields = [0; FIELD_COUNT];
+        for field in &mut fields {
+            *field = summary.varlong().ok()?;
+        }
+        Self::from_fields(fields)
+    }
+
+    pub(super) fn encode(&self, summary: &mut Writer) {
+        for field in self.fields() {
+            summary.varlong(field);
+        }
+    }
+
+    fn from_fields(fields: [i64; FIELD_COUNT]) -> Option<Self> {
+        let [start, end, size, timestamp, offset, count, crc, is_closed] = fields;
         Some(Self {
             offsets: start..end,
             size: size.try_into().ok()?,
@@ -82,15 +106,17 @@ impl Listed {
         })
     }
 
-    fn line(&self) -> String {
-        let Range { start, end } = self.offsets;
-        let TimestampOffset { timestamp, offset } = self.largest;
-        let TransactionSeal { count, crc } = self.transactions;
-        let is_closed = u8::from(self.is_closed);
-        format!(
-            "{start} {end} {} {timestamp} {offset} {count} {crc} {is_closed}",
-            self.size
-        )
+    fn fields(&self) -> [i64; FIELD_COUNT] {
+        [
+            self.offsets.start,
+            self.offsets.end,
+            self.size as i64,
+            self.largest.timestamp,
+            self.largest.offset,
+            self.transactions.count as i64,
+            self.transactions.crc.into(),
+            self.is_closed.into(),
+        ]
     }
 }
 

@@ -54,6 +54,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 
 pub use append::{AppendError, Appended, FlushDue, LeaderAppend};
 pub use compaction::{Cleanable, CleanerLimits, Compacted, CompactionError, Pace};
+pub(crate) use flaws::stored_losses;
 pub use flaws::{Flaw, FlawKind};
 pub use flush::Flushed;
 pub use inspect::Inspected;

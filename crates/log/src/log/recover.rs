@@ -87,6 +87,7 @@ impl<'a> Recovery<'a> {
         self.remove_orphaned_snapshots(&segments)?;
         // The indexes come first, because loading the producer state looks offsets up in them.
         self.restore_indexes(&mut segments, listing)?;
+        self.check_unsealed_aborts(&segments, listing)?;
         let mut states = self.recover_tail(&mut segments, listing)?;
 
         // This needs the true log end, so it follows the verification.
@@ -194,7 +195,45 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// Builds a closed segment's transaction index from its batches. Returns the producers at its end.
+    /// Compares each flushed transaction index that has no seal with its segment's batches. A log with aborts syncs its
+    /// inventory, so these are a few segments after a crash, and all of them only if that file was damaged.
+    fn check_unsealed_aborts(
+        &mut self,
+        segments: &Segments,
+        listing: &Listing,
+    ) -> Result<(), StorageError> {
+        let flushed = &segments[..self.first_unflushed(segments)];
+        let has_aborts =
+            |segment: &Arc<Segment>| listing.with_aborts.contains(&segment.base_offset());
+        // Other software seals nothing, and the first start after it must not read every log.
+        if !self.opening.is_own || !flushed.iter().any(has_aborts) {
+            return Ok(());
+        }
+
+        let mut producers = None;
+        for (segment, next) in flushed.iter().zip(segments.iter().skip(1)) {
+            let snapshot = self.snapshots.latest_in(-1, segment.base_offset());
+            // A snapshot also knows the transactions of a segment whose loss is not noticed yet.
+            let before = producers
+                .take()
+                .filter(|_| snapshot != Some(segment.base_offset()));
+            let replayed = snapshot.unwrap_or(0)..next.base_offset();
+            // Where batches are missing, the index knows more than a replay does.
+            if !self.evidence.has_final_seal(segment) && !self.evidence.flaws.touches(replayed) {
+                producers = Some(self.restore_aborts(segments, segment, before)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the last stop's seal of a segment with a transaction index is gone.
+    fn lacks_seal(&self, segment: &Segment, listing: &Listing) -> bool {
+        self.opening.is_own
+            && listing.with_aborts.contains(&segment.base_offset())
+            && !self.evidence.has_sealed_aborts(segment)
+    }
+
+    /// Makes a closed segment's transaction index agree with its batches. Returns the producers at its end.
     fn restore_aborts(
         &mut self,
         segments: &Segments,
@@ -209,9 +248,16 @@ impl<'a> Recovery<'a> {
             }
         };
         let aborted = self.loader(segments).aborts_in(segment, &mut producers)?;
-        segment.transaction_index().replace(&aborted)?;
-        if !aborted.is_empty() {
-            self.home.sync_names()?;
+        let index = segment.transaction_index();
+        if index.entries().is_ok_and(|known| known == aborted) {
+            return Ok(producers);
+        }
+
+        match index.replace(&aborted) {
+            Ok(()) => self.home.sync_names()?,
+            // The index refuses every use now, so its first reader has it built again.
+            Err(error) if error.is_full() => {}
+            Err(error) => return Err(error),
         }
         Ok(producers)
     }
@@ -242,8 +288,10 @@ impl<'a> Recovery<'a> {
         };
 
         // Only a verification builds all three indexes.
-        let lacks_index = last.size() > 0 && listing.without_index.contains(&last.base_offset());
-        if self.opening.was_clean && (self.opening.is_contiguous || !lacks_index) {
+        let needs_indexes = last.size() > 0
+            && (listing.without_index.contains(&last.base_offset())
+                || self.lacks_seal(last, listing));
+        if self.opening.was_clean && (self.opening.is_contiguous || !needs_indexes) {
             match self.end_after_clean_stop(last) {
                 Ok(next_offset) => {
                     let end = SegmentEnd {
@@ -267,7 +315,24 @@ impl<'a> Recovery<'a> {
                 Err(e) => return Err(e),
             }
         }
-        self.verify_from(segments, self.first_unflushed(segments))
+
+        let first = self.first_unflushed(segments);
+        let trusted_to = self.trusted_to(&segments[first], listing);
+        self.verify_from(segments, first, trusted_to)
+    }
+
+    /// Returns the offset below which the first unflushed segment needs no verification.
+    fn trusted_to(&self, segment: &Segment, listing: &Listing) -> i64 {
+        let recovery_point = self.opening.recovery_point;
+        // A replay checks the aborts behind the latest snapshot. Only a seal vouches for those before it.
+        let snapshot = self
+            .snapshots
+            .latest_in(segment.base_offset(), recovery_point);
+        if self.opening.was_clean || snapshot.is_some() && self.lacks_seal(segment, listing) {
+            0
+        } else {
+            recovery_point
+        }
     }
 
     /// Returns where the last segment ends, by its index and the headers behind that.
@@ -318,12 +383,8 @@ impl<'a> Recovery<'a> {
         &mut self,
         segments: &mut Segments,
         first: usize,
+        trusted_to: i64,
     ) -> Result<ProducerStates, StorageError> {
-        let trusted_to = if self.opening.was_clean {
-            0
-        } else {
-            self.opening.recovery_point
-        };
         let (start, mut states) = self.starting_point(segments, first, trusted_to)?;
         self.evidence
             .note_verification_from(segments[first].base_offset());

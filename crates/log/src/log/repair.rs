@@ -180,7 +180,7 @@ impl Log {
 
         let flaws = self.flaws().into_iter();
         flaws
-            .filter(|flaw| matches!(flaw.kind, FlawKind::Lost | FlawKind::Accepted))
+            .filter(|flaw| flaw.kind.is_loss())
             .map(|loss| loss.offsets.start.max(offsets.start)..loss.offsets.end.min(offsets.end))
             .find(|lost| !lost.is_empty())
     }
@@ -296,7 +296,12 @@ impl Log {
                 .partition_leader_epoch(self.epoch_for_offset(last_offset).unwrap_or(-1))
                 .build();
             let entry = BatchEntry::parse(0, &bytes).expect("the builder makes a valid batch");
-            self.insert(&hole, &[(entry, &bytes)], now_ms)?;
+            if self.insert(&hole, &[(entry, &bytes)], now_ms)? {
+                // The new segment has taken over the aborts whose markers are lost.
+                let mut state = self.lock();
+                let _withdrawal = self.begin_withdrawal();
+                self.drop_later_aborts(&mut state, hole.base_offset)?;
+            }
         }
         self.note_lost(offsets)
     }

@@ -178,12 +178,7 @@ impl Evidence {
                 continue;
             };
             let start = next_offset.max(uncompacted_from);
-            let is_known = self
-                .flaws
-                .0
-                .iter()
-                .any(|flaw| flaw.offsets.start < end && start < flaw.offsets.end);
-            if start < end && !is_known {
+            if start < end && !self.flaws.touches(start..end) {
                 let cause = "no segment has them";
                 self.flaws
                     .add(Flaw::new(FlawKind::Unexplained, start..end, cause));
@@ -228,6 +223,17 @@ impl Evidence {
         }) {
             segment.transaction_index().distrust();
         }
+    }
+
+    /// Whether the inventory has the seal of all that a closed segment's transaction index must hold.
+    pub(super) fn has_final_seal(&self, segment: &Segment) -> bool {
+        inventory::find(&self.inventory, segment.base_offset()).is_some_and(|entry| entry.is_closed)
+    }
+
+    /// Whether a clean stop has sealed aborts in the transaction index of the segment that was active.
+    pub(super) fn has_sealed_aborts(&self, segment: &Segment) -> bool {
+        inventory::find(&self.inventory, segment.base_offset())
+            .is_some_and(|entry| entry.transactions.count > 0)
     }
 
     /// Ends each segment where the hole behind it begins. An empty segment keeps the log's start before a first hole.

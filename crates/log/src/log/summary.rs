@@ -9,7 +9,7 @@ use std::sync::Arc;
 use klamm_protocol::{DecodeError, EncodeError, Reader, Writer};
 
 use super::flaws::FlawList;
-use super::inventory;
+use super::inventory::{self, Listed};
 use super::open::Opened;
 use super::snapshots::Snapshots;
 use super::{LockedState, Log, LogOpening, Segments};
@@ -82,6 +82,9 @@ impl Log {
         // Release 0.2.0 stops reading here.
         out.varlong(self.purged_offset());
         out.varlong(state.inventory.len() as i64);
+        for entry in &state.inventory {
+            entry.encode(out);
+        }
         Ok(())
     }
 
@@ -140,10 +143,9 @@ impl Log {
         let producers = ProducerStates::from_snapshot(end_offset, producers, expired_before_ms);
 
         let purged_offset = summary.varlong().ok()?;
-        let inventory = match summary.varlong().ok()? {
-            0 => Vec::new(),
-            _ => inventory::read(&home, opening.is_own).ok()?,
-        };
+        let inventory: Vec<Listed> = (0..summary.varlong().ok()?)
+            .map(|_| Listed::decode(summary))
+            .collect::<Option<_>>()?;
         for segment in &segments {
             inventory::seal(&inventory, segment);
         }

@@ -216,11 +216,8 @@ fn abort_one(node: &Node) {
     let records = transactional((10, 0), 0, &["t"]);
     log.append_as_leader(&[records], LeaderAppend::client(2, 0))
         .unwrap();
-    log.append_as_leader(
-        &[marker((10, 0), false, 0)],
-        LeaderAppend::coordinator(2, 0),
-    )
-    .unwrap();
+    log.append_as_leader(&[marker((10, 0), true, 0)], LeaderAppend::coordinator(2, 0))
+        .unwrap();
     log.advance_high_watermark(i64::MAX);
 }
 
@@ -266,4 +263,54 @@ fn a_recovered_transaction_index_is_sealed_although_its_producers_have_expired()
     let disk = node.stop(true);
     let last = files(&disk, ".txnindex").pop().unwrap();
     assert_rebuilt(disk, &last, &source);
+}
+
+#[test]
+fn a_wrong_transaction_index_is_not_trusted_when_its_seal_is_damaged_too() {
+    let source = Node::filled();
+    abort_one(&source);
+    let expected = source.consume();
+    let index_count = files(&source.disk, ".txnindex").len();
+    assert!(index_count > 1);
+
+    for number in 0..index_count {
+        for crashes_after_start in [false, true] {
+            let node = Node::filled();
+            abort_one(&node);
+            let mut disk = node.stop(true);
+            if crashes_after_start {
+                disk = Node::start(disk).stop(false);
+            }
+
+            flip(&disk, &files(&disk, ".klamm-segments")[0], 3, 1);
+            // The last byte of the first entry's producer id.
+            flip(&disk, &files(&disk, ".txnindex")[number], 9, 4);
+
+            let node = Node::start(disk);
+            node.log().advance_high_watermark(i64::MAX);
+            assert_eq!(node.consume(), expected, "{number} {crashes_after_start}");
+            assert_eq!(node.kinds(), []);
+        }
+    }
+}
+
+#[test]
+fn the_abort_of_a_lost_last_marker_stays_in_one_index_and_is_no_finding() {
+    let node = Node::filled();
+    abort_one(&node);
+    let abort = *node.consume().1.last().unwrap();
+    let last = files(&node.disk, ".log").pop().unwrap();
+    let size = node.disk.metadata(&last).unwrap().size;
+    flip(&node.disk, &last, size - 1, 1);
+
+    let log = node.log();
+    node.scrub();
+    while log.inspect(0).unwrap().is_some() {}
+    let losses = log.give_up_offsets(0..i64::MAX, 0).unwrap();
+    assert_eq!(losses[0].offsets.start, abort.last_offset);
+
+    let indexed = log.aborted_transactions(abort.first_offset, i64::MAX);
+    assert_eq!(indexed.unwrap(), [abort]);
+    drop(log);
+    assert_eq!(verify(&node.stop(true), Path::new(FOLDER)).unwrap(), []);
 }
