@@ -13,10 +13,10 @@ use klamm_coordinator::{Moment, RequestId};
 use klamm_invariants::Checker;
 use klamm_metadata::{MetadataDelta, MetadataImage};
 use klamm_protocol::{ErrorCode, Uuid};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 
-use super::{Reply, moment};
+use super::{Reply, loading, moment};
 use crate::coordinators::machine::{Answers, Machine, Step};
 use crate::environment::{Environment, Place};
 use crate::events::Events;
@@ -224,9 +224,21 @@ impl<M: Machine> Hosted<M> {
     }
 
     pub(super) fn unload(&self) {
-        let mut state = self.state.lock();
-        state.is_loading = false;
-        let mut machine = std::mem::replace(&mut state.machine, M::inactive(self.settings.clone()));
+        self.replace_machine(self.state.lock(), M::inactive(self.settings.clone()));
+    }
+
+    /// Replays the log again, because the machine has acted on records that the log no longer has.
+    fn reload(self: &Arc<Self>, state: MutexGuard<'_, HostedState<M>>) {
+        let mut successor = M::inactive(self.settings.clone());
+        successor.start_loading(self.leader_epoch);
+        self.replace_machine(state, successor);
+        loading::start(&self.environment, self.clone());
+    }
+
+    /// Drops the machine for one that serves nobody, and has the waiting clients ask again.
+    fn replace_machine(&self, mut state: MutexGuard<'_, HostedState<M>>, successor: M) {
+        state.is_loading = successor.is_loading();
+        let mut machine = std::mem::replace(&mut state.machine, successor);
         let mut waiting = std::mem::take(&mut state.waiting);
         self.end_step(&state);
         drop(state);
@@ -327,13 +339,23 @@ impl<M: Machine> Hosted<M> {
     }
 
     /// Tells the machine of a new high watermark. Returns the first offset that is still not committed.
-    fn take_commit(&self, high_watermark: Result<i64, ErrorCode>) -> Option<i64> {
+    fn take_commit(self: &Arc<Self>, high_watermark: Result<i64, ErrorCode>) -> Option<i64> {
         let mut state = self.state.lock();
         let uncommitted = state.uncommitted.take()?;
         let lost = |error: &ErrorCode| {
             tracing::info!("records in {} are not committed: {error}", self.name())
         };
         let end_offset = high_watermark.inspect_err(lost).ok()?.min(uncommitted.end);
+
+        // The high watermark also passes records that the disk has lost before a follower fetched them.
+        if self.partition.has_lost(uncommitted.start..end_offset) {
+            tracing::warn!(
+                "{} has lost records before their commit, and is loaded again",
+                self.name()
+            );
+            self.reload(state);
+            return None;
+        }
 
         let answers = state
             .machine
@@ -377,6 +399,73 @@ impl<M: Machine> HostedState<M> {
     fn deliver_all(&mut self, answers: Answers<M>) {
         for (request, response) in answers {
             self.deliver(request, response);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_coordinator::{EndMarker, GroupSettings, RequestContext, Response, Shard};
+
+    use super::*;
+    use crate::replicas::partition::tests::{environment, led_partition};
+
+    /// Returns a loaded group coordinator, and the pending answer to an abort marker that it wrote at offset 0.
+    fn aborting() -> (Arc<Hosted<Shard>>, oneshot::Receiver<Response>) {
+        let environment = environment();
+        let now = moment(&environment);
+        let hosted = Arc::new(Hosted::<Shard>::new(
+            led_partition(Shard::TOPIC),
+            GroupSettings::default(),
+            environment,
+            Arc::default(),
+            Arc::default(),
+        ));
+        let mut shard = Shard::inactive(GroupSettings::default());
+        Machine::start_loading(&mut shard, hosted.leader_epoch());
+        Machine::finish_loading(&mut shard, 0, now);
+        hosted.loaded(shard);
+
+        let marker = EndMarker {
+            producer_id: 7,
+            producer_epoch: 0,
+            coordinator_epoch: 0,
+            is_commit: false,
+            transaction_version: 0,
+        };
+        let reply = hosted.request(now, |shard, request| {
+            let context = RequestContext {
+                request,
+                api_version: 0,
+                client_id: "",
+                client_host: "",
+                now,
+            };
+            shard.end_transaction(&context, marker).into()
+        });
+        let Reply::Later(answer) = reply else {
+            panic!("the marker must wait for the follower");
+        };
+        (hosted, answer)
+    }
+
+    #[test]
+    fn a_write_that_is_lost_before_its_commit_is_not_acknowledged_and_the_log_is_replayed() {
+        for is_lost in [false, true] {
+            let (hosted, mut answer) = aborting();
+            if is_lost {
+                let log = hosted.partition().log();
+                log.inherit_loss(0..1, "the disk cannot read it");
+            }
+
+            assert_eq!(hosted.take_commit(Ok(1)), None);
+
+            let is_acknowledged = matches!(
+                answer.try_recv(),
+                Ok(Response::TransactionEnded(ErrorCode::NONE))
+            );
+            assert_eq!(is_acknowledged, !is_lost);
+            assert_eq!(hosted.read(Shard::is_loading), is_lost);
         }
     }
 }

@@ -61,9 +61,9 @@ impl Partition {
     }
 
     /// Whether no replica has one of these offsets.
-    pub(super) fn has_lost(&self, offsets: Range<i64>) -> bool {
+    pub(crate) fn has_lost(&self, offsets: Range<i64>) -> bool {
         self.log.load().flaws().iter().any(|flaw| {
-            matches!(flaw.kind, FlawKind::Lost | FlawKind::Accepted)
+            flaw.kind.is_loss()
                 && flaw.offsets.start < offsets.end
                 && offsets.start < flaw.offsets.end
         })

@@ -69,7 +69,14 @@ pub(crate) fn partition(topic: &str) -> Arc<Partition> {
     partition_on(&Arc::new(dirs), topic)
 }
 
-/// The same in these directories.
+/// The same, led by this broker. Its writes wait for a follower.
+pub(crate) fn led_partition(topic: &str) -> Arc<Partition> {
+    let partition = partition(topic);
+    partition.follow(1, &led(5), &cluster(&[1, 2]).cluster);
+    partition
+}
+
+/// A partition that nobody leads, in these directories.
 pub(crate) fn partition_on(dirs: &Arc<LogDirs>, topic: &str) -> Arc<Partition> {
     let environment = environment();
     let dirs = dirs.clone();
