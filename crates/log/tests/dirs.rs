@@ -511,6 +511,24 @@ fn a_cut_on_a_full_disk_drops_the_recovery_points() {
     );
 }
 
+#[test]
+fn a_tiered_log_that_starts_over_on_a_full_disk_leaves_its_directory_online() {
+    let disk = SimulatedDisk::seeded(1);
+    let dirs = formatted(&disk, &["/a"]);
+    load(&dirs, 1);
+    let log = create(&dirs, 0).log;
+    log.set_config(Arc::new(LogConfig {
+        is_tiered: true,
+        ..LogConfig::default()
+    }));
+
+    log.truncate_fully_and_start_at(63, 49, 0).unwrap();
+    disk.set_capacity(disk.used_bytes());
+    dirs.checkpoint_cut(&log).unwrap();
+
+    assert!(!log.is_failed() && dirs.directories()[0].is_online());
+}
+
 /// Elsewhere a full disk passes. A log that takes no more changes does not, and nobody would miss it while
 /// its directory is online.
 #[test]

@@ -193,9 +193,10 @@ impl Checkpoints {
         name: &TopicPartition,
         log: &Log,
     ) -> bool {
-        // An older start is harmless, unless records below the present one may have no remote copy.
+        // An older start is harmless, unless records below the present one may have no remote copy. A follower that has
+        // emptied its log learns the start again, with its first records.
         self.log_starts.read(disk).is_ok_and(|starts| {
-            if log.config().is_tiered {
+            if log.config().is_tiered && log.size() > 0 {
                 starts.get(name) == log.log_start_to_checkpoint()
             } else {
                 starts.get(name) <= Some(log.log_start_offset())
