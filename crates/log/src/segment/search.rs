@@ -8,7 +8,7 @@ use klamm_records::AnyBatch;
 use super::Segment;
 use crate::disk;
 use crate::error::StorageError;
-use crate::index::TimestampOffset;
+use crate::index::{OffsetPosition, TimestampOffset};
 use crate::scan::{BatchEntry, Headers, ScanError};
 use crate::unpacking::unpack;
 
@@ -19,29 +19,35 @@ impl Segment {
         offset: i64,
         size: u64,
     ) -> Result<Option<BatchEntry>, StorageError> {
-        let start = self.indexed_position(offset, size)?;
-        let found = self.first_from(start, size, |batch| batch.last_offset >= offset);
-
-        // An entry at or below the offset cannot point to a batch above it.
-        let is_too_far = |batch: &BatchEntry| {
-            batch.position == start && batch.header.is_some() && batch.base_offset > offset
+        let reaches = |batch: &BatchEntry| batch.last_offset >= offset;
+        let Some(entry) = self.index_entry(offset, size)? else {
+            return self.first_from(0, size, reaches);
         };
+
+        // The index has no checksum, and the bytes in the middle of a batch can pass for a header. So a search counts
+        // only if it has met the offset that the entry names. Early releases of Kafka named a batch's first offset.
+        let mut is_confirmed = false;
+        let found = self.first_from(entry.position, size, |batch| {
+            is_confirmed |= [batch.base_offset, batch.last_offset].contains(&entry.offset);
+            reaches(batch)
+        });
+
         match found {
-            Ok(Some(batch)) if start > 0 && is_too_far(&batch) => {
-                self.first_from(0, size, |batch| batch.last_offset >= offset)
-            }
+            Ok(found) if is_confirmed => Ok(found),
+            Ok(_) => self.first_from(0, size, reaches),
             // An index that leads astray is as good as none.
-            Err(e) if e.is_damage() && start > 0 => {
+            Err(e) if e.is_damage() => {
                 tracing::warn!(error = %e, "the offset index is damaged, searching from the segment's beginning");
-                self.first_from(0, size, |batch| batch.last_offset >= offset)
+                self.first_from(0, size, reaches)
             }
-            found => found,
+            Err(e) => Err(e),
         }
     }
 
     /// Where the search for an offset begins, among the first `size` bytes: the index's nearest entry.
     pub(crate) fn indexed_position(&self, offset: i64, size: u64) -> Result<u64, StorageError> {
-        self.index_position(self.offset_index.lookup(offset), size)
+        let entry = self.index_entry(offset, size)?;
+        Ok(entry.map_or(0, |entry| entry.position))
     }
 
     /// The batch that begins at `position`.
@@ -178,7 +184,10 @@ impl Segment {
     /// The largest timestamp in the first `size` bytes: in the time index, or behind its last entry.
     pub(super) fn largest_timestamp_in(&self, size: u64) -> Result<TimestampOffset, StorageError> {
         let (mut largest, start) = match self.confirmed(self.time_index.last()?, size)? {
-            Some(last) => (last, self.indexed_position(last.offset, size)?),
+            Some(last) => {
+                let batch = self.locate(last.offset, size)?;
+                (last, batch.map_or(0, |batch| batch.position))
+            }
             None => (
                 TimestampOffset {
                     timestamp: -1,
@@ -265,17 +274,12 @@ impl Segment {
         }
     }
 
-    /// Returns the position that the index has given. Returns 0 if that is beyond `size`, or the
-    /// index is damaged.
-    fn index_position(
-        &self,
-        looked_up: Result<crate::index::OffsetPosition, StorageError>,
-        size: u64,
-    ) -> Result<u64, StorageError> {
-        match looked_up {
-            Ok(entry) if entry.position < size => Ok(entry.position),
-            Ok(_) => Ok(0),
-            Err(e) if e.is_damage() => Ok(0),
+    /// Returns the index's last entry at or below `offset`. `None` if there is none within the first `size` bytes, or
+    /// the index is damaged.
+    fn index_entry(&self, offset: i64, size: u64) -> Result<Option<OffsetPosition>, StorageError> {
+        match self.offset_index.lookup(offset) {
+            Ok(entry) => Ok(Some(entry).filter(|entry| (1..size).contains(&entry.position))),
+            Err(e) if e.is_damage() => Ok(None),
             Err(e) => Err(e),
         }
     }
@@ -284,7 +288,7 @@ impl Segment {
         &self,
         start: u64,
         size: u64,
-        wanted: impl Fn(&BatchEntry) -> bool,
+        mut wanted: impl FnMut(&BatchEntry) -> bool,
     ) -> Result<Option<BatchEntry>, StorageError> {
         let file = self.handle()?;
         let mut headers = Headers::new(&*file, start, size);

@@ -314,3 +314,25 @@ fn the_abort_of_a_lost_last_marker_stays_in_one_index_and_is_no_finding() {
     drop(log);
     assert_eq!(verify(&node.stop(true), Path::new(FOLDER)).unwrap(), []);
 }
+
+#[test]
+fn an_offset_index_that_leads_into_a_batch_changes_no_read() {
+    let node = Node::start(Node::filled().stop(true));
+    let log = node.log();
+    let closed = log.segment_base_offsets()[1]..log.segment_base_offsets()[2];
+    let positions = || -> Vec<u64> {
+        let read = |offset| log.read(offset, i64::MAX, 200, true, None).unwrap();
+        let slices = closed.clone().map(read);
+        slices.map(|slice| slice.data.unwrap().position).collect()
+    };
+    // These reads also check the segment, so that later ones trust its bytes.
+    let expected = positions();
+
+    let index = &files(&node.disk, ".index")[1];
+    for position in 0..config().segment_bytes as u32 {
+        node.disk
+            .corrupt(index, 4, &position.to_be_bytes())
+            .unwrap();
+        assert_eq!(positions(), expected, "{position}");
+    }
+}
