@@ -79,6 +79,8 @@ impl Partition {
         let _leader = self.leader.lock();
         let leadership = self.check_following(asked)?;
         let log = self.log.load();
+        // A hole also ends without a repair, when its offsets are deleted.
+        self.reset_gap_policy_if_whole(&log);
 
         let mut refusal = None;
         if !fetched.records.is_empty() {

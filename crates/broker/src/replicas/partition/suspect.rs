@@ -41,8 +41,18 @@ impl Partition {
         self.gap_to_ask_from(&self.log.load()).is_some()
     }
 
+    /// Ends the policy for holes that are closed. The replica may join the ISR now, so the next hole must not take it
+    /// back from its log end.
+    pub(super) fn reset_gap_policy_if_whole(&self, log: &Log) {
+        let mut policy = self.gap_policy.lock();
+        if log.first_missing_offset().is_none() {
+            *policy = GapPolicy::Keep;
+        }
+    }
+
     /// Notes that segments were replaced, and wakes the requests that have waited for them.
     pub(crate) fn note_repair(&self) {
+        self.reset_gap_policy_if_whole(&self.log());
         self.hints.clear();
         // Tiered storage is asked again about the holes that are left.
         self.note_missing_in_tier(Vec::new());

@@ -305,6 +305,24 @@ fn a_follower_goes_on_where_records_are_missing() {
     );
 }
 
+/// The replica may be in the ISR again when the next hole is found.
+#[test]
+fn a_follower_that_was_repaired_after_its_start_stays_at_its_end_with_the_next_hole() {
+    let partition = partition("t");
+    partition.follow(2, &led(5), &cluster(&[1, 2]).cluster);
+    partition.replace_log(Arc::new(log_with_gap()));
+    partition.set_gap_policy(GapPolicy::Wait);
+    partition.note_repair();
+    assert!(partition.has_gap(), "the first hole is still open");
+
+    partition.log().give_up_offsets(0..i64::MAX, 0).unwrap();
+    partition.note_repair();
+    partition.replace_log(Arc::new(log_with_gap()));
+
+    let end = partition.log().log_end_offset();
+    assert_eq!(partition.position().unwrap().fetch_offset, end);
+}
+
 /// Who has led with a gap may be in sync, and what was acknowledged since lies behind the gap.
 #[test]
 fn what_has_led_is_not_cut_at_its_gap() {

@@ -151,6 +151,7 @@ pub(super) fn take(
         };
 
         if data.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
+            && may_start_over(replicas, &known.partition)
             && let Some(start_from_tier) = &replicas.start_from_tier
         {
             start_from_tier(replicas, known.partition.clone(), asked);
@@ -313,7 +314,9 @@ fn take_one(
 ) -> Result<Option<Duty>, ErrorCode> {
     match data.error_code {
         ErrorCode::NONE => {}
-        ErrorCode::OFFSET_OUT_OF_RANGE => return Ok(Some(Duty::ComeIntoRange)),
+        ErrorCode::OFFSET_OUT_OF_RANGE if may_start_over(replicas, partition) => {
+            return Ok(Some(Duty::ComeIntoRange));
+        }
         error_code => return Err(error_code),
     }
 
@@ -408,6 +411,12 @@ fn duty_at_gap(
     } else {
         Duty::CutAtGap
     })
+}
+
+/// Whether a follower may empty its log because the leader's disk lacks the offset that it has asked for. If it has
+/// asked from a hole, it has committed records behind that offset, and the controller must not count on them.
+fn may_start_over(replicas: &Replicas, partition: &Partition) -> bool {
+    !partition.has_gap() || !counts_as_complete(replicas, partition)
 }
 
 /// Whether the controller could elect this replica as one that has all committed records.
