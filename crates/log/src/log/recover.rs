@@ -218,7 +218,7 @@ impl<'a> Recovery<'a> {
                 .take()
                 .filter(|_| snapshot != Some(segment.base_offset()));
             let replayed = snapshot.unwrap_or(0)..next.base_offset();
-            // Where batches are missing, the index knows more than a replay does.
+            // The index knows more than a replay that passes over missing batches.
             if !self.evidence.has_final_seal(segment) && !self.evidence.flaws.touches(replayed) {
                 producers = Some(self.restore_aborts(segments, segment, before)?);
             }
