@@ -162,7 +162,8 @@ erased!(
             group: &str,
             partitions: Option<&[TopicPartition]>,
         ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
-            self.fetch_group_offsets(group, None, partitions).await
+            self.fetch_group_offsets(group, None, partitions, offsets::Pending::Wait)
+                .await
         }
 
         /// Returns committed offsets in the name of a member of a consumer or streams group whose coordinator
@@ -174,8 +175,14 @@ erased!(
             partitions: &[TopicPartition],
         ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
             let committer = offsets::Committer::of(member);
-            self.fetch_group_offsets(&member.group_id, Some(&committer), Some(partitions))
-                .await
+            let pending = offsets::Pending::Wait;
+            self.fetch_group_offsets(
+                &member.group_id,
+                Some(&committer),
+                Some(partitions),
+                pending,
+            )
+            .await
         }
 
         /// Sets a group's offsets. The group must have no members.
@@ -309,11 +316,12 @@ impl Admin {
         Ok(outcomes)
     }
 
-    async fn fetch_group_offsets(
+    pub(crate) async fn fetch_group_offsets(
         &self,
         group: &str,
         member: Option<&offsets::Committer>,
         partitions: Option<&[TopicPartition]>,
+        pending: offsets::Pending,
     ) -> Result<BTreeMap<TopicPartition, GroupOffset>, AdminError> {
         let cluster = &self.cluster;
         let fetched = cluster.retrying(
@@ -324,7 +332,7 @@ impl Admin {
                 if cluster.metadata().generation > 0 && cluster.is_stale() {
                     cluster.refresh(Topics::None, false).await?;
                 }
-                offsets::fetch(cluster, group, member, partitions).await
+                offsets::fetch(cluster, group, member, partitions, pending).await
             },
         );
         fetched

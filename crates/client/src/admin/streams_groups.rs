@@ -67,7 +67,7 @@ erased!(
 
 impl Admin {
     /// Returns the coordinator's id and its description of the group.
-    pub(super) async fn streams_group(
+    pub(crate) async fn streams_group(
         &self,
         id: &str,
     ) -> Result<(i32, wire::DescribedGroup<'static>), AdminError> {

@@ -246,7 +246,14 @@ pub(super) async fn committed(
         .retrying(cluster.api_deadline(), is_retriable, || async {
             let committer = shared.state.lock().committer.clone();
             let member = (has_epochs && committer.generation > 0).then_some(&committer);
-            offsets::fetch(cluster, group, member, Some(partitions)).await
+            offsets::fetch(
+                cluster,
+                group,
+                member,
+                Some(partitions),
+                offsets::Pending::Wait,
+            )
+            .await
         })
         .await
 }

@@ -175,21 +175,31 @@ pub(crate) struct Fetched {
     pub(crate) topic_ids: TopicIds,
 }
 
-/// Fetches committed offsets; of all partitions that have one if none are named. While a
-/// transaction is open the coordinator answers UNSTABLE_OFFSET_COMMIT (KIP-447), which is
-/// retriable. A member of the classic protocol has no epoch, and passes no `member`.
+/// What a fetch does about an offset that an open transaction may still change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pending {
+    /// The coordinator answers UNSTABLE_OFFSET_COMMIT (KIP-447), which is retriable.
+    Wait,
+    /// The coordinator answers with the last committed offset.
+    Ignore,
+}
+
+/// Fetches committed offsets; of all partitions that have one if none are named. A member of the
+/// classic protocol has no epoch, and passes no `member`.
 pub(crate) async fn fetch(
     cluster: &Cluster,
     group: &str,
     member: Option<&Committer>,
     partitions: Option<&[TopicPartition]>,
+    pending: Pending,
 ) -> Result<Fetched, OffsetsError> {
     let coordinator = cluster.group_coordinator(group).await?;
     let connection = coordinator.side_connection().await?;
     let metadata = cluster.metadata();
     let known = partitions.is_some_and(|partitions| ids_known(&metadata, partitions.iter()));
     let version = version(&connection, ApiKey::OffsetFetch, known)?;
-    let request = fetch_request(&metadata, version, group, member, partitions);
+    let mut request = fetch_request(&metadata, version, group, member, partitions);
+    request.require_stable &= pending == Pending::Wait;
     let response = connection.call_version(&request, version).await?;
 
     let offsets = committed(&metadata, response);

@@ -1,12 +1,14 @@
-//! Requests for Klamm's own tools: backups, exact mirrors and operating commands. Any release may change them.
+//! Requests for Klamm's own tools: backups, exact mirrors, Streams and operating commands.
+//! Any release may change them.
 //!
-//! Each goes to one broker over a [`BrokerConnection`](crate::BrokerConnection), without retries.
+//! Most go to one broker over a [`BrokerConnection`](crate::BrokerConnection), without retries.
 
 mod committed;
 mod extensions;
 mod fetch;
 mod nearby;
 mod produce;
+mod streams;
 
 pub use self::committed::Committed;
 pub use self::extensions::{
@@ -18,5 +20,6 @@ pub use self::fetch::{
 };
 pub use self::nearby::{Nearby, nearby_replica};
 pub use self::produce::{SentWrites, Write, produce, send_mirror_writes};
+pub use self::streams::{last_committed, members_tags};
 pub use crate::any_error::of_code as kind_of_code;
 pub use crate::group::topic_ids::TopicIds;
