@@ -74,6 +74,8 @@ pub enum ErrorKind {
     Closed,
     /// The broker refuses for another reason.
     Refused,
+    /// The handler of [`Consumer::run`](crate::Consumer::run) has failed for good. The source is its error.
+    Handler,
 }
 
 impl Error {
@@ -85,6 +87,13 @@ impl Error {
     /// Returns the error that this was made from, if it has this type.
     pub fn downcast_ref<E: StdError + 'static>(&self) -> Option<&E> {
         self.inner.downcast_ref()
+    }
+
+    pub(crate) fn caused_by(kind: ErrorKind, cause: impl StdError + Send + Sync + 'static) -> Self {
+        Self {
+            kind,
+            inner: Arc::new(cause),
+        }
     }
 
     pub(crate) fn new(kind: ErrorKind, message: String) -> Self {

@@ -26,7 +26,7 @@ impl Backoff {
             .first_ms
             .saturating_mul(1 << self.attempts.min(32))
             .min(self.max_ms.max(self.first_ms));
-        self.attempts += 1;
+        self.attempts = self.attempts.saturating_add(1);
         Duration::from_millis(pause_ms)
     }
 

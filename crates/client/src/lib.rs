@@ -29,24 +29,22 @@
 //! # }
 //! ```
 //!
-//! A record borrows its key and value, so pass a `String` as `.value(&text)`. A member of a group subscribes,
-//! and commits the records that it has handled:
+//! A record borrows its key and value, so pass a `String` as `.value(&text)`. A service joins a group and
+//! gives [`Consumer::run`] one function, which is retried and whose records are committed:
 //!
 //! ```no_run
-//! use klamm_client::{Consumer, ConsumerConfig, Event};
+//! use klamm_client::{Consumer, ConsumerConfig, Error};
 //!
 //! #[tokio::main(flavor = "current_thread")]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! async fn main() -> Result<(), Error> {
 //!     let settings = [("bootstrap.servers", "localhost:9092"), ("group.id", "billing")];
-//!     let mut consumer = Consumer::new(ConsumerConfig::from_properties(settings)?)?;
+//!     let consumer = Consumer::new(ConsumerConfig::from_properties(settings)?)?;
 //!     consumer.subscribe(["orders"])?;
-//!     loop {
-//!         let Event::Records(records) = consumer.next().await? else { continue };
-//!         for record in &records {
-//!             println!("order at offset {}", record?.offset);
-//!         }
-//!         consumer.commit().await?;
-//!     }
+//!     let billing = consumer.run(async |order| {
+//!         println!("order at offset {}", order.offset());
+//!         Ok(())
+//!     });
+//!     billing.ordered_by_key().await
 //! }
 //! ```
 //!
@@ -57,7 +55,7 @@
 //! ```
 //!
 //! [`Consumer::recv`] and [`Consumer::stream`] return one record at a time, and [`Producer::sink`] takes a
-//! stream of records. [`Consumer::into_partitions`] gives a stream for each partition, for work in parallel. Every
+//! stream of records. [`Consumer::into_partitions`] gives a stream for each partition, for tasks of your own. Every
 //! error converts into [`Error`]. The [guides](guide) explain each client.
 //!
 //! Invariants:
@@ -87,6 +85,7 @@ mod metrics;
 mod metrics_export;
 mod partitions;
 mod producer;
+mod run;
 pub mod schedule;
 mod topic_partition;
 #[doc(hidden)]
@@ -123,6 +122,7 @@ pub use self::producer::{
     Delivered, Delivery, DeliveryError, OwnedRecord, ProduceError, Producer, ProducerRecord,
     ProducerSink, SendError, TransactionError, crc32_partition_for_key, murmur2, partition_for_key,
 };
+pub use self::run::{HandlerError, Run};
 pub use self::topic_partition::TopicPartition;
 
 /// The types that [`Producer::with_network`] and similar constructors take, to dial through a proxy

@@ -34,7 +34,8 @@ pub struct ProducerMetrics {
 pub struct ConsumerMetrics {
     /// How many offsets each assigned partition is behind the high watermark of its last fetch; `None` before the
     /// first. With a manual offset store, and with [`Partitions`](crate::Partitions), a record counts until it is
-    /// stored or acknowledged. A partition that is paused or cannot be fetched keeps its last high watermark.
+    /// stored or acknowledged. A partition that cannot be reached, or that the application has paused, keeps its
+    /// last high watermark.
     pub lags: BTreeMap<TopicPartition, Option<i64>>,
     /// The age of the oldest of these high watermarks; `None` before the first fetch. An idle partition is
     /// fetched every `fetch.max.wait.ms`, so a lag that is much older may be too low.
@@ -49,6 +50,10 @@ pub struct ConsumerMetrics {
     pub commit_latency_total: Duration,
     /// Commits that were refused or got no answer.
     pub failed_commits: u64,
+    /// Calls of the handler of [`Consumer::run`](crate::Consumer::run) that failed and were to be retried.
+    pub retries: u64,
+    /// Records that [`Consumer::run`](crate::Consumer::run) has written as dead letters.
+    pub dead_letters: u64,
     /// Attempts to connect that failed, and requests that got no answer.
     pub connection_errors: u64,
 }

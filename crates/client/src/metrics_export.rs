@@ -94,6 +94,8 @@ fn publish_consumer(client: &str, metrics: &ConsumerMetrics) {
         "klamm_consumer_failed_commits_total",
         metrics.failed_commits,
     );
+    total("klamm_consumer_retries_total", metrics.retries);
+    total("klamm_consumer_dead_letters_total", metrics.dead_letters);
     total(
         "klamm_consumer_connection_errors_total",
         metrics.connection_errors,

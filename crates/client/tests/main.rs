@@ -1,5 +1,6 @@
 //! The tests of this crate, in one executable so that they are linked once.
 
+mod acknowledgements;
 mod changed_topics;
 mod embedded;
 mod exported_metrics;
@@ -9,6 +10,7 @@ mod partitions;
 #[rustfmt::skip]
 #[path = "released/main.rs"]
 mod released;
+mod run;
 mod scripted;
 mod tokens;
 mod waits;

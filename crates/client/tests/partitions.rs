@@ -159,13 +159,11 @@ async fn a_record_waits_for_the_one_before_it_with_its_key() {
         ack.done();
     }
     assert!(stream.recv().now_or_never().is_none());
-    // Offset 3 is done, so closing lets offset 2 through.
-    let closing = tokio::spawn(partitions.close_within(PATIENCE));
     first_of_a.done();
     let (record, ack) = soon(stream.recv()).await.unwrap();
     assert_eq!(record.offset(), 2);
     ack.done();
-    closing.await.unwrap().unwrap();
+    partitions.close_within(PATIENCE).await.unwrap();
     assert_eq!(committed(&broker).await, 4);
 }
 

@@ -12,6 +12,10 @@ use crate::group::offsets::{self, Answers, Commit, Committer, Fetched, GroupOffs
 use crate::group::topic_ids::TopicIds;
 use crate::{GroupProtocol, RequestError, TopicPartition};
 
+/// How often a dispatcher's commit tries a topic that the coordinator does not know. The topic is
+/// deleted, or so new that the coordinator has not heard of it.
+const UNKNOWN_TOPIC_ATTEMPTS: u32 = 3;
+
 /// Why offsets are not committed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum CommitError {
@@ -84,6 +88,69 @@ pub(super) async fn commit_positions(
     done: Done,
 ) -> Result<(), CommitError> {
     let _turn = shared.committing.lock().await;
+    if shared.state.lock().dispatch.is_some() {
+        commit_acknowledged(shared).await
+    } else {
+        commit_current(shared, done).await
+    }
+}
+
+/// Commits what a dispatcher has stored, also through a rebalance. Each attempt reads the partitions
+/// and the generation again, so it commits only partitions that are still this member's.
+async fn commit_acknowledged(shared: &ConsumerShared) -> Result<(), CommitError> {
+    let deadline = shared.cluster.api_deadline();
+    let mut backoff = shared.cluster.retry_backoff();
+    let losses = shared.state.lock().committer.losses;
+    let metadata_bytes_max = || shared.state.lock().positions.metadata_bytes_max();
+    let mut unknown_topic_attempts = 0;
+
+    loop {
+        let tried_bytes_max = metadata_bytes_max();
+        let result = commit_current(shared, Done::Processed).await;
+        let Err(error @ CommitError::Refused { code, .. }) = &result else {
+            return result;
+        };
+
+        match *code {
+            ErrorCode::OFFSET_METADATA_TOO_LARGE if metadata_bytes_max() < tried_bytes_max => {
+                let bytes = metadata_bytes_max();
+                tracing::warn!(
+                    "{error}; keeping to {bytes} bytes, so records that were acknowledged beyond them may be repeated; set metadata_bytes to the brokers' offset.metadata.max.bytes"
+                );
+                continue;
+            }
+            code if offsets::is_unknown_topic(code) => {
+                unknown_topic_attempts += 1;
+                if unknown_topic_attempts == UNKNOWN_TOPIC_ATTEMPTS {
+                    tracing::warn!("{error}; committing only the other topics");
+                    return Ok(());
+                }
+            }
+            ErrorCode::REBALANCE_IN_PROGRESS
+            | ErrorCode::ILLEGAL_GENERATION
+            | ErrorCode::STALE_MEMBER_EPOCH
+                if Instant::now() < deadline && keeps_partitions(shared, losses) => {}
+            _ => return result,
+        }
+
+        tokio::time::sleep(backoff.next()).await;
+        // After a loss the next attempt would leave the lost partitions out, and succeed.
+        if shared.state.lock().committer.losses != losses {
+            return result;
+        }
+    }
+}
+
+/// Returns whether the consumer is in its group, and has lost nothing since it had counted `losses`.
+fn keeps_partitions(shared: &ConsumerShared, losses: u64) -> bool {
+    let state = shared.state.lock();
+    state.committer.generation >= 0
+        && state.committer.losses == losses
+        && !state.has_unreported_loss()
+}
+
+/// Commits the positions as they are now, in the present generation.
+async fn commit_current(shared: &ConsumerShared, done: Done) -> Result<(), CommitError> {
     let (offsets, read_from, committer) = {
         let mut state = shared.state.lock();
         if done == Done::Delivered {
@@ -196,30 +263,39 @@ async fn commit_with_retries(
     commit: Commit<'_>,
     committer: &Committer,
 ) -> Result<TopicIds, CommitError> {
+    let is_dispatched = shared.state.lock().dispatch.is_some();
+    let is_retriable = |error: &OffsetsError| match error {
+        // A rebalance would wait for this commit, with all partitions of the other topics.
+        OffsetsError::Refused(code) if is_dispatched && offsets::is_unknown_topic(*code) => false,
+        _ => error.is_retriable(),
+    };
     let Answers { codes, replaced } = shared
         .cluster
-        .retrying(
-            shared.cluster.api_deadline(),
-            OffsetsError::is_retriable,
-            || async {
-                if shared.state.lock().committer.losses != committer.losses {
-                    return Err(OffsetsError::Refused(ErrorCode::ILLEGAL_GENERATION));
-                }
+        .retrying(shared.cluster.api_deadline(), is_retriable, || async {
+            if shared.state.lock().committer.losses != committer.losses {
+                return Err(OffsetsError::Refused(ErrorCode::ILLEGAL_GENERATION));
+            }
+            if is_dispatched {
+                attempt_beside_join(&shared.cluster, group, committer, commit).await
+            } else {
                 attempt(&shared.cluster, group, committer, commit).await
-            },
-        )
+            }
+        })
         .await?;
 
     let mut state = shared.state.lock();
     for (partition, code) in &codes {
-        if !code.is_error()
-            && let Some(offset) = commit.offsets.get(partition)
-        {
-            state.positions.note_committed(partition, offset.offset);
+        let Some(offset) = commit.offsets.get(partition) else {
+            continue;
+        };
+        if !code.is_error() {
+            state.positions.note_committed(partition, offset);
+        } else if *code == ErrorCode::OFFSET_METADATA_TOO_LARGE {
+            state.positions.note_metadata_refused(offset.metadata.len());
         }
     }
 
-    match codes.into_iter().find(|(_, code)| code.is_error()) {
+    match offsets::first_refusal(&codes).cloned() {
         Some((partition, code)) => Err(CommitError::Refused {
             code,
             partition: Some(partition),
@@ -267,5 +343,18 @@ pub(super) async fn attempt(
 ) -> Result<Answers, OffsetsError> {
     let coordinator = cluster.group_coordinator(group).await?;
     let connection = coordinator.connection().await?;
+    offsets::commit(cluster, coordinator, &connection, group, committer, commit).await
+}
+
+/// Commits once, on another connection than the member's join. Behind a join, the commit would wait
+/// for the slowest member, and its generation would then be over.
+async fn attempt_beside_join(
+    cluster: &Cluster,
+    group: &str,
+    committer: &Committer,
+    commit: Commit<'_>,
+) -> Result<Answers, OffsetsError> {
+    let coordinator = cluster.group_coordinator(group).await?;
+    let connection = coordinator.side_connection().await?;
     offsets::commit(cluster, coordinator, &connection, group, committer, commit).await
 }

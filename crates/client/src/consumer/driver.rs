@@ -6,6 +6,7 @@
 
 mod fetching;
 mod lookups;
+mod watermarks;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use klamm_protocol::{ErrorCode, Uuid};
 use tokio::task::JoinSet;
 
 use self::fetching::Node;
+use self::watermarks::Watermarks;
 use super::group_driver::{GroupDriver, GroupEvent};
 use super::positions::{CommittedLookup, EndCheck, Fetchable, Lookup};
 use super::read_replicas::ReadReplicas;
@@ -53,6 +55,11 @@ pub(super) enum Event {
         checks: Vec<EndCheck>,
         ends: HashMap<TopicPartition, i64>,
     },
+    WatermarksListed {
+        leader: i32,
+        ends: HashMap<TopicPartition, i64>,
+        is_complete: bool,
+    },
     Refreshed(Result<Arc<Metadata>, RequestError>),
     TopicsListed(Result<Arc<Metadata>, RequestError>),
     Group(GroupEvent),
@@ -74,6 +81,7 @@ struct Driver {
     /// `None` while all partitions have leaders.
     leaderless_warn_at_ms: Option<i64>,
     read_replicas: ReadReplicas,
+    watermarks: Watermarks,
     group: Option<GroupDriver>,
     wants_refresh: bool,
     is_refreshing: bool,
@@ -127,6 +135,7 @@ async fn drive(shared: Arc<ConsumerShared>) {
         unknown_topics: UnknownTopics::default(),
         leaderless_warn_at_ms: None,
         read_replicas: ReadReplicas::default(),
+        watermarks: Watermarks::default(),
         group,
         wants_refresh: true,
         is_refreshing: false,
@@ -174,6 +183,7 @@ impl Driver {
         self.look_up_offsets(now);
         self.check_ends(now);
         self.fetch(now);
+        let watermarks_at = self.look_up_watermarks(now);
 
         // The refresh comes after the steps that may ask for one.
         self.wants_refresh |= self
@@ -189,6 +199,7 @@ impl Driver {
             group_at,
             refresh_at,
             positions_at,
+            watermarks_at,
             self.unknown_topics.due_ms(),
             self.leaderless_warn_at_ms,
         ]
@@ -327,6 +338,14 @@ impl Driver {
             Event::Committed { asked, result } => self.committed(&asked, result, now),
             Event::Listed { lookups, result } => self.listed(&lookups, result, now),
             Event::EndsListed { checks, ends } => self.ends_listed(&checks, &ends, now),
+            Event::WatermarksListed {
+                leader,
+                ends,
+                is_complete,
+            } => {
+                self.wants_refresh |= !is_complete;
+                self.watermarks_listed(leader, &ends, now);
+            }
             Event::Group(event) => {
                 if let Some(error) = event.failure() {
                     self.shared.note_failure(error);

@@ -3,25 +3,22 @@
 use std::collections::HashMap;
 
 use super::ConsumerShared;
-use super::positions::EndCheck;
 use crate::admin::{OffsetSpec, list_offsets_request};
+use crate::config::IsolationLevel;
 use crate::{RequestError, TopicPartition};
 
 /// Returns the ends that the leader names. A partition that it refuses is left out.
 pub(super) async fn list(
     shared: &ConsumerShared,
     leader: i32,
-    checks: &[EndCheck],
+    partitions: &[TopicPartition],
+    isolation_level: IsolationLevel,
 ) -> Result<HashMap<TopicPartition, i64>, RequestError> {
-    let specs = checks
+    let specs = partitions
         .iter()
-        .map(|check| (&check.partition, OffsetSpec::Latest));
-    let config = &shared.config;
-    let request = list_offsets_request(
-        specs,
-        config.isolation_level,
-        config.client.request_timeout_ms,
-    );
+        .map(|partition| (partition, OffsetSpec::Latest));
+    let timeout_ms = shared.config.client.request_timeout_ms;
+    let request = list_offsets_request(specs, isolation_level, timeout_ms);
     let response = shared.cluster.broker(leader).await?.call(&request).await?;
 
     let ends = response.topics.iter().flat_map(|topic| {

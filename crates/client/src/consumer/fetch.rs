@@ -52,6 +52,8 @@ pub(super) enum PartitionAnswer {
 pub(super) struct FetchOptions {
     pub(super) max_wait_ms: i32,
     pub(super) names_rack: bool,
+    pub(super) max_bytes: i32,
+    pub(super) partition_max_bytes: i32,
 }
 
 /// Sends a session's next request and returns the response.
@@ -108,7 +110,7 @@ fn request(
             });
         topic
             .partitions
-            .push(fetch_partition(config, &partition, fetch, version));
+            .push(fetch_partition(options, &partition, fetch, version));
     }
 
     let mut forgotten: BTreeMap<(Arc<str>, [u8; 16]), Vec<i32>> = BTreeMap::new();
@@ -132,7 +134,7 @@ fn request(
         max_wait_ms: options.max_wait_ms,
         rack_id: rack.unwrap_or_default().to_owned().into(),
         min_bytes: config.fetch_min_bytes,
-        max_bytes: config.fetch_max_bytes,
+        max_bytes: options.max_bytes,
         isolation_level: config.isolation_level.code(),
         session_id: session.session_id,
         session_epoch: session.session_epoch,
@@ -143,7 +145,7 @@ fn request(
 }
 
 fn fetch_partition(
-    config: &ConsumerConfig,
+    options: FetchOptions,
     partition: &TopicPartition,
     fetch: PartitionFetch,
     version: i16,
@@ -158,7 +160,7 @@ fn fetch_partition(
         } else {
             -1
         },
-        partition_max_bytes: config.max_partition_fetch_bytes,
+        partition_max_bytes: options.partition_max_bytes,
         ..FetchPartition::default()
     }
 }

@@ -280,10 +280,15 @@ impl GroupDriver {
             return None;
         }
 
-        let revocation = shared.state.lock().revocation;
+        let state = shared.state.lock();
+        let revocation = state.revocation;
+        // A dispatcher still collects acknowledgements after it has taken the event.
+        let is_taken = revocation == Revocation::Done
+            || (revocation == Revocation::Taken && state.dispatch.is_none());
+        drop(state);
+
         let is_late = now >= self.give_up_deadline_ms;
-        let auto_commit = shared.config.enable_auto_commit;
-        let is_taken = matches!(revocation, Revocation::Taken | Revocation::Done);
+        let auto_commit = shared.commits_by_itself();
         if is_taken
             && auto_commit
             && !self.is_committed_before_revocation
@@ -335,7 +340,7 @@ impl GroupDriver {
         events: &mut JoinSet<DriverEvent>,
         now: i64,
     ) -> Option<i64> {
-        if !shared.config.enable_auto_commit {
+        if !shared.commits_by_itself() {
             return None;
         }
         if now >= self.auto_commit_at_ms && !self.is_committing {
@@ -360,6 +365,12 @@ impl GroupDriver {
         let shared = Arc::clone(shared);
         events.spawn(async move {
             let result = commit::commit_positions(&shared, commit::Done::Processed).await;
+            if before_revocation
+                && let Err(error) = &result
+                && let Some(dispatch) = &mut shared.state.lock().dispatch
+            {
+                dispatch.failed_handover = Some(error.clone());
+            }
             DriverEvent::Group(GroupEvent::Committed {
                 result,
                 before_revocation,

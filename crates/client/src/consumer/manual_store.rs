@@ -1,7 +1,6 @@
 //! Offsets that count as processed only when the application says so.
 
 use super::{Consumer, ConsumerRecord, Records};
-use crate::{ConsumerConfig, TopicPartition};
 
 impl Consumer {
     /// Limits automatic commits, [`Consumer::commit`] and [`Consumer::close`] to the records that were passed
@@ -25,36 +24,5 @@ impl Consumer {
         let positions = &mut self.shared.state.lock().positions;
         records.version.is_some()
             && positions.store_before(records.partition(), records.version, records.next_offset())
-    }
-
-    /// Marks the records before `offset` as processed, if the partition's position still has this version.
-    pub(crate) fn store_before(&self, partition: &TopicPartition, version: u64, offset: i64) {
-        self.shared
-            .state
-            .lock()
-            .positions
-            .store_before(partition, Some(version), offset);
-    }
-
-    /// Marks all that was delivered of a partition as processed, and the transaction markers behind it.
-    pub(crate) fn store_position(&self, partition: &TopicPartition) {
-        let positions = &mut self.shared.state.lock().positions;
-        if let Some(position) = positions.position(partition) {
-            positions.store_before(partition, None, position);
-        }
-    }
-
-    /// Returns the number that changes whenever a partition is assigned or begins again.
-    pub(crate) fn position_version(&self, partition: &TopicPartition) -> Option<u64> {
-        self.shared.state.lock().positions.version(partition)
-    }
-
-    /// Keeps fetches short, for a caller that is about to resume partitions.
-    pub(crate) fn poll_briefly(&self, is_on: bool) {
-        self.shared.state.lock().polls_briefly = is_on;
-    }
-
-    pub(crate) fn config(&self) -> &ConsumerConfig {
-        &self.shared.config
     }
 }

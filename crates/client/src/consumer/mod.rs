@@ -7,6 +7,7 @@
 pub(crate) mod aborted;
 mod close;
 mod commit;
+mod dispatch;
 mod driver;
 mod ends;
 mod event;
@@ -38,6 +39,7 @@ use klamm_protocol::ErrorCode;
 use tokio::task::JoinHandle;
 
 pub use self::commit::CommitError;
+pub(crate) use self::dispatch::FetchSizes;
 pub use self::event::{ConsumeError, Event};
 pub use self::monitor::ConsumerMonitor;
 use self::positions::Delivery;
@@ -237,7 +239,9 @@ impl Consumer {
     fn take(&self) -> Option<Result<Event, ConsumeError>> {
         let mut state = self.shared.state.lock();
         if let Some(notice) = state.notices.pop_front() {
-            if matches!(notice, Ok(Event::Revoked(_))) {
+            // A revocation that has timed out is over, and nothing would end it again.
+            let is_awaited = state.dispatch.is_none() || state.revocation != Revocation::None;
+            if is_awaited && matches!(notice, Ok(Event::Revoked(_))) {
                 state.revocation = Revocation::Taken;
             }
             if matches!(notice, Ok(Event::Revoked(_) | Event::Lost(_))) {
@@ -249,7 +253,7 @@ impl Consumer {
         if state.has_ended {
             return Some(Err(self.shared.runtime_ended()));
         }
-        if state.revocation != Revocation::None {
+        if state.revocation != Revocation::None && state.dispatch.is_none() {
             return None;
         }
 

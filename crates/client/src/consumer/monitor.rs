@@ -9,7 +9,7 @@ use crate::clock::now_ms;
 use crate::metrics::ConsumerMetrics;
 
 /// Watches a [`Consumer`] from another task, such as a health check. It goes on working after
-/// [`Consumer::into_partitions`], and does not keep the consumer alive.
+/// [`Consumer::run`] and [`Consumer::into_partitions`], and does not keep the consumer alive.
 #[derive(Clone)]
 pub struct ConsumerMonitor(Weak<ConsumerShared>);
 
@@ -45,6 +45,18 @@ impl ConsumerMonitor {
     pub fn last_error(&self) -> Option<RequestError> {
         self.0.upgrade()?.cluster.last_error()
     }
+
+    pub(crate) fn count_retry(&self) {
+        if let Some(shared) = self.0.upgrade() {
+            shared.state.lock().retries += 1;
+        }
+    }
+
+    pub(crate) fn count_dead_letter(&self) {
+        if let Some(shared) = self.0.upgrade() {
+            shared.state.lock().dead_letters += 1;
+        }
+    }
 }
 
 impl ConsumerShared {
@@ -54,6 +66,8 @@ impl ConsumerShared {
             commits: state.commits.accepted,
             commit_latency_total: state.commits.latency_total,
             failed_commits: state.commits.failed,
+            retries: state.retries,
+            dead_letters: state.dead_letters,
             connection_errors: self.cluster.connection_errors(),
             ..state.positions.metrics(now_ms())
         }

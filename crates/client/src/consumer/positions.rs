@@ -14,6 +14,7 @@
 //! - `buffered_bytes` of all partitions together is what the buffer holds.
 
 mod by_record;
+mod dispatch;
 mod divergence;
 mod ends;
 mod topic_id;
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 use klamm_protocol::Uuid;
 
+pub(super) use self::dispatch::Progress;
 pub(super) use self::divergence::EpochEnd;
 use self::ends::End;
 pub(super) use self::ends::EndCheck;
@@ -170,10 +172,18 @@ struct PartitionState {
     is_store_manual: bool,
     /// The offset that the coordinator is known to have. A commit leaves the partition out while it is there.
     committed: i64,
+    /// The offset that a dispatcher has stored. It is above `position` if an earlier owner of the
+    /// partition has acknowledged the records between.
+    acknowledged_to: i64,
+    /// The metadata beside the stored offset and beside `committed`. Only a dispatcher's is committed.
+    metadata: String,
+    committed_metadata: String,
     fetch_offset: i64,
     leader_epoch: i32,
     fetched_epoch: i32,
     is_paused: bool,
+    /// The partition is not fetched, but its buffer is delivered.
+    is_held: bool,
     buffered_bytes: usize,
     high_watermark: Option<i64>,
     /// When a fetch last confirmed `high_watermark`.
@@ -202,10 +212,14 @@ impl PartitionState {
             processed: stored.unwrap_or(UNKNOWN),
             is_store_manual: stored.is_some(),
             committed: UNKNOWN,
+            acknowledged_to: UNKNOWN,
+            metadata: String::new(),
+            committed_metadata: String::new(),
             fetch_offset: UNKNOWN,
             leader_epoch: NO_EPOCH,
             fetched_epoch: NO_EPOCH,
             is_paused: false,
+            is_held: false,
             buffered_bytes: 0,
             high_watermark: None,
             fetched_at_ms: None,
@@ -230,6 +244,8 @@ impl PartitionState {
         self.fetched_epoch = epoch;
         self.position = offset;
         self.fetch_offset = offset;
+        self.acknowledged_to = UNKNOWN;
+        self.metadata.clear();
 
         let has_stored = self.is_store_manual && self.processed != UNKNOWN;
         self.processed = if has_stored {
@@ -237,6 +253,11 @@ impl PartitionState {
         } else {
             offset
         };
+    }
+
+    /// Returns the offset before which all records are processed.
+    fn done_to(&self) -> i64 {
+        self.processed.max(self.acknowledged_to)
     }
 
     fn is_free(&self, now_ms: i64) -> bool {
@@ -271,6 +292,8 @@ pub(super) struct Positions {
     has_work: bool,
     /// Only offsets that the application has stored count as processed.
     pub(super) is_store_manual: bool,
+    /// The most metadata that a commit carries for a partition; 0 without a dispatcher.
+    metadata_bytes_max: usize,
 }
 
 impl Positions {
@@ -285,6 +308,7 @@ impl Positions {
             unprocessed: Vec::new(),
             has_work: false,
             is_store_manual: false,
+            metadata_bytes_max: 0,
         }
     }
 
@@ -303,6 +327,7 @@ impl Positions {
         if let Some(before) = self.states.get(&partition) {
             state.is_paused = before.is_paused;
             state.committed = before.committed;
+            state.committed_metadata = before.committed_metadata.clone();
         }
 
         self.drop_buffered(&partition);
@@ -376,7 +401,7 @@ impl Positions {
         let lag = |state: &PartitionState| {
             // With a manual store the position runs ahead of workers that may hang.
             let done_to = if state.is_store_manual {
-                state.processed
+                state.done_to()
             } else {
                 state.position
             };
@@ -438,6 +463,8 @@ impl Positions {
             if let Some(offset) = offsets.get(partition) {
                 state.start_from(offset.offset, offset.leader_epoch.unwrap_or(NO_EPOCH));
                 state.committed = offset.offset;
+                state.metadata.clone_from(&offset.metadata);
+                state.committed_metadata.clone_from(&offset.metadata);
             } else if let Some(spec) = reset_spec(self.limits.reset, now_ms) {
                 state.step = Step::NeedsOffset(spec);
             } else {
@@ -513,7 +540,7 @@ impl Positions {
             let partition = partition.clone();
             if state.buffered_bytes >= self.limits.partition_bytes_max {
                 fetchables.full.push(partition);
-            } else {
+            } else if !state.is_held {
                 let PartitionState {
                     version,
                     fetch_offset: offset,
@@ -737,24 +764,30 @@ impl Positions {
         let only_processed = only_processed || self.is_store_manual;
         let offset = |state: &PartitionState| {
             if only_processed {
-                state.processed
+                state.done_to()
             } else {
                 state.position
             }
         };
 
+        let has_news = |state: &PartitionState| {
+            let has_acknowledgements = self.metadata_bytes_max > 0
+                && self.metadata_to_commit(state) != state.committed_metadata;
+            offset(state) != state.committed || has_acknowledgements
+        };
         let changed = self
             .states
             .iter()
-            .filter(|(_, state)| offset(state) >= 0 && offset(state) != state.committed);
+            .filter(|(_, state)| offset(state) >= 0 && has_news(state));
         changed
             .map(|(partition, state)| {
                 let leader_epoch = Some(state.leader_epoch).filter(|epoch| *epoch >= 0);
                 (
                     partition.clone(),
                     GroupOffset {
+                        offset: offset(state),
                         leader_epoch,
-                        ..GroupOffset::new(offset(state))
+                        metadata: self.metadata_to_commit(state).to_owned(),
                     },
                 )
             })
@@ -762,9 +795,10 @@ impl Positions {
     }
 
     /// Notes that this offset has been committed.
-    pub(super) fn note_committed(&mut self, partition: &TopicPartition, offset: i64) {
+    pub(super) fn note_committed(&mut self, partition: &TopicPartition, offset: &GroupOffset) {
         if let Some(state) = self.states.get_mut(partition) {
-            state.committed = offset;
+            state.committed = offset.offset;
+            state.committed_metadata.clone_from(&offset.metadata);
         }
     }
 

@@ -109,18 +109,21 @@ impl Records {
         }
     }
 
-    /// Returns the batch with bytes of its own, so that it does not keep its whole response in memory.
-    pub(crate) fn detached(self) -> Self {
-        let Body::Received(frame, range) = &self.body else {
-            return self;
-        };
-        let body = Body::Received(Arc::new(frame[range.clone()].to_vec()), 0..range.len());
-        Self { body, ..self }
+    /// Returns the batch with a copy of this part of its body, which keeps no response in memory.
+    fn with_part(&self, part: Range<usize>) -> Self {
+        let bytes = self.body()[part].to_vec();
+        let whole = 0..bytes.len();
+        Self {
+            partition: self.partition.clone(),
+            body: Body::Received(Arc::new(bytes), whole),
+            only: None,
+            ..*self
+        }
     }
 
-    /// Returns the bytes of the records in memory.
-    pub(crate) fn body_size(&self) -> usize {
-        self.body().len()
+    /// Returns the version that the partition's position had when `Consumer::next` delivered the batch.
+    pub(crate) fn position_version(&self) -> Option<u64> {
+        self.version
     }
 
     /// Returns the partition.

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::commit::CommitCounts;
+use super::dispatch::Dispatch;
 use super::event::{ConsumeError, Event};
 use super::pattern::Pattern;
 use super::positions::{Limits, Positions};
@@ -26,7 +27,7 @@ pub(super) enum Revocation {
     Announced,
     /// The application has it and may be committing.
     Taken,
-    /// The application has polled again.
+    /// The application has polled again, or its dispatcher has handed the partitions over.
     Done,
 }
 
@@ -48,6 +49,11 @@ pub(super) struct ConsumerState {
     /// The member id and generation that commits are made with. Only the driver changes it.
     pub(super) committer: Committer,
     pub(super) commits: CommitCounts,
+    /// The counts of [`Consumer::run`](super::Consumer::run), for the metrics.
+    pub(super) retries: u64,
+    pub(super) dead_letters: u64,
+    /// `Some` once a dispatcher reads the consumer.
+    pub(super) dispatch: Option<Dispatch>,
     pub(super) last_poll_ms: i64,
     /// The application has polled since `last_poll_ms` without reading the clock. The driver gives that poll the
     /// time of its next round, so it notices a stuck application at most one heartbeat late, and never early.
@@ -138,6 +144,9 @@ impl ConsumerShared {
                 revocation: Revocation::None,
                 committer,
                 commits: CommitCounts::default(),
+                retries: 0,
+                dead_letters: 0,
+                dispatch: None,
                 last_poll_ms: now_ms(),
                 has_polled_untimed: false,
                 is_polling: false,
@@ -159,7 +168,7 @@ impl ConsumerShared {
     pub(super) fn note_poll(&self, state: &mut ConsumerState) {
         state.last_poll_ms = now_ms();
         state.positions.note_processed();
-        let is_done = state.revocation == Revocation::Taken;
+        let is_done = state.revocation == Revocation::Taken && state.dispatch.is_none();
         if is_done {
             state.revocation = Revocation::Done;
         }
@@ -189,6 +198,11 @@ impl ConsumerShared {
 
     pub(super) fn runtime_ended(&self) -> ConsumeError {
         RequestError::from(ConnectError::runtime_ended(self.cluster.bootstrap_name())).into()
+    }
+
+    /// Returns whether processed records are committed without a call of the application.
+    pub(super) fn commits_by_itself(&self) -> bool {
+        self.config.enable_auto_commit || self.state.lock().dispatch.is_some()
     }
 
     /// A topic that matched a pattern must not be created again after its deletion.

@@ -423,8 +423,7 @@ pub(crate) async fn commit(
 
     // Most refusals concern the whole group and come with every partition.
     let all_refused = codes.iter().all(|(_, code)| code.is_error());
-    let code = codes
-        .first()
+    let code = first_refusal(&codes)
         .filter(|_| all_refused)
         .map_or(ErrorCode::NONE, |(_, code)| *code);
     coordinator.answered(code);
@@ -432,6 +431,20 @@ pub(crate) async fn commit(
         return Err(OffsetsError::Refused(code));
     }
     Ok(Answers { codes, replaced })
+}
+
+/// Returns whether a code says that the coordinator does not know a partition's topic.
+pub(crate) fn is_unknown_topic(code: ErrorCode) -> bool {
+    code == ErrorCode::UNKNOWN_TOPIC_ID || code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+}
+
+/// Returns the first refused partition. An unknown topic comes last, since it must not hide why the
+/// other topics were refused.
+pub(crate) fn first_refusal(
+    codes: &[(TopicPartition, ErrorCode)],
+) -> Option<&(TopicPartition, ErrorCode)> {
+    let refusals = codes.iter().filter(|(_, code)| code.is_error());
+    refusals.min_by_key(|(_, code)| is_unknown_topic(*code))
 }
 
 fn commit_request<'r>(

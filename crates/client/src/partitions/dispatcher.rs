@@ -1,61 +1,49 @@
 //! The task that owns the consumer of [`Partitions`](super::Partitions) and feeds the streams.
 //!
-//! It always reads the consumer, and pauses a partition whose stream is full, so a slow partition holds no other
-//! back. It passes acknowledged offsets to the consumer's manual store, from which they are committed.
+//! It always reads the consumer, and waits for no worker and no commit while it does. So a slow,
+//! revoked or deleted partition holds no other back. It passes acknowledgements to the consumer,
+//! whose own task commits them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::PartitionOptions;
+use super::drain::Drain;
+use super::feed::Feed;
+use super::lane::Lane;
+use super::memory::Memory;
+use super::metadata::marks_bits_max;
 use super::news::News;
-use super::stream::{Lane, PartitionStream};
-use super::window::Window;
+use super::stream::PartitionStream;
+use super::window::{Bounds, Phase, Window};
 use crate::consumer::Unread;
 use crate::{CloseError, Consumer, Error, ErrorKind, Event, Records, TopicPartition};
 
-/// How often acknowledged offsets are stored.
-const STORE_INTERVAL: Duration = Duration::from_millis(100);
+/// How often acknowledgements are stored, and deadlines are checked.
+const TICK: Duration = Duration::from_millis(100);
 
 pub(super) struct Dispatcher {
     consumer: Consumer,
     options: PartitionOptions,
+    memory: Memory,
+    /// The bounds that all windows have.
+    bounds: Bounds,
     feeds: BTreeMap<TopicPartition, Feed>,
+    /// The lanes of the feeds, and those of former assignments whose records may still run.
+    lanes: BTreeMap<TopicPartition, Weak<Lane>>,
+    revocation: Option<Revocation>,
     streams: mpsc::UnboundedSender<PartitionStream>,
     news: Arc<News>,
 }
 
-/// The dispatcher's side of a stream, which ends with it.
-struct Feed {
-    lane: Arc<Lane>,
-    /// `None` before the first batch.
-    fed: Option<Fed>,
-    is_paused: bool,
-    stall: Option<Stall>,
-}
-
-/// The last batch that a stream was given.
-#[derive(Clone, Copy)]
-struct Fed {
-    /// The version of the consumer's position when it delivered the batch.
-    version: u64,
-    next_offset: i64,
-}
-
-/// The oldest record that is not done.
-struct Stall {
-    offset: i64,
-    since: Instant,
-    is_reported: bool,
-}
-
-impl Drop for Feed {
-    fn drop(&mut self) {
-        self.lane.change(Window::abandon);
-    }
+/// Partitions that stay this member's until their running records have ended.
+struct Revocation {
+    partitions: Vec<TopicPartition>,
+    drain: Drain,
 }
 
 impl Dispatcher {
@@ -65,10 +53,16 @@ impl Dispatcher {
         streams: mpsc::UnboundedSender<PartitionStream>,
         news: Arc<News>,
     ) -> Self {
+        let memory = Memory::new(options.memory_bytes_or_default(), options.buffer_bytes);
+        consumer.begin_dispatch(options.metadata_bytes, memory.fetch_sizes());
         Self {
-            consumer: consumer.with_manual_offset_store(),
+            bounds: bounds(&consumer, &options, &memory),
+            consumer,
             options,
+            memory,
             feeds: BTreeMap::new(),
+            lanes: BTreeMap::new(),
+            revocation: None,
             streams,
             news,
         }
@@ -86,9 +80,15 @@ impl Dispatcher {
         let began = Instant::now();
         // The commit needs some of the time, also if a worker hangs.
         let drain_patience = patience / 4 * 3;
-        let left = self
-            .drain(&Vec::from_iter(self.feeds.keys().cloned()), drain_patience)
-            .await;
+        let mut drain = self.begin_drain(self.feeds.keys(), drain_patience);
+        while !drain.advance() {
+            let _ = timeout(drain.time_left(), self.news.progress.notified()).await;
+        }
+
+        let unacknowledged = |feed: &Feed| feed.turn.read(Window::unacknowledged);
+        let left = self.feeds.values().map(unacknowledged).sum();
+        self.store();
+        self.feeds.clear();
 
         let commits = self.consumer.config().group_id.is_some();
         match self
@@ -104,25 +104,20 @@ impl Dispatcher {
 
     /// Returns only if the consumer's task has ended.
     async fn dispatch(&mut self) {
-        let mut store_at = Instant::now();
+        let mut tick_at = Instant::now();
         loop {
             tokio::select! {
                 biased;
-                () = sleep_until(store_at) => {
-                    self.store();
-                    self.report_stalls();
-                    store_at = Instant::now() + STORE_INTERVAL;
+                () = sleep_until(tick_at) => {
+                    self.tick();
+                    tick_at = Instant::now() + TICK;
                 }
-                () = self.news.progress.notified() => self.resume(),
+                () = self.news.progress.notified() => self.advance(),
                 event = self.consumer.next() => match event {
                     Ok(Event::Records(records)) => self.feed(records),
-                    Ok(Event::Assigned(partitions)) => {
-                        for partition in &partitions {
-                            self.open(partition);
-                        }
-                    }
-                    Ok(Event::Revoked(partitions)) => self.revoke(&partitions).await,
-                    Ok(Event::Lost(partitions)) => self.remove(&partitions),
+                    Ok(Event::Assigned(partitions)) => self.assign(&partitions),
+                    Ok(Event::Revoked(partitions)) => self.revoke(partitions),
+                    Ok(Event::Lost(partitions)) => self.lose(&partitions),
                     Ok(Event::EndOfPartition { .. }) => {}
                     Err(error) => match Error::from(error) {
                         // Every further read would return the same at once.
@@ -134,209 +129,249 @@ impl Dispatcher {
         }
     }
 
+    fn tick(&mut self) {
+        // A pattern that matches no topic any more takes its partitions away without an event.
+        let assigned = self.consumer.assignment();
+        self.feeds
+            .retain(|partition, _| assigned.binary_search(partition).is_ok());
+        self.lanes.retain(|_, lane| lane.strong_count() > 0);
+
+        self.store();
+        self.divide_memory();
+        self.advance();
+
+        let limit = self.poll_interval();
+        for feed in self.feeds.values_mut() {
+            feed.report_stall(limit);
+        }
+        if let Some(error) = self.consumer.take_failed_handover() {
+            self.news.report(error.into());
+        }
+    }
+
+    /// Resumes the partitions that have room again, and hands over revoked ones that have drained.
+    fn advance(&mut self) {
+        if let Some(revocation) = self
+            .revocation
+            .take_if(|revocation| revocation.drain.advance())
+        {
+            for partition in &revocation.partitions {
+                if let Some(feed) = self.feeds.remove(partition) {
+                    feed.store(&self.consumer);
+                }
+            }
+            self.consumer.hand_over();
+        }
+
+        let mut is_any_full = false;
+        for feed in self.feeds.values_mut() {
+            is_any_full |= feed.regulate(&self.consumer);
+        }
+        self.consumer.poll_briefly(is_any_full);
+    }
+
+    fn store(&self) {
+        for feed in self.feeds.values() {
+            feed.store(&self.consumer);
+        }
+    }
+
+    /// Adapts the windows and the fetches to the number of partitions and the broker's limit.
+    fn divide_memory(&mut self) {
+        self.memory.divide_among(self.consumer.assignment().len());
+        self.consumer.size_fetches(self.memory.fetch_sizes());
+        let bounds = bounds(&self.consumer, &self.options, &self.memory);
+        if std::mem::replace(&mut self.bounds, bounds) == bounds {
+            return;
+        }
+
+        // Windows that were filled for fewer partitions make room for the new ones.
+        let overflows = self.memory.overflows(self.feeds.values().map(held_bytes));
+        for feed in self.feeds.values_mut() {
+            feed.turn.change(|window| window.set_bounds(bounds));
+            if overflows
+                && held_bytes(feed) > bounds.bytes
+                && let Some(offset) = feed.turn.change(Window::unqueue).flatten()
+            {
+                feed.rewind(&self.consumer, offset);
+            }
+        }
+    }
+
+    fn assign(&mut self, partitions: &[TopicPartition]) {
+        // The consumer gives revoked partitions up by itself after `max.poll.interval.ms`.
+        if let Some(revocation) = &mut self.revocation {
+            revocation
+                .partitions
+                .retain(|partition| !partitions.contains(partition));
+        }
+
+        self.divide_memory();
+        for partition in partitions {
+            self.open(partition);
+        }
+    }
+
     /// Begins a stream, in place of one that the partition has.
     fn open(&mut self, partition: &TopicPartition) {
-        let PartitionOptions {
-            in_flight_max,
-            orders_keys,
-            buffer_bytes,
-            ..
-        } = self.options;
-        let window = Window::new(in_flight_max, orders_keys);
-        let lane = Lane::new(
-            partition.clone(),
-            window,
-            buffer_bytes / 2,
-            Arc::clone(&self.news),
-        );
+        self.feeds.remove(partition);
+        let lane = self.lanes.get(partition).and_then(Weak::upgrade);
+        let lane = lane.unwrap_or_else(|| {
+            let window = Window::new(self.options.order, self.bounds);
+            Lane::new(partition.clone(), window, Arc::clone(&self.news))
+        });
+        self.lanes.insert(partition.clone(), Arc::downgrade(&lane));
 
-        let feed = Feed {
-            lane: Arc::clone(&lane),
-            fed: None,
-            is_paused: false,
-            stall: None,
-        };
-        self.feeds.insert(partition.clone(), feed);
+        let turn = lane.next_turn();
+        turn.change(|window| window.set_bounds(self.bounds));
+        self.feeds
+            .insert(partition.clone(), Feed::new(turn.clone()));
+        self.consumer.hold(partition, false);
         // Without a receiver the dispatcher is about to close.
-        let _ = self.streams.send(PartitionStream(lane));
+        let _ = self.streams.send(PartitionStream(turn));
+    }
+
+    fn revoke(&mut self, partitions: Vec<TopicPartition>) {
+        self.consumer.stop_delivering(&partitions);
+        let patience = self.options.drain_timeout.min(self.poll_interval() / 2);
+        let drain = self.begin_drain(partitions.iter(), patience);
+        self.revocation = Some(Revocation { partitions, drain });
+        self.advance();
+    }
+
+    fn lose(&mut self, partitions: &[TopicPartition]) {
+        tracing::warn!(
+            "the group has taken {} partition(s) without a last commit; their records since the commit before will be delivered again",
+            partitions.len()
+        );
+        self.revocation = None;
+        for partition in partitions {
+            self.feeds.remove(partition);
+        }
+    }
+
+    fn begin_drain<'p>(
+        &self,
+        partitions: impl Iterator<Item = &'p TopicPartition>,
+        patience: Duration,
+    ) -> Drain {
+        // A window that has ended no longer passes the transaction markers behind its records.
+        self.store();
+        let feeds = partitions.filter_map(|partition| self.feeds.get(partition));
+        Drain::begin(feeds.map(|feed| feed.turn.clone()).collect(), patience)
     }
 
     fn feed(&mut self, records: Records) {
         let partition = records.partition().clone();
-        let Some(version) = self.consumer.position_version(&partition) else {
+        let Some(version) = records.position_version() else {
             return;
         };
-
         let next_offset = records.next_offset();
-        let batch = Unread::new(records.detached());
-        let first_offset = batch
-            .as_ref()
-            .ok()
-            .and_then(Unread::offset)
-            .unwrap_or(next_offset);
-
-        // Offsets begin again in a truncated log or a new topic. Earlier acknowledgements say nothing of them.
-        let continues = |fed: Fed| fed.version == version && fed.next_offset <= first_offset;
-        if !self
-            .feeds
-            .get(&partition)
-            .is_some_and(|feed| feed.fed.is_none_or(continues))
-        {
-            self.open(&partition);
-        }
-        let Some(feed) = self.feeds.get_mut(&partition) else {
+        let batch = Unread::new(records);
+        let first_offset = batch.as_ref().ok().and_then(Unread::offset);
+        if !self.prepare_stream(&partition, version, first_offset.unwrap_or(next_offset)) {
             return;
-        };
+        }
 
-        feed.fed = Some(Fed {
-            version,
-            next_offset,
-        });
         match batch {
-            Ok(batch) => feed.lane.change(|window| window.push(batch)),
+            Ok(batch) => self.push(&partition, version, &batch),
             Err(error) => {
-                feed.lane.change(Window::end);
+                if let Some(feed) = self.feeds.get_mut(&partition) {
+                    feed.note_damage(version, next_offset);
+                }
                 let message = format!(
                     "{partition}: the batch before offset {next_offset} is damaged: {error}"
                 );
                 self.news.report(Error::new(ErrorKind::Corrupt, message));
             }
         }
+    }
 
-        let buffer_bytes = self.options.buffer_bytes;
-        if feed
-            .lane
-            .read(|window| window.is_ending() || window.held_bytes() >= buffer_bytes)
-        {
-            // A partition that is lost meanwhile needs no pause.
-            feed.is_paused = self
-                .consumer
-                .pause(std::slice::from_ref(&partition))
-                .is_ok();
-            // The stream may have made room before the pause, and that wake-up found nothing to
-            // resume.
-            self.resume();
+    /// Begins a stream unless a batch continues the partition's. Returns false if the batch will be
+    /// delivered again.
+    fn prepare_stream(
+        &mut self,
+        partition: &TopicPartition,
+        version: u64,
+        first_offset: i64,
+    ) -> bool {
+        let feed = self.feeds.get(partition);
+        if feed.is_some_and(|feed| feed.is_continued_by(version, first_offset)) {
+            return true;
+        }
+
+        // A truncated log still has the records before the cut, which the old stream has not finished.
+        let oldest = feed.and_then(|feed| feed.oldest_in(version));
+        let unfinished = oldest.filter(|oldest| *oldest < first_offset);
+        if let Some(offset) = unfinished {
+            self.consumer.rewind(partition, version, offset);
+        }
+
+        self.divide_memory();
+        self.open(partition);
+        unfinished.is_none()
+    }
+
+    /// Gives a window as much of a batch as there is memory for. The rest is fetched again.
+    fn push(&mut self, partition: &TopicPartition, version: u64, batch: &Unread) {
+        let bytes = batch.memory_bytes();
+        self.memory.note_batch(batch.batch().size(), bytes);
+        let room_bytes = self.room_bytes(partition, bytes);
+        let Some(feed) = self.feeds.get_mut(partition) else {
+            return;
+        };
+        feed.note_batch(&self.consumer, version, batch);
+
+        if feed.turn.phase() == Phase::Reading {
+            // The copy keeps no response in memory.
+            let (copy, left_from) = batch.copied(room_bytes);
+            if let Some(copy) = copy {
+                feed.turn.change(|window| window.push(copy));
+            }
+            if let Some(offset) = left_from {
+                feed.rewind(&self.consumer, offset);
+            }
+        }
+
+        if feed.regulate(&self.consumer) {
+            self.consumer.poll_briefly(true);
         }
     }
 
-    /// Resumes the partitions whose streams have room again.
-    fn resume(&mut self) {
-        let mut is_any_full = false;
-        for (partition, feed) in self.feeds.iter_mut().filter(|(_, feed)| feed.is_paused) {
-            if feed.lane.read(Window::is_ending) {
-                continue;
-            }
-            feed.is_paused = !feed.lane.read(|window| feed.lane.has_room(window));
-            is_any_full |= feed.is_paused;
-            if !feed.is_paused {
-                // A partition that is lost meanwhile has its event on the way.
-                let _ = self.consumer.resume(std::slice::from_ref(partition));
-            }
-        }
-        self.consumer.poll_briefly(is_any_full);
-    }
+    /// Returns how much a partition may keep of a batch with this size.
+    fn room_bytes(&self, partition: &TopicPartition, bytes: usize) -> usize {
+        let held = self.feeds.get(partition).map_or(0, held_bytes);
+        let free_bytes = self.bounds.bytes.saturating_sub(held);
+        let with_batch = self.feeds.iter().map(|(other, feed)| {
+            let added = if other == partition { bytes } else { 0 };
+            held_bytes(feed) + added
+        });
 
-    fn store(&self) {
-        for (partition, feed) in &self.feeds {
-            if feed.lane.read(Window::is_caught_up) {
-                // Transaction markers, aborted records and a reset move the position without a record to
-                // acknowledge. The group's lag would never reach 0 without them.
-                self.consumer.store_position(partition);
-            } else if let (Some(Fed { version, .. }), Some(offset)) =
-                (feed.fed, feed.lane.read(Window::done_to))
-            {
-                self.consumer.store_before(partition, version, offset);
-            }
-        }
-    }
-
-    /// Reports records that are not acknowledged within `max.poll.interval.ms`. The group cannot
-    /// notice a worker that hangs, since the dispatcher goes on polling.
-    fn report_stalls(&mut self) {
-        let limit = self.poll_interval();
-        for (partition, feed) in &mut self.feeds {
-            let oldest = feed
-                .lane
-                .read(|window| window.oldest().filter(|_| !window.is_ending()));
-            if feed.stall.as_ref().map(|stall| stall.offset) != oldest {
-                feed.stall = oldest.map(|offset| Stall {
-                    offset,
-                    since: Instant::now(),
-                    is_reported: false,
-                });
-            }
-
-            let Some(stall) = feed
-                .stall
-                .as_mut()
-                .filter(|stall| stall.since.elapsed() >= limit)
-            else {
-                continue;
-            };
-            if !std::mem::replace(&mut stall.is_reported, true) {
-                let offset = stall.offset;
-                let message = format!(
-                    "{partition}: offset {offset} is not acknowledged after max.poll.interval.ms"
-                );
-                self.news.report(Error::new(ErrorKind::TimedOut, message));
-            }
+        if bytes <= free_bytes || !self.memory.overflows(with_batch) {
+            bytes
+        } else {
+            free_bytes
         }
     }
 
     fn poll_interval(&self) -> Duration {
         Duration::from_millis(self.consumer.config().max_poll_interval_ms as u64)
     }
+}
 
-    /// Drains and commits revoked partitions. They stay this member's until the consumer is read
-    /// again.
-    async fn revoke(&mut self, partitions: &[TopicPartition]) {
-        self.drain(
-            partitions,
-            self.options.drain_timeout.min(self.poll_interval() / 2),
-        )
-        .await;
-        if let Err(error) = self.consumer.commit().await {
-            self.news.report(error.into());
-        }
-        self.remove(partitions);
+fn bounds(consumer: &Consumer, options: &PartitionOptions, memory: &Memory) -> Bounds {
+    let commits = consumer.config().group_id.is_some();
+    Bounds {
+        running_max: options.in_flight_max,
+        bytes: memory.share_bytes(),
+        marks_bits: if commits {
+            marks_bits_max(consumer.metadata_bytes_max())
+        } else {
+            usize::MAX
+        },
     }
+}
 
-    fn remove(&mut self, partitions: &[TopicPartition]) {
-        for partition in partitions {
-            self.feeds.remove(partition);
-        }
-        self.resume();
-    }
-
-    /// Ends these streams, waits for their acknowledgements, and stores the offsets. Returns the number of
-    /// records that were not acknowledged in time.
-    async fn drain(&self, partitions: &[TopicPartition], patience: Duration) -> usize {
-        // An ending window no longer tells whether it has caught up.
-        self.store();
-        let lanes = || {
-            partitions
-                .iter()
-                .filter_map(|partition| self.feeds.get(partition))
-                .map(|feed| &feed.lane)
-        };
-        for lane in lanes() {
-            lane.change(Window::end);
-        }
-
-        let drained = async {
-            while !lanes().all(|lane| lane.read(Window::is_drained)) {
-                self.news.progress.notified().await;
-            }
-        };
-        if timeout(patience, drained).await.is_err() {
-            for lane in lanes().filter(|lane| !lane.read(Window::is_drained)) {
-                let partition = &lane.partition;
-                let offset = lane.read(Window::oldest);
-                tracing::warn!(%partition, offset, "not acknowledged within {patience:?}; records will be delivered again");
-            }
-        }
-
-        self.store();
-        lanes().map(|lane| lane.read(Window::unacknowledged)).sum()
-    }
+fn held_bytes(feed: &Feed) -> usize {
+    feed.turn.read(Window::held_bytes)
 }

@@ -1,8 +1,15 @@
 //! A stream for each assigned partition, whose records are acknowledged in any order.
 //!
-//! `window` decides what is handed out and what is done. `dispatcher` is the task between it and the consumer.
+//! `window` decides what is handed out, `gaps` knows what is done, and `metadata` writes that into a
+//! commit. `dispatcher` is the task between the windows and the consumer, with a `feed` for each.
 
 mod dispatcher;
+mod drain;
+mod feed;
+mod gaps;
+mod lane;
+mod memory;
+mod metadata;
 mod news;
 mod stream;
 mod window;
@@ -17,7 +24,11 @@ use tokio::task::JoinHandle;
 use self::dispatcher::Dispatcher;
 use self::news::News;
 pub use self::stream::{Ack, PartitionStream};
+pub(crate) use self::window::Order;
 use crate::{CloseError, Consumer, Error, ErrorKind};
+
+/// The usual limit of memory for all partitions together.
+pub(crate) const MEMORY_BYTES: usize = 64 << 20;
 
 /// The limits and the order of [`Partitions`].
 #[derive(Debug, Clone, Copy)]
@@ -25,8 +36,10 @@ use crate::{CloseError, Consumer, Error, ErrorKind};
 pub struct PartitionOptions {
     in_flight_max: usize,
     buffer_bytes: usize,
+    memory_bytes: Option<usize>,
+    metadata_bytes: usize,
     drain_timeout: Duration,
-    orders_keys: bool,
+    order: Order,
 }
 
 impl Default for PartitionOptions {
@@ -34,8 +47,10 @@ impl Default for PartitionOptions {
         Self {
             in_flight_max: 1024,
             buffer_bytes: 4 << 20,
+            memory_bytes: None,
+            metadata_bytes: 4096,
             drain_timeout: Duration::from_secs(30),
-            orders_keys: false,
+            order: Order::Unordered,
         }
     }
 }
@@ -44,13 +59,10 @@ impl PartitionOptions {
     /// Hands out a record only when the one before it with the same key is acknowledged. Records of other keys
     /// pass it, and records without a key never wait.
     pub fn ordered_by_key(self) -> Self {
-        Self {
-            orders_keys: true,
-            ..self
-        }
+        self.ordered(Order::Key)
     }
 
-    /// Limits how many records a stream gets ahead of its oldest unacknowledged one. The default is 1024.
+    /// Limits how many records of a stream are handed out and not acknowledged. The default is 1024.
     pub fn in_flight_max(self, records: usize) -> Self {
         Self {
             in_flight_max: records.max(1),
@@ -58,10 +70,34 @@ impl PartitionOptions {
         }
     }
 
-    /// Pauses a partition whose unacknowledged batches have this size. The default is 4 MiB.
+    /// Pauses a partition whose unacknowledged records have this size. The default is 4 MiB.
     pub fn buffer_bytes(self, bytes: usize) -> Self {
         Self {
             buffer_bytes: bytes.max(1),
+            ..self
+        }
+    }
+
+    /// Limits the memory for the fetched and unacknowledged records of all partitions together. The
+    /// default is 64 MiB, or 16 times [`buffer_bytes`](Self::buffer_bytes) if that is more.
+    ///
+    /// Each partition gets an equal share. Records that do not fit are fetched again, so a limit
+    /// below two batches for each partition costs traffic. It is exceeded by the one batch that is
+    /// being decompressed, and by single records and batches above their share.
+    pub fn memory_bytes(self, bytes: usize) -> Self {
+        Self {
+            memory_bytes: Some(bytes),
+            ..self
+        }
+    }
+
+    /// Names the brokers' `offset.metadata.max.bytes`, which is 4096 by default. A partition is
+    /// paused before its acknowledgements behind a gap need more. A lower limit of the brokers is
+    /// also found at their first refusal, but the acknowledgements beyond it may then be repeated.
+    pub fn metadata_bytes(self, bytes: usize) -> Self {
+        Self {
+            // Older versions of the protocol have no longer strings.
+            metadata_bytes: bytes.min(i16::MAX as usize),
             ..self
         }
     }
@@ -74,13 +110,24 @@ impl PartitionOptions {
             ..self
         }
     }
+
+    pub(crate) fn ordered(self, order: Order) -> Self {
+        Self { order, ..self }
+    }
+
+    fn memory_bytes_or_default(&self) -> usize {
+        let for_buffers = self.buffer_bytes.saturating_mul(16);
+        self.memory_bytes.unwrap_or(MEMORY_BYTES.max(for_buffers))
+    }
 }
 
 /// A consumer that gives a [`PartitionStream`] for each assigned partition.
 ///
-/// Records are acknowledged in any order, and each partition is committed up to its first unacknowledged one. A
-/// revocation ends the stream, waits for its acknowledgements and commits, so it causes no duplicate. Dropping
-/// this closes it in the background.
+/// Records are acknowledged in any order. Each partition is committed up to its first unacknowledged one, with
+/// the later acknowledgements in the offset's metadata. A revocation ends the stream, waits for the records that
+/// were handed out and commits, so it causes no duplicate. Dropping this closes it in the background.
+///
+/// [`Consumer::run`] adds the tasks, retries and dead letters.
 ///
 /// ```
 /// # use klamm_client::*;
@@ -110,7 +157,7 @@ impl Consumer {
     /// Turns the consumer into a stream for each partition. Subscribe or assign first. Must be
     /// called within a tokio runtime.
     ///
-    /// With `enable.auto.commit=false`, offsets are committed only at a revocation and when closing.
+    /// Acknowledgements are committed every `auto.commit.interval.ms`, whatever `enable.auto.commit` says.
     pub fn into_partitions(self, options: PartitionOptions) -> Partitions {
         let (opened, streams) = mpsc::unbounded_channel();
         let (stop, stopped) = oneshot::channel();
@@ -146,8 +193,8 @@ impl Partitions {
     /// The acknowledgements get three quarters of that time.
     ///
     /// # Errors
-    /// The last commit failed or did not end in time. Or it covers only the records before some that were not
-    /// acknowledged in time, and the error has their number.
+    /// The last commit failed or did not end in time. Or some records were not acknowledged in
+    /// time, and the error has their number.
     pub async fn close_within(self, patience: Duration) -> Result<(), CloseError> {
         // A dispatcher that no longer listens has ended with its runtime, which the next line reports.
         let _ = self.stop.send(patience);

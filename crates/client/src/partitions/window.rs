@@ -1,337 +1,344 @@
 //! The records of one partition between their fetch and their acknowledgement: sans-IO.
 //!
-//! Records enter the window in the order of their offsets, and leave it in that order once they are done. In
-//! between they may be handed out, or wait for an earlier record of their key.
+//! A record is *queued* in its batch, and *opened* in the order of the offsets. An open record is
+//! *running* once it is handed out, and may first wait for an earlier record of its key. It is a
+//! copy, so a key that is stuck keeps no batch in memory.
 //!
 //! Invariants:
-//! - Every record before `done_to` is acknowledged.
-//! - After [`Window::end`], the records that were and will be handed out have no gap. So once they are all
-//!   acknowledged, a commit of `done_to` leaves nothing to be processed twice.
+//! - A key has at most one running record, also with those of the windows before this one.
+//! - Once a window ends, it hands out nothing more. Its [`Gaps`] tell the next owner what is left.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
 
+use super::gaps::Gaps;
+use super::metadata::Acknowledged;
 use crate::consumer::{ConsumerRecord, Unread};
 
-/// The memory that a batch takes beside its records.
-const BATCH_OVERHEAD_BYTES: usize = 256;
+/// The memory that an open record takes beside its bytes and its key.
+const OPEN_OVERHEAD_BYTES: usize = 512;
+
+/// The records that may not run at the same time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Order {
+    Partition,
+    Key,
+    Unordered,
+}
+
+/// The bounds of a window. It opens one record even if that exceeds them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Bounds {
+    pub(super) running_max: usize,
+    /// No batch is wanted while the window holds this much, and no record is opened while the open
+    /// ones take this much.
+    pub(super) bytes: usize,
+    /// The room for [`Gaps`] in the metadata of a commit.
+    pub(super) marks_bits: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Phase {
+    Reading,
+    /// Nothing more is handed out, and running records may finish.
+    Ending,
+    /// Running records are to be given up.
+    Cancelled,
+}
+
+type Key = Arc<[u8]>;
 
 #[derive(Debug)]
 pub(super) struct Window {
-    slots_max: usize,
-    orders_keys: bool,
-    /// Batches whose records have not all entered the window.
+    order: Order,
+    bounds: Bounds,
+    phase: Phase,
     queued: VecDeque<Unread>,
-    /// All batches that are not done, and the sum of their sizes.
-    held: VecDeque<Held>,
-    held_bytes: usize,
-    slots: VecDeque<Slot>,
-    /// The keys that are handed out or ready, each with the later records that wait for it.
-    busy_keys: BTreeMap<Vec<u8>, VecDeque<ConsumerRecord>>,
+    queued_bytes: usize,
+    open_bytes: usize,
+    /// `None` before the first batch.
+    gaps: Option<Gaps>,
+    /// The last attempt to open a record found no room in the metadata.
+    is_metadata_full: bool,
+    /// The keys that are running or ready, each with the later records that wait for it.
+    busy_keys: HashMap<Key, VecDeque<Work>>,
     /// Records whose key has become free, by offset.
-    ready: BTreeMap<i64, ConsumerRecord>,
-    /// Records that are handed out, and neither acknowledged nor dropped.
-    outstanding: usize,
-    last_handed_out: Option<i64>,
-    done_to: Option<i64>,
-    is_ending: bool,
+    ready: BTreeMap<i64, Work>,
+    running: usize,
+    /// Records of earlier windows that still run.
+    outdated: usize,
+    /// Records that were running when the window was cancelled, and were then dropped.
+    cancelled: usize,
 }
 
-/// A batch that is not done.
+/// An open record.
 #[derive(Debug)]
-struct Held {
-    last_offset: i64,
+pub(super) struct Work {
+    pub(super) record: ConsumerRecord,
+    pub(super) ticket: Ticket,
+}
+
+/// The part of an open record that the window needs back at its end.
+#[derive(Debug)]
+pub(super) struct Ticket {
+    pub(super) offset: i64,
+    key: Option<Key>,
     bytes: usize,
 }
 
-/// A record in the window.
-#[derive(Debug)]
-struct Slot {
-    offset: i64,
-    is_done: bool,
-}
-
-/// The answer to a reader.
-#[derive(Debug)]
-pub(super) enum Taken {
-    Record(ConsumerRecord),
-    Wait,
-    End,
-}
-
 impl Window {
-    pub(super) fn new(slots_max: usize, orders_keys: bool) -> Self {
+    pub(super) fn new(order: Order, bounds: Bounds) -> Self {
         Self {
-            slots_max,
-            orders_keys,
+            order,
+            bounds,
+            phase: Phase::Reading,
             queued: VecDeque::new(),
-            held: VecDeque::new(),
-            held_bytes: 0,
-            slots: VecDeque::new(),
-            busy_keys: BTreeMap::new(),
+            queued_bytes: 0,
+            open_bytes: 0,
+            gaps: None,
+            is_metadata_full: false,
+            busy_keys: HashMap::new(),
             ready: BTreeMap::new(),
-            outstanding: 0,
-            last_handed_out: None,
-            done_to: None,
-            is_ending: false,
+            running: 0,
+            outdated: 0,
+            cancelled: 0,
         }
+    }
+
+    /// Becomes the window of the partition's next assignment. The records that still run keep their
+    /// keys busy until [`Window::outdated_ended`].
+    pub(super) fn begin_again(&mut self) {
+        self.cancel();
+        *self = Self {
+            busy_keys: std::mem::take(&mut self.busy_keys),
+            outdated: self.outdated + self.running,
+            ..Self::new(self.order, self.bounds)
+        };
+    }
+
+    pub(super) fn set_bounds(&mut self, bounds: Bounds) {
+        self.bounds = bounds;
+    }
+
+    /// Takes what is done already, before the first batch.
+    pub(super) fn start(&mut self, gaps: Gaps) {
+        self.gaps = Some(gaps);
     }
 
     /// Adds a batch behind the others.
     pub(super) fn push(&mut self, batch: Unread) {
-        if self.is_ending {
-            return;
+        if self.phase == Phase::Reading {
+            self.queued_bytes += batch.memory_bytes();
+            self.queued.push_back(batch);
         }
-        let Some(last_offset) = batch.last_offset() else {
-            return;
-        };
+    }
 
-        let bytes = batch.batch().body_size() + BATCH_OVERHEAD_BYTES;
-        self.held.push_back(Held { last_offset, bytes });
-        self.held_bytes += bytes;
-        self.queued.push_back(batch);
+    /// Drops the queued batches. Returns the offset from which they must be pushed again.
+    pub(super) fn unqueue(&mut self) -> Option<i64> {
+        self.queued_bytes = 0;
+        std::mem::take(&mut self.queued)
+            .iter()
+            .find_map(Unread::offset)
+    }
+
+    /// Notes that all records before `offset` have been pushed.
+    pub(super) fn pushed_to(&mut self, offset: i64) {
+        if self.phase == Phase::Reading
+            && self.queued.is_empty()
+            && let Some(gaps) = &mut self.gaps
+        {
+            gaps.pass(offset);
+        }
     }
 
     /// Hands out the oldest record that may be worked on.
-    pub(super) fn take(&mut self) -> Taken {
-        let Some(record) = self
-            .ready
-            .pop_first()
-            .map(|(_, record)| record)
-            .or_else(|| self.admit())
-        else {
-            let has_ended = self.is_ending && self.busy_keys.values().all(VecDeque::is_empty);
-            return if has_ended { Taken::End } else { Taken::Wait };
+    pub(super) fn take(&mut self) -> Option<Work> {
+        let is_busy = match self.order {
+            Order::Partition => self.running + self.outdated > 0,
+            Order::Key | Order::Unordered => self.running >= self.bounds.running_max,
         };
-        self.outstanding += 1;
-        self.last_handed_out = self.last_handed_out.max(Some(record.offset()));
-        Taken::Record(record)
+        if is_busy {
+            return None;
+        }
+
+        let work = match self.ready.pop_first() {
+            Some((_, work)) => work,
+            None => self.open_until_free()?,
+        };
+        self.running += 1;
+        Some(work)
     }
 
-    /// Lets records enter the window until one need not wait for its key.
-    fn admit(&mut self) -> Option<ConsumerRecord> {
-        while self.slots.len() < self.slots_max {
-            // No position has the version 0, so only an acknowledgement stores this record's offset.
-            let Some(record) = self.queued.front_mut()?.take(0) else {
-                self.queued.pop_front();
-                continue;
-            };
-            self.slots.push_back(Slot {
-                offset: record.offset(),
-                is_done: false,
-            });
-
-            let Some(key) = self.ordered_key(&record) else {
-                return Some(record);
+    /// Opens records until one need not wait for its key.
+    fn open_until_free(&mut self) -> Option<Work> {
+        loop {
+            let work = self.open()?;
+            let Some(key) = work.ticket.key.clone() else {
+                return Some(work);
             };
             match self.busy_keys.entry(key) {
-                Entry::Occupied(waiting) => waiting.into_mut().push_back(record),
+                Entry::Occupied(waiting) => waiting.into_mut().push_back(work),
                 Entry::Vacant(free) => {
                     free.insert(VecDeque::new());
-                    return Some(record);
+                    return Some(work);
                 }
+            }
+        }
+    }
+
+    /// Opens the next queued record that is not done, if the bounds allow it.
+    fn open(&mut self) -> Option<Work> {
+        let gaps = self.gaps.as_mut()?;
+        while self.open_bytes < self.bounds.bytes {
+            let batch = self.queued.front_mut()?;
+            let mut is_done = true;
+            if let Some(offset) = batch.offset() {
+                is_done = gaps.reach(offset, batch.batch().header().partition_leader_epoch);
+                self.is_metadata_full = !is_done && !gaps.open(offset, self.bounds.marks_bits);
+                if self.is_metadata_full {
+                    return None;
+                }
+            }
+
+            // No position has the version 0, so only an acknowledgement stores this record's offset.
+            let record = batch.take(0);
+            if batch.offset().is_none() {
+                self.queued_bytes -= batch.memory_bytes();
+                self.queued.pop_front();
+            }
+
+            if let Some(record) = record.filter(|_| !is_done) {
+                let work = Work::of(record.copied(), self.order);
+                self.open_bytes += work.ticket.bytes;
+                return Some(work);
             }
         }
         None
     }
 
-    /// Returns the key that the record's acknowledgement frees.
-    pub(super) fn ordered_key(&self, record: &ConsumerRecord) -> Option<Vec<u8>> {
-        if self.orders_keys {
-            record.key().map(<[u8]>::to_vec)
-        } else {
-            None
+    /// Takes the acknowledgement of a running record.
+    pub(super) fn done(&mut self, ticket: &Ticket) {
+        self.finish(ticket);
+        if let Some(gaps) = &mut self.gaps {
+            gaps.done(ticket.offset);
         }
     }
 
-    /// Takes the acknowledgement of a record that was handed out.
-    pub(super) fn done(&mut self, offset: i64, key: Option<&[u8]>) {
-        self.outstanding -= 1;
-        if let Some(key) = key {
-            match self.busy_keys.get_mut(key).and_then(VecDeque::pop_front) {
-                Some(next) => {
-                    self.ready.insert(next.offset(), next);
-                }
-                None => {
-                    self.busy_keys.remove(key);
-                }
+    /// Notes that a running record will never be acknowledged. The window ends, since the later
+    /// records of its key must not pass it.
+    pub(super) fn dropped(&mut self, ticket: &Ticket) {
+        self.end();
+        self.finish(ticket);
+        self.cancelled += usize::from(self.phase == Phase::Cancelled);
+    }
+
+    /// Notes that a record of an earlier window no longer runs.
+    pub(super) fn outdated_ended(&mut self, ticket: &Ticket) {
+        self.outdated -= 1;
+        self.free_key(ticket);
+    }
+
+    fn finish(&mut self, ticket: &Ticket) {
+        self.running -= 1;
+        self.open_bytes -= ticket.bytes;
+        self.free_key(ticket);
+    }
+
+    fn free_key(&mut self, ticket: &Ticket) {
+        let Some(key) = &ticket.key else {
+            return;
+        };
+        match self.busy_keys.get_mut(key).and_then(VecDeque::pop_front) {
+            Some(next) => {
+                self.ready.insert(next.ticket.offset, next);
+            }
+            None => {
+                self.busy_keys.remove(key);
             }
         }
-
-        if let Ok(index) = self.slots.binary_search_by_key(&offset, |slot| slot.offset) {
-            self.slots[index].is_done = true;
-        }
-        while let Some(slot) = self.slots.pop_front_if(|slot| slot.is_done) {
-            self.done_to = Some(slot.offset + 1);
-            if let Some(batch) = self
-                .held
-                .pop_front_if(|batch| batch.last_offset == slot.offset)
-            {
-                self.held_bytes -= batch.bytes;
-            }
-        }
     }
 
-    /// Notes that a record which was handed out will never be acknowledged.
-    pub(super) fn dropped(&mut self) {
-        self.outstanding -= 1;
-        self.abandon();
-    }
-
-    /// Ends the window. From now on it hands out only the records before the last one that was
-    /// handed out.
+    /// Hands out nothing more. Only the keys of running records stay busy.
     pub(super) fn end(&mut self) {
-        self.is_ending = true;
-        self.queued.clear();
-        let last = self.last_handed_out;
-        let is_needed = |record: &ConsumerRecord| Some(record.offset()) < last;
-        self.ready.retain(|_, record| is_needed(record));
-        for waiting in self.busy_keys.values_mut() {
-            waiting.retain(is_needed);
+        if self.phase != Phase::Reading {
+            return;
+        }
+        self.phase = Phase::Ending;
+        self.unqueue();
+
+        for waiting in self.busy_keys.values_mut().flat_map(std::mem::take) {
+            self.open_bytes -= waiting.ticket.bytes;
+        }
+        for ready in std::mem::take(&mut self.ready).into_values() {
+            self.open_bytes -= ready.ticket.bytes;
+            self.free_key(&ready.ticket);
         }
     }
 
-    /// Hands out nothing more.
-    pub(super) fn abandon(&mut self) {
-        self.is_ending = true;
-        self.queued.clear();
-        self.ready.clear();
-        self.busy_keys.clear();
+    /// Ends the window, and asks for the running records to be given up.
+    pub(super) fn cancel(&mut self) {
+        self.end();
+        self.phase = Phase::Cancelled;
     }
 
-    pub(super) fn is_ending(&self) -> bool {
-        self.is_ending
+    pub(super) fn phase(&self) -> Phase {
+        self.phase
     }
 
-    /// Returns whether it has ended, and no acknowledgement is to come. Waiting records need no
-    /// check, since each has an outstanding or ready record of its key before it.
+    /// Returns whether it has ended, and no acknowledgement is to come.
     pub(super) fn is_drained(&self) -> bool {
-        self.is_ending && self.outstanding == 0 && self.ready.is_empty()
+        self.phase != Phase::Reading && self.running == 0
     }
 
-    /// Returns whether every record that it was given is acknowledged. An ending window may have
-    /// dropped some.
-    pub(super) fn is_caught_up(&self) -> bool {
-        !self.is_ending && self.held.is_empty()
+    /// Returns whether further batches may be fetched.
+    pub(super) fn has_room(&self) -> bool {
+        self.phase == Phase::Reading && self.held_bytes() < self.bounds.bytes
     }
 
-    /// Returns the number of records that are handed out or must still be, and are not acknowledged.
+    /// Returns whether a window that was full should be filled again. That is at half its size, or
+    /// earlier if a busy key holds more and the other keys have nothing left.
+    pub(super) fn wants_refill(&self) -> bool {
+        self.has_room() && (self.queued.is_empty() || self.held_bytes() <= self.bounds.bytes / 2)
+    }
+
+    pub(super) fn is_metadata_full(&self) -> bool {
+        self.is_metadata_full
+    }
+
+    /// Returns the number of records that still run, or were cancelled.
     pub(super) fn unacknowledged(&self) -> usize {
-        self.outstanding
-            + self.ready.len()
-            + self.busy_keys.values().map(VecDeque::len).sum::<usize>()
+        self.running + self.cancelled
     }
 
-    /// Returns the offset to commit; `None` before the first record is done.
-    pub(super) fn done_to(&self) -> Option<i64> {
-        self.done_to
+    /// Returns what is to be committed; `None` before the first batch.
+    pub(super) fn acknowledged(&self) -> Option<Acknowledged> {
+        self.gaps.as_ref().map(Gaps::acknowledged)
     }
 
-    /// Returns the offset of the first record that is not done.
+    /// Returns the offset of the first record that is open or queued.
     pub(super) fn oldest(&self) -> Option<i64> {
-        self.slots
-            .front()
-            .map(|slot| slot.offset)
-            .or_else(|| self.queued.iter().find_map(Unread::offset))
+        let open = self.gaps.as_ref()?.oldest_open();
+        open.or_else(|| self.queued.iter().find_map(Unread::offset))
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.held_bytes
+        self.queued_bytes + self.open_bytes
+    }
+}
+
+impl Work {
+    fn of(record: ConsumerRecord, order: Order) -> Self {
+        let key = record.key().filter(|_| order == Order::Key).map(Key::from);
+        let key_bytes = key.as_ref().map_or(0, |key| key.len());
+        let ticket = Ticket {
+            offset: record.offset(),
+            key,
+            bytes: record.size() + key_bytes + OPEN_OVERHEAD_BYTES,
+        };
+        Self { record, ticket }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-    use std::sync::Arc;
-
-    use klamm_random::Random;
-    use klamm_records::{BatchBuilder, NewRecord};
-
-    use super::*;
-    use crate::{Records, TopicPartition};
-
-    const RECORDS: i64 = 60;
-    const SLOTS_MAX: usize = 12;
-
-    fn filled(orders_keys: bool, random: &mut Random) -> Window {
-        let mut window = Window::new(SLOTS_MAX, orders_keys);
-        for base_offset in (0..RECORDS).step_by(5) {
-            let mut builder = BatchBuilder::new(base_offset);
-            for _ in 0..5 {
-                builder.append(&NewRecord {
-                    key: Some(&[random.below(4) as u8]),
-                    ..NewRecord::default()
-                });
-            }
-            let frame = Arc::new(builder.build());
-            let records =
-                Records::read(TopicPartition::new("t", 0), &frame, 0..frame.len(), 0, None);
-            window.push(Unread::new(records.unwrap()).unwrap());
-        }
-        window
-    }
-
-    #[test]
-    fn the_gapless_prefix_is_done_keys_keep_their_order_and_an_end_leaves_no_gap() {
-        for seed in 0..300 {
-            let (mut random, orders_keys) = (Random::new(seed), seed % 2 == 0);
-            let mut window = filled(orders_keys, &mut random);
-            let (mut working, mut done) = (Vec::<ConsumerRecord>::new(), BTreeSet::new());
-            let mut last_of_key = BTreeMap::new();
-            let end_at = random.below(300);
-            for step in 0.. {
-                if step == end_at {
-                    window.end();
-                }
-                if random.percent(60) {
-                    match window.take() {
-                        Taken::Record(record) => {
-                            let earlier =
-                                last_of_key.insert(record.key().unwrap().to_vec(), record.offset());
-                            assert!(earlier < Some(record.offset()), "seed {seed}");
-                            assert!(
-                                !orders_keys || earlier.is_none_or(|offset| done.contains(&offset)),
-                                "seed {seed}"
-                            );
-                            assert!(
-                                record.offset() < window.done_to().unwrap_or(0) + SLOTS_MAX as i64,
-                                "seed {seed}"
-                            );
-                            working.push(record);
-                        }
-                        Taken::End if working.is_empty() => break,
-                        Taken::End => {}
-                        Taken::Wait => {
-                            assert!(
-                                !working.is_empty() || done.len() as i64 == RECORDS,
-                                "seed {seed}"
-                            )
-                        }
-                    }
-                } else if !working.is_empty() {
-                    let record = working.swap_remove(random.index(working.len()));
-                    window.done(record.offset(), window.ordered_key(&record).as_deref());
-                    done.insert(record.offset());
-                }
-                let first_undone = (0..).find(|offset| !done.contains(offset));
-                assert_eq!(
-                    Some(window.done_to().unwrap_or(0)),
-                    first_undone,
-                    "seed {seed}"
-                );
-            }
-            assert!(window.is_drained(), "seed {seed}");
-            assert_eq!(
-                window.done_to().unwrap_or(0),
-                done.len() as i64,
-                "seed {seed}"
-            );
-            assert_eq!(
-                window.held_bytes() == 0,
-                done.len() as i64 == RECORDS,
-                "seed {seed}"
-            );
-        }
-    }
-}
+mod tests;

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::time::Duration;
 
 use klamm_client::{
-    CommitError, Consumer, ConsumerConfig, ErrorCode, Event, GroupOffset, TopicPartition,
+    CommitError, Consumer, ConsumerConfig, ErrorCode, Event, GroupOffset, PartitionOptions,
+    StartAt, TopicPartition,
 };
 use klamm_protocol::messages::join_group_response::JoinGroupResponseMember;
 use klamm_protocol::messages::offset_commit_response::{
@@ -384,4 +386,62 @@ async fn who_is_no_member_any_more_commits_nothing() {
     );
     consumer.commit().await.expect("there is nothing to commit");
     assert!(cluster.received(ApiKey::OffsetCommit).is_empty());
+}
+
+#[tokio::test]
+async fn the_last_commit_of_a_dispatcher_is_made_again_in_the_next_generation() {
+    for refusal in [
+        ErrorCode::REBALANCE_IN_PROGRESS,
+        ErrorCode::ILLEGAL_GENERATION,
+    ] {
+        // The first commit meets a rebalance, and only the generation after it may commit.
+        let is_rebalancing = AtomicBool::new(false);
+        let generation = AtomicI32::new(1);
+        let cluster = FakeCluster::start(1, 1, move |request| match request.key {
+            ApiKey::JoinGroup => {
+                let is_next = is_rebalancing.swap(false, Ordering::Relaxed);
+                generation.fetch_add(i32::from(is_next), Ordering::Relaxed);
+                Some(join(request, generation.load(Ordering::Relaxed)))
+            }
+            ApiKey::Heartbeat => Some(Reply::answer(HeartbeatResponse {
+                error_code: match is_rebalancing.load(Ordering::Relaxed) {
+                    true => ErrorCode::REBALANCE_IN_PROGRESS,
+                    false => ErrorCode::NONE,
+                },
+                ..Default::default()
+            })),
+            ApiKey::OffsetCommit => {
+                let commit: OffsetCommitRequest<'_> = request.decode();
+                let is_old = commit.generation_id_or_member_epoch == 1;
+                let is_first = generation.load(Ordering::Relaxed) == 1;
+                is_rebalancing.fetch_or(is_first, Ordering::Relaxed);
+                Some(offset_commit(if is_old {
+                    refusal
+                } else {
+                    ErrorCode::NONE
+                }))
+            }
+            _ => Coordinator::default().reply(request),
+        })
+        .await;
+        let settings = [
+            ("partition.assignment.strategy", "cooperative-sticky"),
+            ("auto.commit.interval.ms", "600000"),
+        ];
+        let mut consumer = consumer(&cluster, &settings);
+        consumer.subscribe([TOPIC]).expect("a group");
+        consumer.next().await.expect("the assignment");
+        let partition = TopicPartition::new(TOPIC, 0);
+        consumer
+            .seek(&partition, StartAt::Offset(50))
+            .expect("assigned");
+
+        let partitions = consumer.into_partitions(PartitionOptions::default());
+        let closed = partitions.close_within(Duration::from_secs(40)).await;
+        closed.expect("committed");
+        let commits = cluster.received(ApiKey::OffsetCommit);
+        let last: OffsetCommitRequest<'_> = commits.last().expect("a commit").decode();
+        assert_eq!(last.generation_id_or_member_epoch, 2);
+        assert_eq!(last.topics[0].partitions[0].committed_offset, 50);
+    }
 }

@@ -19,13 +19,15 @@ use crate::{RequestError, TopicPartition};
 
 /// The longest wait of a fetch while partitions are about to be resumed.
 const BRIEF_POLL_MS: i32 = 20;
+/// How many responses of a broker are in memory at once.
+const FRAMES_PER_NODE: usize = 2;
 
 #[derive(Default)]
 pub(super) struct Node {
     session: FetchSession,
     is_fetching: bool,
     /// The latest responses. Once the application has dropped one's records, its buffer serves another.
-    frames: [Arc<Vec<u8>>; 2],
+    frames: [Arc<Vec<u8>>; FRAMES_PER_NODE],
 }
 
 impl Node {
@@ -126,14 +128,25 @@ impl Driver {
     fn fetch_from(&mut self, node: i32, mut asked: Vec<Fetchable>, metadata: &Metadata, now: i64) {
         let mut state = self.shared.state.lock();
         let config = &self.shared.config;
-        let options = FetchOptions {
+        let mut options = FetchOptions {
             max_wait_ms: config.fetch_max_wait_ms.min(if state.polls_briefly {
                 BRIEF_POLL_MS
             } else {
                 i32::MAX
             }),
             names_rack: config.may_read_followers() && self.read_replicas.are_wanted(now),
+            max_bytes: config.fetch_max_bytes,
+            partition_max_bytes: config.max_partition_fetch_bytes,
         };
+        if let Some(dispatch) = &state.dispatch {
+            let sizes = dispatch.fetch_sizes;
+            let brokers = metadata.brokers.len().min(state.positions.entry_count());
+            let response_bytes = sizes.responses_bytes / (FRAMES_PER_NODE * brokers.max(1));
+            let at_most = |bytes: usize| i32::try_from(bytes.max(1)).unwrap_or(i32::MAX);
+            options.max_bytes = at_most(response_bytes).min(options.max_bytes);
+            options.partition_max_bytes =
+                at_most(sizes.partition_bytes).min(options.partition_max_bytes);
+        }
 
         // The application may have moved or removed a partition since the lock was last held.
         asked.retain(|fetchable| {

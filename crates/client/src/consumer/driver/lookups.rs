@@ -149,8 +149,10 @@ impl Driver {
         for (leader, checks) in by_leader {
             let shared = Arc::clone(&self.shared);
             self.events.spawn(async move {
+                let partitions = Vec::from_iter(checks.iter().map(|check| check.partition.clone()));
+                let level = shared.config.isolation_level;
                 let listed = match leader {
-                    Some(leader) => ends::list(&shared, leader, &checks).await,
+                    Some(leader) => ends::list(&shared, leader, &partitions, level).await,
                     None => Ok(HashMap::new()),
                 };
                 let listed = listed.inspect_err(|error| tracing::debug!(%error, "ends not listed"));

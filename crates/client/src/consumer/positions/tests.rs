@@ -173,7 +173,7 @@ fn delivery_moves_the_position_and_asking_again_the_commit() {
         Some(Delivery::End { offset: 12, .. })
     ));
     assert_eq!(positions.fetchable(0).ready[0].offset, 12);
-    positions.note_committed(&t(0), 12);
+    positions.note_committed(&t(0), &GroupOffset::new(12));
     assert!(positions.to_commit(false).is_empty());
     positions.check_invariants();
 }
@@ -478,7 +478,7 @@ fn without_a_policy_a_cut_log_is_an_error_if_it_was_delivered() {
 fn an_offset_that_has_not_moved_is_committed_again_only_on_request() {
     let mut positions = positions(AutoOffsetReset::Earliest);
     positions.start(t(0), StartAt::Offset(7));
-    positions.note_committed(&t(0), 7);
+    positions.note_committed(&t(0), &GroupOffset::new(7));
     assert!(positions.to_commit(true).is_empty());
     positions.forget_commits();
     assert_eq!(

@@ -13,6 +13,8 @@ use crate::consumer::fetch::range_within;
 
 /// A byte each for the length, the attributes, two deltas, two lengths and the number of headers.
 const RECORD_BYTES_MIN: usize = 7;
+/// The memory that a batch takes beside its records.
+const BATCH_OVERHEAD_BYTES: usize = 256;
 
 /// One consumed record. It is cheap to clone and can move to another task.
 ///
@@ -34,6 +36,19 @@ struct Span {
     bytes: Range<usize>,
     key: Option<Range<usize>>,
     value: Option<Range<usize>>,
+}
+
+impl Span {
+    /// Returns the span in a body that lacks the bytes before `start`.
+    fn counted_from(&self, start: usize) -> Self {
+        let moved = |range: &Range<usize>| range.start - start..range.end - start;
+        Self {
+            offset: self.offset,
+            bytes: moved(&self.bytes),
+            key: self.key.as_ref().map(moved),
+            value: self.value.as_ref().map(moved),
+        }
+    }
 }
 
 impl ConsumerRecord {
@@ -105,6 +120,23 @@ impl ConsumerRecord {
             .and_then(Result::ok)
             .expect("the record was checked with its batch")
     }
+
+    /// Returns the record with bytes of its own, so that it keeps no other record in memory.
+    pub(crate) fn copied(self) -> Self {
+        if self.size() == self.batch.body().len() {
+            return self;
+        }
+        Self {
+            batch: Arc::new(self.batch.with_part(self.span.bytes.clone())),
+            span: self.span.counted_from(self.span.bytes.start),
+            version: self.version,
+        }
+    }
+
+    /// Returns the record's bytes in its batch.
+    pub(crate) fn size(&self) -> usize {
+        self.span.bytes.len()
+    }
 }
 
 impl fmt::Debug for ConsumerRecord {
@@ -123,6 +155,8 @@ impl fmt::Debug for ConsumerRecord {
 pub(crate) struct Unread {
     batch: Arc<Records>,
     spans: std::vec::IntoIter<Span>,
+    /// The number of spans before any was taken.
+    span_count: usize,
 }
 
 impl Unread {
@@ -161,6 +195,7 @@ impl Unread {
         }
         Ok(Self {
             batch: Arc::new(batch),
+            span_count: spans.len(),
             spans: spans.into_iter(),
         })
     }
@@ -178,9 +213,33 @@ impl Unread {
         self.spans.as_slice().first().map(|span| span.offset)
     }
 
-    /// Returns the offset of the last record; `None` if all are taken.
-    pub(crate) fn last_offset(&self) -> Option<i64> {
-        self.spans.as_slice().last().map(|span| span.offset)
+    /// Returns the memory that the batch takes, however many of its records are taken.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        BATCH_OVERHEAD_BYTES + self.batch.body().len() + self.span_count * size_of::<Span>()
+    }
+
+    /// Copies records until they take `bytes` of memory or more. Returns the copy, and the offset of
+    /// the first record that it lacks.
+    pub(crate) fn copied(&self, bytes: usize) -> (Option<Self>, Option<i64>) {
+        let all = self.spans.as_slice();
+        let mut used = 0;
+        let fits = |span: &&Span| {
+            let has_room = used < bytes;
+            used += span.bytes.len() + size_of::<Span>();
+            has_room
+        };
+        let (kept, left) = all.split_at(all.iter().take_while(fits).count());
+
+        let copy = kept.first().zip(kept.last()).map(|(first, last)| {
+            let start = first.bytes.start;
+            let spans = Vec::from_iter(kept.iter().map(|span| span.counted_from(start)));
+            Self {
+                batch: Arc::new(self.batch.with_part(start..last.bytes.end)),
+                span_count: spans.len(),
+                spans: spans.into_iter(),
+            }
+        });
+        (copy, left.first().map(|span| span.offset))
     }
 
     pub(crate) fn batch(&self) -> &Records {

@@ -1,0 +1,251 @@
+//! A consumer as one function: [`Consumer::run`] owns the tasks that call it.
+//!
+//! It is a user of [`Partitions`], which keeps the order, the memory and the commits. `worker` has
+//! the tasks, and `failure` what becomes of a record whose handler fails.
+
+mod failure;
+mod worker;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_core::future::BoxFuture;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+
+use self::failure::DeadLetters;
+pub use self::failure::HandlerError;
+use self::worker::{Handler, Worker};
+use crate::backoff::Backoff;
+use crate::partitions::{MEMORY_BYTES, Order};
+use crate::{
+    ConsumeError, Consumer, ConsumerRecord, Error, ErrorKind, PartitionOptions, Partitions,
+    Producer,
+};
+
+const CONCURRENCY: usize = 1024;
+const RETRIES: u32 = 10;
+const BACKOFF_FIRST_MS: u64 = 100;
+const BACKOFF_MAX_MS: u64 = 10_000;
+/// Kubernetes kills a pod 30 s after SIGTERM.
+const STOP_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// A consumer with its handler, from [`Consumer::run`]. Await it to run until an error, or call
+/// [`Run::until`].
+#[must_use = "nothing is handled until this is awaited"]
+pub struct Run {
+    consumer: Consumer,
+    handler: Handler,
+    options: PartitionOptions,
+    concurrency: usize,
+    retries: u32,
+    backoff: Backoff,
+    dead_letters: Option<DeadLetters>,
+    stop_timeout: Duration,
+}
+
+impl Consumer {
+    /// Calls `handler` for each record, in tasks of its own, and commits the records for which it
+    /// returns `Ok`. Subscribe or assign first. The records of a partition are handled one after
+    /// the other, unless [`Run`] is told otherwise.
+    ///
+    /// A handler that fails or panics is called again. A revocation or a stop lets running handlers
+    /// finish, and cancels them after a time by dropping their futures. It repeats no record that
+    /// was handled. Commits are made every `auto.commit.interval.ms`, whatever `enable.auto.commit` says.
+    ///
+    /// ```
+    /// # use klamm_client::*;
+    /// # async fn bill(_: &ConsumerRecord) -> std::io::Result<()> { Ok(()) }
+    /// # async fn example(consumer: Consumer) -> Result<(), Error> {
+    /// consumer.subscribe(["orders"])?;
+    /// let billing = consumer.run(async |order| Ok(bill(&order).await?));
+    /// billing.ordered_by_key().until(tokio::signal::ctrl_c()).await
+    /// # }
+    /// ```
+    pub fn run<H, F>(self, handler: H) -> Run
+    where
+        H: Fn(ConsumerRecord) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), HandlerError>> + Send + 'static,
+    {
+        Run {
+            consumer: self,
+            handler: Box::new(move |record| Box::pin(handler(record))),
+            options: PartitionOptions::default()
+                .ordered(Order::Partition)
+                .memory_bytes(MEMORY_BYTES)
+                .buffer_bytes(usize::MAX),
+            concurrency: CONCURRENCY,
+            retries: RETRIES,
+            backoff: Backoff::new(BACKOFF_FIRST_MS, BACKOFF_MAX_MS),
+            dead_letters: None,
+            stop_timeout: STOP_TIMEOUT,
+        }
+    }
+}
+
+impl Run {
+    /// Handles the records of different keys at the same time, and those of one key in a partition
+    /// one after the other. Records without a key never wait.
+    pub fn ordered_by_key(mut self) -> Self {
+        self.options = self.options.ordered(Order::Key);
+        self
+    }
+
+    /// Handles all records at the same time, up to the [concurrency](Run::concurrency).
+    pub fn unordered(mut self) -> Self {
+        self.options = self.options.ordered(Order::Unordered);
+        self
+    }
+
+    /// Limits how many records of all partitions are handled at once. A record that waits for a
+    /// retry counts, so that an outage does not use up the retries of a whole backlog. The default is 1024.
+    pub fn concurrency(mut self, records: usize) -> Self {
+        self.concurrency = records.clamp(1, Semaphore::MAX_PERMITS);
+        self
+    }
+
+    /// See [`PartitionOptions::memory_bytes`]. The default is 64 MiB.
+    pub fn memory_bytes(mut self, bytes: usize) -> Self {
+        self.options = self.options.memory_bytes(bytes);
+        self
+    }
+
+    /// See [`PartitionOptions::metadata_bytes`].
+    pub fn metadata_bytes(mut self, bytes: usize) -> Self {
+        self.options = self.options.metadata_bytes(bytes);
+        self
+    }
+
+    /// Sets how often a failed record is handled again. The default is 10, and `u32::MAX` never
+    /// gives up. The count begins again when the partition is assigned again.
+    pub fn retries(mut self, retries: u32) -> Self {
+        self.retries = retries;
+        self
+    }
+
+    /// Sets the pause before the first retry, which doubles up to `max`. The defaults are 100 ms and 10 s.
+    pub fn backoff(mut self, first: Duration, max: Duration) -> Self {
+        let ms = |pause: Duration| u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+        self.backoff = Backoff::new(ms(first), ms(max));
+        self
+    }
+
+    /// Writes a record that has failed for good to `topic`, and goes on with the next. Without
+    /// this, or if that write fails, the run ends with an error.
+    ///
+    /// The dead letter has the record's key, value and headers. The headers `__dlq.errors.topic`,
+    /// `partition`, `offset`, `group`, `delivery.count` and `message` are added, as in share groups.
+    pub fn dead_letters(mut self, producer: Producer, topic: impl Into<Arc<str>>) -> Self {
+        self.dead_letters = Some(DeadLetters {
+            producer,
+            topic: topic.into(),
+            group: self.consumer.config().group_id.clone(),
+        });
+        self
+    }
+
+    /// Sets how long running handlers may finish at a revocation, before they are cancelled. The
+    /// default is 30 s, and half of `max.poll.interval.ms` is the most.
+    pub fn drain_timeout(mut self, timeout: Duration) -> Self {
+        self.options = self.options.drain_timeout(timeout);
+        self
+    }
+
+    /// Limits the time of a stop. Running handlers are cancelled after three quarters of it. The
+    /// default is 25 s.
+    pub fn stop_timeout(mut self, timeout: Duration) -> Self {
+        self.stop_timeout = timeout;
+        self
+    }
+
+    /// Handles records until `stop` ends. Then it lets the running handlers finish, commits and
+    /// leaves the group. Dropping the future cancels the handlers, and commits in the background.
+    ///
+    /// # Errors
+    /// - A record has failed for good and is no dead letter. The kind is [`ErrorKind::Handler`].
+    /// - The consumer cannot go on, as without a right or at a damaged batch.
+    /// - The stop had to cancel handlers, or its commit failed.
+    ///
+    /// The run stops in the same way after the first two, and no commit passes a failed record.
+    pub async fn until(self, stop: impl Future) -> Result<(), Error> {
+        let (failed, mut failures) = mpsc::channel(1);
+        let worker = Arc::new(Worker {
+            handler: self.handler,
+            permits: Arc::new(Semaphore::new(self.concurrency)),
+            retries: self.retries,
+            backoff: self.backoff,
+            dead_letters: self.dead_letters,
+            monitor: self.consumer.monitor(),
+            failed,
+        });
+        let options = self.options.in_flight_max(self.concurrency);
+        let mut partitions = self.consumer.into_partitions(options);
+
+        let mut tasks = JoinSet::new();
+        let error = tokio::select! {
+            biased;
+            error = failures.recv() => error,
+            _ = stop => None,
+            error = serve(&mut partitions, &worker, &mut tasks) => Some(error),
+        };
+
+        let closed = partitions.close_within(self.stop_timeout).await;
+        // A record may also fail for good while the run stops.
+        let Some(error) = error.or_else(|| failures.try_recv().ok()) else {
+            return Ok(closed?);
+        };
+        if let Err(unclosed) = closed {
+            tracing::warn!("{unclosed}");
+        }
+        Err(error)
+    }
+}
+
+impl IntoFuture for Run {
+    type Output = Result<(), Error>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.until(std::future::pending::<()>()))
+    }
+}
+
+impl fmt::Debug for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Run")
+            .field("options", &self.options)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Starts a task for each assigned partition. Returns the first error that waiting does not cure.
+async fn serve(
+    partitions: &mut Partitions,
+    worker: &Arc<Worker>,
+    tasks: &mut JoinSet<()>,
+) -> Error {
+    loop {
+        match partitions.next().await {
+            Ok(stream) => {
+                while tasks.try_join_next().is_some() {}
+                tasks.spawn(Arc::clone(worker).serve(stream));
+            }
+            Err(error) if passes(&error) => tracing::warn!("{error}"),
+            Err(error) => return error,
+        }
+    }
+}
+
+/// Returns whether all partitions go on after this error.
+fn passes(error: &Error) -> bool {
+    let waits_for_application = matches!(
+        error.downcast_ref(),
+        Some(ConsumeError::Partition { .. } | ConsumeError::Group { .. })
+    );
+    let is_passing = matches!(
+        error.kind(),
+        ErrorKind::Rebalanced | ErrorKind::Unavailable | ErrorKind::TimedOut
+    );
+    is_passing && !waits_for_application
+}

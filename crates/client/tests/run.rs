@@ -1,0 +1,297 @@
+//! `Consumer::run` against a real broker.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use klamm_client::{
+    CloseError, Consumer, ConsumerRecord, Error, ErrorKind, HandlerError, Run, StartAt,
+    TopicPartition,
+};
+use klamm_embedded::Broker;
+use klamm_harness::waiting::until_async;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+
+use crate::acknowledgements::{committed, fill, keys, quick_broker};
+use crate::embedded::{consumer, member, producer};
+use crate::waits::soon;
+
+const SHORT: Duration = Duration::from_millis(1);
+const LONG: Duration = Duration::from_secs(600);
+
+/// A run in a task of its own.
+struct Service {
+    stop: oneshot::Sender<()>,
+    task: JoinHandle<Result<(), Error>>,
+}
+
+impl Service {
+    fn start(run: Run) -> Self {
+        let (stop, stopped) = oneshot::channel();
+        let task = tokio::spawn(run.until(stopped));
+        Self { stop, task }
+    }
+
+    async fn stop(self) -> Result<(), Error> {
+        drop(self.stop);
+        soon(self.task).await.unwrap()
+    }
+}
+
+/// A call of a handler, which runs until the test answers it.
+struct Call {
+    offset: i64,
+    answer: oneshot::Sender<Result<(), HandlerError>>,
+}
+
+impl Call {
+    fn end(self, result: Result<(), HandlerError>) {
+        self.answer.send(result).unwrap();
+    }
+}
+
+struct Calls(mpsc::UnboundedReceiver<Call>);
+
+impl Calls {
+    async fn expect(&mut self, offset: i64) -> Call {
+        let call = soon(self.0.recv()).await.unwrap();
+        assert_eq!(call.offset, offset);
+        call
+    }
+}
+
+/// Returns a run whose handler passes each call to the test, and panics if the test drops it.
+fn scripted(consumer: Consumer) -> (Run, Calls) {
+    let (called, calls) = mpsc::unbounded_channel();
+    let run = consumer.run(move |record| {
+        let (answer, answered) = oneshot::channel();
+        let offset = record.offset();
+        let _ = called.send(Call { offset, answer });
+        async move { answered.await.expect("out of tea") }
+    });
+    (run.backoff(SHORT, SHORT), Calls(calls))
+}
+
+async fn filled(partitions: i32, keys: &[String]) -> Broker {
+    let broker = quick_broker(&[]);
+    fill(&producer(&broker, &[]), "t", partitions, keys).await;
+    broker
+}
+
+/// Notes what the handlers of all members do.
+#[derive(Default)]
+struct Ledger {
+    running: AtomicUsize,
+    running_max: AtomicUsize,
+    /// The offsets of each partition's keys, at the start and again at the end of their calls.
+    calls: Mutex<BTreeMap<(i32, Vec<u8>), Vec<i64>>>,
+    handled: AtomicUsize,
+}
+
+impl Ledger {
+    fn run(self: &Arc<Self>, consumer: Consumer) -> Run {
+        let ledger = Arc::clone(self);
+        consumer.run(move |record| Arc::clone(&ledger).handle(record))
+    }
+
+    async fn handle(self: Arc<Self>, record: ConsumerRecord) -> Result<(), HandlerError> {
+        let running = self.running.fetch_add(1, Ordering::Relaxed) + 1;
+        self.running_max.fetch_max(running, Ordering::Relaxed);
+        self.note(&record);
+        tokio::time::sleep(SHORT * (record.offset() as u32 % 3 + 1)).await;
+        self.note(&record);
+        self.running.fetch_sub(1, Ordering::Relaxed);
+        self.handled.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn note(&self, record: &ConsumerRecord) {
+        let key = (record.partition(), record.key().unwrap().to_vec());
+        let mut calls = self.calls.lock().unwrap();
+        calls.entry(key).or_default().push(record.offset());
+    }
+
+    async fn wait_for(&self, records: usize) {
+        let is_reached = async || self.handled.load(Ordering::Relaxed) >= records;
+        until_async("the records are handled", is_reached).await;
+    }
+
+    /// Returns whether each record has run once, and after the one before it with its key.
+    fn is_in_order(&self) -> bool {
+        self.calls.lock().unwrap().values().all(|offsets| {
+            let is_alone = offsets.chunks(2).all(|call| call[0] == call[1]);
+            is_alone
+                && offsets
+                    .iter()
+                    .step_by(2)
+                    .is_sorted_by(|one, next| one < next)
+        })
+    }
+}
+
+#[tokio::test]
+async fn the_order_and_the_concurrency_decide_what_runs_at_once() {
+    let keys = Vec::from_iter((0..60).map(|index| (index % 2).to_string()));
+    let broker = filled(2, &keys).await;
+    // The two partitions need not be fetched at the same time.
+    for (order, running) in [("partition", 1..=2), ("key", 2..=4), ("none", 7..=7)] {
+        let member = consumer(&broker, &[("group.id", order)]);
+        member.subscribe(["t"]).unwrap();
+        let ledger = Arc::<Ledger>::default();
+        let run = ledger.run(member).concurrency(7);
+        let run = match order {
+            "key" => run.ordered_by_key(),
+            "none" => run.unordered(),
+            _ => run,
+        };
+        run.until(ledger.wait_for(120)).await.unwrap();
+
+        let reached = ledger.running_max.load(Ordering::Relaxed);
+        assert!(running.contains(&reached), "{order}: {reached}");
+        assert_eq!(ledger.is_in_order(), order != "none", "{order}");
+    }
+}
+
+#[tokio::test]
+async fn a_rolling_deployment_repeats_nothing_however_busy_a_key_is() {
+    const RECORDS: usize = 1500;
+    for settings in [
+        ("partition.assignment.strategy", "range"),
+        ("partition.assignment.strategy", "cooperative-sticky"),
+        ("group.protocol", "consumer"),
+    ] {
+        let broker = filled(2, &keys(RECORDS, 2)).await;
+        let ledger = Arc::<Ledger>::default();
+        let deploy = || {
+            let member = consumer(&broker, &[settings]);
+            member.subscribe(["t"]).unwrap();
+            Service::start(ledger.run(member).ordered_by_key())
+        };
+
+        // The other keys are soon done, far ahead of the busy one.
+        let mut old = deploy();
+        for handled in [1600, 2000, 2400] {
+            ledger.wait_for(handled).await;
+            let new = deploy();
+            ledger.wait_for(handled + 200).await;
+            std::mem::replace(&mut old, new).stop().await.unwrap();
+        }
+        ledger.wait_for(2 * RECORDS).await;
+        old.stop().await.unwrap();
+
+        assert_eq!(ledger.handled.load(Ordering::Relaxed), 2 * RECORDS);
+        assert!(ledger.is_in_order(), "{settings:?}");
+        assert_eq!(committed(&broker, "t").await.offset, RECORDS as i64);
+    }
+}
+
+#[tokio::test]
+async fn a_failure_is_retried_and_then_becomes_a_dead_letter() {
+    let broker = filled(1, &keys(4, 1)).await;
+    let member = member(&broker);
+    let monitor = member.monitor();
+    let (run, mut calls) = scripted(member);
+    let service = Service::start(run.retries(1).dead_letters(producer(&broker, &[]), "dead"));
+
+    calls.expect(0).await.end(Err("busy".into()));
+    calls.expect(0).await.end(Ok(()));
+    calls.expect(1).await.end(Err("busy".into()));
+    drop(calls.expect(1).await);
+    let malformed = HandlerError::permanent("malformed");
+    calls.expect(2).await.end(Err(malformed));
+    calls.expect(3).await.end(Ok(()));
+    let metrics = monitor.metrics().unwrap();
+    assert_eq!((metrics.retries, metrics.dead_letters), (2, 2));
+    service.stop().await.unwrap();
+    assert_eq!(committed(&broker, "t").await.offset, 4);
+
+    let reader = consumer(&broker, &[("group.id", "dead")]);
+    let start = (TopicPartition::new("dead", 0), StartAt::Earliest);
+    reader.assign([start]).unwrap();
+    for expected in [
+        "t 0 1 test 2 the handler panicked: out of tea",
+        "t 0 2 test 1 malformed",
+    ] {
+        let letter = soon(reader.recv()).await.unwrap();
+        let names = "topic partition offset group delivery.count message".split(' ');
+        let header = |name| letter.header(&format!("__dlq.errors.{name}")).unwrap();
+        let headers = Vec::from_iter(names.map(|name| str::from_utf8(header(name)).unwrap()));
+        assert!(headers.join(" ").starts_with(expected), "{headers:?}");
+        assert_eq!(letter.key(), Some(&b"busy"[..]));
+    }
+}
+
+#[tokio::test]
+async fn a_failure_without_a_dead_letter_ends_the_run_and_is_not_committed() {
+    for has_unwritable_topic in [false, true] {
+        let broker = filled(1, &keys(3, 2)).await;
+        let (mut run, mut calls) = scripted(member(&broker));
+        if has_unwritable_topic {
+            run = run.dead_letters(producer(&broker, &[]), "no valid name");
+        }
+        let task = tokio::spawn(run.ordered_by_key().retries(0).into_future());
+        let failing = calls.expect(0).await;
+        let running = calls.expect(1).await;
+        failing.end(Err("declined".into()));
+        running.end(Ok(()));
+
+        let error = soon(task).await.unwrap().unwrap_err();
+        let text = error.to_string();
+        assert_eq!(error.kind(), ErrorKind::Handler);
+        assert!(
+            text.starts_with("t-0: offset 0 failed in attempt 1: declined"),
+            "{text}"
+        );
+        assert_eq!(text.contains("was not written"), has_unwritable_topic);
+        assert!(
+            calls.0.try_recv().is_err(),
+            "a record passed its key's failure"
+        );
+
+        let (run, mut calls) = scripted(member(&broker));
+        let _successor = Service::start(run);
+        calls.expect(0).await.end(Ok(()));
+        calls.expect(2).await.end(Ok(()));
+    }
+}
+
+#[tokio::test]
+async fn a_key_in_its_backoff_stops_no_other_and_no_stop() {
+    let broker = filled(1, &keys(3000, 1000)).await;
+    let (run, mut calls) = scripted(member(&broker));
+    let run = run.ordered_by_key().concurrency(2).backoff(LONG, LONG);
+    let service = Service::start(run.stop_timeout(LONG));
+    calls.expect(0).await.end(Err("busy".into()));
+    for offset in (0..3000).filter(|offset| offset % 1000 != 0) {
+        calls.expect(offset).await.end(Ok(()));
+    }
+    service.stop().await.unwrap();
+    assert!(calls.0.try_recv().is_err(), "the retry did not wait");
+    assert_eq!(committed(&broker, "t").await.offset, 0);
+}
+
+#[tokio::test]
+async fn a_revocation_and_a_stop_cancel_a_handler_that_hangs() {
+    let broker = filled(1, &keys(2, 1)).await;
+    fill(&producer(&broker, &[]), "other", 1, &[]).await;
+    let (run, mut calls) = scripted(member(&broker));
+    let run = run.drain_timeout(SHORT);
+    let service = Service::start(run.stop_timeout(Duration::from_secs(4)));
+    let revoked = calls.expect(0).await;
+
+    let joiner = consumer(&broker, &[]);
+    joiner.subscribe(["other"]).unwrap();
+    let _joiner = Service::start(joiner.run(|_| pending()));
+    let again = calls.expect(0).await;
+    assert!(revoked.answer.is_closed());
+    again.end(Ok(()));
+
+    let mut stopped = calls.expect(1).await;
+    let error = service.stop().await.unwrap_err();
+    let unclosed = error.downcast_ref::<CloseError>().unwrap();
+    assert_eq!(unclosed.unacknowledged_records(), 1, "{error}");
+    soon(stopped.answer.closed()).await;
+}
