@@ -74,6 +74,12 @@ pub struct StreamsConfig {
     pub(crate) metrics_listener: Option<(String, u16)>,
     /// `klamm.allow.older.topology`
     pub(crate) allows_older_topology: bool,
+    /// `klamm.allow.changed.stores`
+    pub(crate) allowed_store_changes: Vec<String>,
+    /// `klamm.input.idle.ms`
+    pub(crate) input_idle: Duration,
+    /// `klamm.max.records.ahead`
+    pub(crate) records_ahead_max: u64,
     /// `application.server`
     pub(crate) application_server: Option<(String, u16)>,
     /// `num.standby.replicas`
@@ -219,6 +225,9 @@ impl StreamsConfig {
             block_cache_bytes: 16 << 20,
             metrics_listener: None,
             allows_older_topology: false,
+            allowed_store_changes: Vec::new(),
+            input_idle: Duration::from_secs(5),
+            records_ahead_max: 250_000,
             application_server: None,
             standby_replicas: None,
             task_idle_ms_max: 0,
@@ -303,6 +312,16 @@ impl StreamsConfig {
             "klamm.block.cache.bytes" => self.block_cache_bytes = parse(name, value)?,
             "klamm.metrics.listener" => self.metrics_listener = address(name, value)?,
             "klamm.allow.older.topology" => self.allows_older_topology = parse(name, value)?,
+            "klamm.allow.changed.stores" => {
+                let stores = value.split(',').map(|store| store.trim().to_owned());
+                self.allowed_store_changes = stores.collect();
+            }
+            "klamm.input.idle.ms" => self.input_idle = duration(name, value)?,
+            "klamm.max.records.ahead" => {
+                // A negative value means no limit.
+                self.records_ahead_max =
+                    u64::try_from(parse::<i64>(name, value)?).unwrap_or(u64::MAX)
+            }
             "application.server" => self.application_server = address(name, value)?,
             "num.standby.replicas" => self.standby_replicas = Some(parse(name, value)?),
             "max.task.idle.ms" => self.task_idle_ms_max = parse(name, value)?,

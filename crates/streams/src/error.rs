@@ -281,3 +281,10 @@ impl<E: Error + Send + Sync + 'static> From<E> for ProcessError {
 
 /// What processors and the closures of `try_` operators return.
 pub type ProcessResult<T = ()> = Result<T, ProcessError>;
+
+/// Returns the text that a panic was raised with.
+pub(crate) fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied())
+        .unwrap_or("no message")
+}

@@ -41,8 +41,8 @@ pub use self::processor::{
 pub use self::record::{Header, Headers, Record};
 pub use self::restore_event::{RestoreEvent, RestoreStage};
 pub use self::runtime::{
-    Answer, Environment, Instance, KeyMetadata, Metric, Position, QueryError, State, StoreQuery,
-    StoreReader, Streams, TaskMetadata, TaskState,
+    Answer, Environment, Instance, KeyMetadata, Metric, Position, QueryError, Stall, State,
+    StoreQuery, StoreReader, Streams, TaskMetadata, TaskState,
 };
 pub use self::serde::*;
 pub use self::streams_error::{FailureResponse, StreamsError};

@@ -68,7 +68,41 @@ pub(crate) const DROP_WARNING_INTERVAL_MS: u64 = 60_000;
 /// The first so many keys of a store are checked for a deterministic serde.
 pub(crate) const KEYS_CHECKED: u32 = 256;
 /// How often a task that gets no records looks for the results of its async calls.
-pub(crate) const CALL_POLL_INTERVAL_MS: i64 = 2;
+pub(crate) const CALL_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// A commit waits this long for a task's async calls. Then it goes on without that task.
+pub(crate) const SETTLE_PATIENCE: Duration = Duration::from_millis(250);
+/// A commit is due when a thread keeps so many bytes of outputs for it.
+pub(crate) const WITHHELD_BYTES_MAX: usize = 4 << 20;
+/// The first commit of a cache above async calls comes when its changes fill their limit so many times.
+pub(crate) const CALL_ROUNDS_PER_STEP: usize = 16;
+/// How often a task passes its watermarks on, and looks for windows that have closed.
+pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often a thread reads the watermarks of the other tasks.
+pub(crate) const SURVEY_INTERVAL: Duration = Duration::from_millis(200);
+/// The same while one of its inputs will soon have to wait for a slower one.
+pub(crate) const URGENT_SURVEY_INTERVAL: Duration = Duration::from_millis(20);
+/// How often it checks that all members of its group commit watermarks.
+pub(crate) const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// Without exactly-once, a task whose watermark others wait for commits at least this often.
+pub(crate) const WATERMARK_COMMIT_INTERVAL: Duration = Duration::from_millis(500);
+/// An input notes its time after at least so many records, to tell how far ahead it is.
+pub(crate) const RECORDS_PER_TIME_SAMPLE: u64 = 256;
+/// A repartition topic's reader keeps so many watermarks whose records it has not read.
+pub(crate) const WAITING_MARKS_MAX: usize = 1024;
+/// It commits so many of them.
+pub(crate) const NOTED_MARKS_MAX: usize = 12;
+/// The notes beside an offset. In Base64 they stay below Kafka's `offset.metadata.max.bytes` of 4,096.
+pub(crate) const NOTES_BYTES_MAX: usize = 2400;
+/// A store's description names at most so many input topics.
+pub(crate) const DESCRIBED_INPUTS_MAX: usize = 8;
+
+/// A wait counts as a stall after this time.
+pub(crate) const STALL_PATIENCE: Duration = Duration::from_secs(10);
+/// How often the log repeats a stall.
+pub(crate) const STALL_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// `close_within` waits this much longer than its time for threads that are just ending.
+pub(crate) const CLOSE_MARGIN: Duration = Duration::from_millis(500);
 
 /// How often a thread updates the lag of its standby and warm-up tasks for the next heartbeat.
 pub(crate) const COPY_REPORT_INTERVAL: Duration = Duration::from_millis(100);

@@ -97,12 +97,20 @@ impl<'c, K: 'static, V: 'static> ProcessorContext<'c, K, V> {
 
     /// Gives the record to all children.
     pub fn forward(&self, record: Record<'_, K, V>) -> ProcessResult {
+        self.note_timestamp(record.timestamp);
         self.context.forward(Flow::of(record))
     }
 
     /// Gives the record to the child of this name alone.
     pub fn forward_to(&self, child: &str, record: Record<'_, K, V>) -> ProcessResult {
+        self.note_timestamp(record.timestamp);
         self.context.forward_to(child, Flow::of(record))
+    }
+
+    fn note_timestamp(&self, timestamp: i64) {
+        let Context { graph, node, .. } = self.context;
+        let has_input = graph.punctuating.get() != Some(node);
+        graph.note_timestamp(node, timestamp, has_input.then_some(self.context.timestamp));
     }
 
     /// Opens a key-value store that is connected to this processor, or a global one.
@@ -186,6 +194,20 @@ impl<'c, K: 'static, V: 'static> ProcessorContext<'c, K, V> {
         self.context.graph.is_output_full()
     }
 
+    /// Returns whether a punctuation that has more records to forward should return now, because the
+    /// operators below are backed up.
+    ///
+    /// After `true`, the same punctuation is called again as soon as there is room, and before the task
+    /// takes further input. The task may commit in between, so keep the remaining work in a store.
+    pub fn must_pause(&self) -> bool {
+        let graph = self.context.graph;
+        let is_congested = graph.is_congested();
+        graph
+            .repeats_punctuation
+            .update(|repeats| repeats | is_congested);
+        is_congested
+    }
+
     /// Asks for a commit soon.
     pub fn commit(&self) {
         self.context.graph.commit_requested.set(true);
@@ -202,9 +224,12 @@ impl<'c, K: 'static, V: 'static> ProcessorContext<'c, K, V> {
         }
     }
 
-    /// The highest timestamp that the task has seen; −1 before the first record.
+    /// The highest timestamp that the task has seen; −1 before the first record. For a processor with
+    /// a window, session or versioned store behind a repartition topic, it is the time of the slowest
+    /// upstream task.
     pub fn stream_time(&self) -> i64 {
-        self.context.graph.stream_time.get()
+        self.context
+            .closing_time(self.context.graph.stream_time.get())
     }
 
     /// The time of the wall clock, in milliseconds since the epoch.

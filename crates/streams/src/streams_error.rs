@@ -8,7 +8,7 @@ use klamm_client::{
     TopicPartition, TransactionError,
 };
 
-use crate::error::{OperatorError, TableError, TaskError, TopologyError};
+use crate::error::{OperatorError, SerdeError, TableError, TaskError, TopologyError};
 
 /// Why an application ended, or could not start.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +62,24 @@ pub enum StreamsError {
         /// The topic.
         topic: String,
     },
+    /// This version cannot go on with the state that an earlier one has left.
+    #[error("this version cannot take over store {store}: {reason}")]
+    #[non_exhaustive]
+    IncompatibleStore {
+        /// The store.
+        store: String,
+        /// What has changed, and what can be done about it.
+        reason: String,
+    },
+    /// The schema of a store's keys cannot be looked up or registered.
+    #[error("cannot use the key schema of store {store}: {error}")]
+    #[non_exhaustive]
+    KeySchema {
+        /// The store.
+        store: String,
+        /// The serde's error.
+        error: SerdeError,
+    },
     /// Another instance failed and answered with [`FailureResponse::ShutDownApplication`].
     #[error("{0}")]
     ShutdownRequested(String),
@@ -111,7 +129,8 @@ pub enum StreamsError {
 /// The reaction to a stream thread that has failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FailureResponse {
-    /// Start a new thread, which continues from the last commit.
+    /// Start a new thread, which continues from the last commit. A version whose topology is refused
+    /// stops its instance all the same.
     ReplaceThread,
     /// Stop this instance.
     #[default]
@@ -162,6 +181,17 @@ impl StreamsError {
             | Self::Transaction(TransactionError::Fenced | TransactionError::MustAbort { .. }) => {
                 true
             }
+            _ => false,
+        }
+    }
+
+    /// Returns whether this version of the application is refused, as every further thread would be.
+    pub(crate) fn refuses_version(&self) -> bool {
+        match self {
+            Self::Join(AdminError::Refused { refusal, .. }) => {
+                refusal.code == ErrorCode::INVALID_REQUEST
+            }
+            Self::IncompatibleStore { .. } => true,
             _ => false,
         }
     }

@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use klamm_client::{
@@ -18,13 +17,13 @@ use klamm_client::{
 use klamm_embedded::Broker;
 use klamm_harness::waiting::{PATIENCE, Wait, becomes, until_async};
 use klamm_streams::{
-    BoxError, Environment, KStream, RestoreStage, State, Streams, StreamsBuilder, StreamsConfig,
-    TaskState, TimeWindows, Topology, unnamed,
+    BoxError, KStream, RestoreStage, State, Streams, StreamsBuilder, StreamsConfig, TaskState,
+    TimeWindows, Topology, unnamed,
 };
 use tempfile::TempDir;
-use tokio::runtime::Handle;
-use tokio::sync::oneshot;
 use tokio::time::timeout;
+
+use crate::mortal::Mortal;
 
 type Outcome<T = ()> = Result<T, BoxError>;
 
@@ -174,75 +173,6 @@ fn tasks_in(streams: &Streams, state: TaskState) -> usize {
         .iter()
         .filter(|task| task.state == state)
         .count()
-}
-
-struct Real;
-
-impl Environment for Real {}
-
-/// An instance that can vanish as a killed process does: without a commit, an abort or leaving its group.
-struct Mortal {
-    streams: Streams,
-    runtime: Handle,
-    kill: oneshot::Sender<()>,
-    /// The instance stands still while this exists.
-    frozen: Option<mpsc::Sender<()>>,
-    thread: std::thread::JoinHandle<()>,
-}
-
-impl Mortal {
-    async fn start(topology: Topology, config: StreamsConfig) -> Outcome<Self> {
-        let ((kill, killed), (started, start)) = (oneshot::channel(), oneshot::channel());
-        let thread = std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .unwrap();
-            runtime.block_on(async {
-                let (streams, work) =
-                    Streams::on_this_thread(topology, config, Arc::new(Real)).unwrap();
-                started.send((streams, Handle::current())).unwrap();
-                tokio::select! {
-                    biased;
-                    _ = killed => {}
-                    () = work => {}
-                }
-            });
-        });
-        let (streams, runtime) = start.await?;
-        becomes(State::Running, async || streams.state()).await;
-        Ok(Self {
-            streams,
-            runtime,
-            kill,
-            frozen: None,
-            thread,
-        })
-    }
-
-    /// Blocks the instance's only thread until it is thawed or killed.
-    async fn freeze(&mut self) {
-        let (frozen, thawed) = mpsc::channel();
-        let (report, is_frozen) = oneshot::channel();
-        self.runtime.spawn(async move {
-            report.send(()).unwrap();
-            let _ = thawed.recv();
-        });
-        is_frozen.await.unwrap();
-        self.frozen = Some(frozen);
-    }
-
-    fn thaw(&mut self) {
-        self.frozen = None;
-    }
-
-    fn kill(self) {
-        self.kill.send(()).unwrap();
-        drop(self.frozen);
-        self.thread.join().unwrap();
-        // The last handle holds the lock on the state directory.
-        drop(self.streams);
-    }
 }
 
 #[tokio::test]

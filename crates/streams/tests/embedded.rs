@@ -204,11 +204,11 @@ async fn the_refusal_of_a_changed_topology_names_the_store_that_a_reset_would_ab
     let stage = Stage::new().await?;
     let first = topology(|lines| drop(lines.group_by_key().count(unnamed())));
     stage.start(first).await?.close().await?;
-    let second = topology(|lines| drop(lines.filter(|_, _| true).group_by_key().count(unnamed())));
+    let second = topology(|lines| drop(lines.group_by_key().reduce(|first, _| first, unnamed())));
     let refusal = stage
         .start(second)
         .await
-        .expect_err("the store has another number")
+        .expect_err("the store is of another kind")
         .to_string();
     assert!(
         refusal.contains("no store for app-KSTREAM-AGGREGATE-STATE-STORE-0000000001-changelog"),

@@ -1,11 +1,17 @@
 //! The tests of this crate, in one executable so that they are linked once.
 
+mod bursts;
 mod deployments;
 mod disturbances;
 mod embedded;
 mod expiry;
 mod final_results;
 mod golden;
+mod mortal;
 mod rights;
+mod same_answer;
+mod site;
 mod source_tables;
 mod tasks;
+mod versions;
+mod watermarks;

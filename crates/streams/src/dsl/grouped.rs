@@ -285,13 +285,21 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
             traits,
         } = aggregation;
 
+        // Only an aggregation over windows has late records.
+        let mut grouped = self.clone();
+        let late = grouped.place.late.take_if(|_| traits.grace_ms.is_some());
+
         let parent = if self.needs_repartition {
-            self.repartition(&store.name, is_store_named)
+            grouped.repartition(&store.name, is_store_named)
         } else {
-            self.place.clone()
+            grouped.place
         };
         let spec = ProcessorSpec::new(&name, supplier).with_store(store);
-        parent.add(name, Kind::Processor(spec), traits)
+        let place = parent.add(name, Kind::Processor(spec), traits);
+        if let Some(late) = late {
+            late.attach(&place);
+        }
+        place
     }
 
     /// Finds or makes the repartition topic: a named grouping has one, an unnamed one has one for

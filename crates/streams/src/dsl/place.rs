@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::graph::{Graph, GraphId, Kind, ProcessorSpec, Traits};
+use super::late::LateBranch;
 use crate::error::TopologyError;
 use crate::task::Supplier;
 
@@ -21,6 +22,8 @@ pub(crate) struct GraphPlace {
     pub sources: BTreeSet<String>,
     /// The name that was chosen for the next operator.
     pub next_name: Option<String>,
+    /// What becomes of the records that are too late for the next operator, which must take this.
+    pub late: Option<LateBranch>,
 }
 
 impl GraphPlace {
@@ -36,6 +39,7 @@ impl GraphPlace {
             name,
             sources,
             next_name: None,
+            late: None,
         }
     }
 
@@ -71,6 +75,13 @@ impl GraphPlace {
 
     /// Adds an operator below this one.
     pub(crate) fn add(&self, name: String, kind: Kind, traits: Traits) -> Self {
+        if self.late.is_some() {
+            self.fail(TopologyError::InvalidArgument(format!(
+                "on_late must stand right before a join of two streams or an aggregation over \
+                 windows, and {name} is neither"
+            )));
+        }
+
         let id = self.graph().add(&[self.id], &name, kind, traits);
         self.at(id, name)
     }
@@ -89,6 +100,7 @@ impl GraphPlace {
             name,
             sources: self.sources.clone(),
             next_name: None,
+            late: None,
         }
     }
 

@@ -13,8 +13,8 @@ use super::stream::KStream;
 use super::table::KTable;
 use crate::error::ProcessResult;
 use crate::operators::{
-    BufferedJoin, JoinSide, JoinWindow, MappedKey, OwnKey, SelfJoin, StreamJoin, StreamJoiner,
-    StreamTableFn, StreamTableJoin, TableKey, TableLookup, TableView,
+    BufferedJoin, JoinSide, JoinWindow, Lateness, MappedKey, OwnKey, SelfJoin, StreamJoin,
+    StreamJoiner, StreamTableFn, StreamTableJoin, TableKey, TableLookup, TableView,
 };
 use crate::serde::{HasSerde, SharedSerde};
 use crate::task::state::{StoreBuilder, StoreKind, ValueFormat, WindowSettings};
@@ -228,7 +228,10 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         let (left_key, left_value) = self.serdes();
         let right_serdes = other.serdes();
         let right_value = right_serdes.1.clone();
-        let this = self.for_join(name.map(|name| format!("{name}-left")));
+        let mut this = self.clone();
+        let mut other = other.clone();
+        let late_branches = [this.place.late.take(), other.place.late.take()];
+        let this = this.for_join(name.map(|name| format!("{name}-left")));
         let other = other.for_join(name.map(|name| format!("{name}-right")));
         let sources = this.copartition(&[&other.sources]);
         let names = Names::new(&self.place, kind);
@@ -247,8 +250,29 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             }
         }
 
-        add_window::<K, V>(&this, &names.this_windowed, &this_store);
-        add_window::<K, V2>(&other, &names.other_windowed, &other_store);
+        let lateness = |reach_ms: i64| Lateness {
+            join: names.merge.clone(),
+            open_ms: reach_ms.saturating_add(windows.grace_ms),
+        };
+        let windowed = [
+            add_window::<K, V>(
+                &this,
+                &names.this_windowed,
+                &this_store,
+                lateness(windows.after_ms),
+            ),
+            add_window::<K, V2>(
+                &other,
+                &names.other_windowed,
+                &other_store,
+                lateness(windows.before_ms),
+            ),
+        ];
+        for (late, side) in late_branches.iter().zip(&windowed) {
+            if let Some(late) = late {
+                late.attach(side);
+            }
+        }
 
         let joiner: StreamJoiner<K, V, V2, R> = Arc::new(join);
         let reversed: StreamJoiner<K, V2, V, R> = {
@@ -560,12 +584,21 @@ fn shared_store<K: 'static>(
     Arc::new(store)
 }
 
-fn add_window<K: 'static, V: 'static>(place: &GraphPlace, name: &str, store: &Arc<StoreBuilder>) {
+fn add_window<K: 'static, V: 'static>(
+    place: &GraphPlace,
+    name: &str,
+    store: &Arc<StoreBuilder>,
+    lateness: Lateness,
+) -> GraphPlace {
     let store_name = store.name.clone();
-    let supplier: Supplier =
-        Arc::new(move || Box::new(JoinWindow::<K, V>::new(store_name.clone())));
+    let supplier: Supplier = Arc::new(move || {
+        Box::new(JoinWindow::<K, V>::new(
+            store_name.clone(),
+            lateness.clone(),
+        ))
+    });
     let spec = ProcessorSpec::new(name, supplier).with_store(store.clone());
-    place.add(name.to_owned(), Kind::Processor(spec), Traits::default());
+    place.add(name.to_owned(), Kind::Processor(spec), Traits::default())
 }
 
 fn side_spec<K: 'static, T: 'static, U: 'static, R: 'static>(

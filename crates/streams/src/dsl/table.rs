@@ -324,7 +324,11 @@ impl<K: 'static, V: 'static> KTable<K, V> {
                 ..flow
             })
         });
-        let place = self.place.process(name, supplier, Traits::default());
+        let traits = Traits {
+            ends_table: true,
+            ..Traits::default()
+        };
+        let place = self.place.process(name, supplier, traits);
         KStream::new(place, self.key.clone(), self.value.clone(), false)
     }
 

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::graph::{Switch, Traits};
 use super::grouped::{AGGREGATE, Aggregation, KGroupedStream, REDUCE, counting, skip_number};
+use super::late::LateBranch;
 use super::settings::Materialized;
+use super::stream::KStream;
 use super::table::KTable;
 use crate::error::{ProcessResult, TopologyError};
 use crate::operators::{
@@ -184,6 +186,25 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
             windows: self.windows,
             emit,
         }
+    }
+
+    /// Gives `build` the stream of the records that come after all their windows have closed. Without
+    /// it, they are dropped and counted.
+    ///
+    /// ```
+    /// # use klamm_streams::*;
+    /// # let builder = StreamsBuilder::new();
+    /// let minutes = TimeWindows::of_size(std::time::Duration::from_secs(60));
+    /// let clicks = builder.stream::<String, String>("clicks").group_by_key();
+    /// clicks.windowed_by(minutes).on_late(|late| late.to("late-clicks")).count("counts");
+    /// # builder.build().unwrap();
+    /// ```
+    pub fn on_late(&self, build: impl Fn(&KStream<K, V>) + 'static) -> Self {
+        let mut windowed = self.clone();
+        let key = Some(self.grouped.key.clone());
+        let value = Some(self.grouped.value.clone());
+        windowed.grouped.place.late = Some(LateBranch::new(key, value, build));
+        windowed
     }
 
     /// Counts the records of each key and window. Records with null values count too, except in
@@ -367,6 +388,16 @@ impl<K: Clone + 'static, V: 'static> SessionWindowedKStream<K, V> {
             windows: self.windows,
             emit,
         }
+    }
+
+    /// Gives `build` the stream of the records that come after their session has closed. Without it,
+    /// they are dropped and counted.
+    pub fn on_late(&self, build: impl Fn(&KStream<K, V>) + 'static) -> Self {
+        let mut windowed = self.clone();
+        let key = Some(self.grouped.key.clone());
+        let value = Some(self.grouped.value.clone());
+        windowed.grouped.place.late = Some(LateBranch::new(key, value, build));
+        windowed
     }
 
     /// Counts the records of each session.

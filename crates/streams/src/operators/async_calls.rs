@@ -4,18 +4,20 @@
 //! commit, so no offset is committed before its result is forwarded.
 
 use std::collections::VecDeque;
-use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
+use std::panic::AssertUnwindSafe;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::runtime::{Builder, Handle};
 use tokio::task::AbortHandle;
 
-use crate::error::{BoxError, ProcessError, ProcessResult};
-use crate::limits::CALL_POLL_INTERVAL_MS;
+use crate::error::{BoxError, ProcessError, ProcessResult, panic_message};
+use crate::limits::IDLE_MAX;
 use crate::record::Headers;
-use crate::task::{CallOverlap, Context, Flow, Node, PunctuationId, PunctuationType, Source};
+use crate::task::{Activity, CallOverlap, Context, Flow, Node, Source};
 
 /// The limits of [`KStream::map_values_async`](crate::KStream::map_values_async).
 #[derive(Clone, Copy, Debug)]
@@ -34,22 +36,31 @@ impl AsyncCalls {
         }
     }
 
-    /// Fails a call that takes longer. With exactly-once, keep it well below `transaction.timeout.ms`.
+    /// Fails a call that takes longer. With retries, each attempt has this time.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
+
+    /// Awaits one attempt within the time-out.
+    pub(crate) async fn attempt<R, E: Into<BoxError>>(
+        self,
+        call: impl Future<Output = Result<R, E>>,
+    ) -> Result<R, BoxError> {
+        match tokio::time::timeout(self.timeout, call).await {
+            Ok(result) => result.map_err(Into::into),
+            Err(_) => Err(format!("the call has not ended within {:?}", self.timeout).into()),
+        }
+    }
 }
 
-/// Starts the call for a record.
+/// Starts the call for a record. Its future keeps the time-out.
 pub(crate) type CallFn<K, V, R> =
     Arc<dyn Fn(Option<&K>, &V) -> BoxFuture<'static, Result<R, BoxError>> + Send + Sync>;
 
 pub(crate) struct AsyncMap<K, V, R> {
     start: CallFn<K, V, R>,
-    limits: AsyncCalls,
+    in_flight_max: usize,
     in_flight: VecDeque<InFlight<K, R>>,
-    /// Forwards results while no records come; only scheduled while calls are in flight.
-    polling: Option<PunctuationId>,
     /// Whether it counts among its task's `full_operators`.
     is_full: bool,
 }
@@ -65,7 +76,8 @@ struct InFlight<K, R> {
 }
 
 struct Call<R> {
-    result: Receiver<Result<R, BoxError>>,
+    /// The outer error is a panic.
+    result: Receiver<std::thread::Result<Result<R, BoxError>>>,
     task: AbortHandle,
 }
 
@@ -75,24 +87,51 @@ impl<R> Drop for Call<R> {
     }
 }
 
-impl<R> Call<R> {
-    /// Returns the result; `None` if there is none yet and `waits` is false. A call's panic becomes the thread's.
-    fn result(&self, waits: bool) -> Option<Result<R, BoxError>> {
-        let received = if waits {
-            self.result.recv().map_err(TryRecvError::from)
-        } else {
-            self.result.try_recv()
+impl<K, R> InFlight<K, R> {
+    /// Returns the result; `None` if there is none within `patience`. A call's panic becomes the thread's.
+    fn result(&self, patience: Duration) -> Option<Result<Option<R>, BoxError>> {
+        let Some(call) = &self.call else {
+            return Some(Ok(None));
         };
-        match received {
-            Ok(result) => Some(result),
-            Err(TryRecvError::Empty) => None,
-            Err(TryRecvError::Disconnected) => panic!("a call of map_values_async panicked"),
+        let message = match call.result.recv_timeout(patience) {
+            Ok(Ok(result)) => return Some(result.map(Some)),
+            Err(RecvTimeoutError::Timeout) => return None,
+            Ok(Err(panic)) => panic_message(&*panic).to_owned(),
+            Err(RecvTimeoutError::Disconnected) => "its runtime has ended".to_owned(),
+        };
+
+        let record = match &self.source.topic {
+            Some(topic) => {
+                let Source {
+                    partition, offset, ..
+                } = self.source;
+                format!(" for offset {offset} of {topic}-{partition}")
+            }
+            None => String::new(),
+        };
+        panic!("a call of map_values_async panicked{record}: {message}")
+    }
+
+    /// Blocks until the result is there, or the time that the instance has for closing is over.
+    fn await_result(&self, context: &Context<'_>) -> ProcessResult<Result<Option<R>, BoxError>> {
+        let pulse = &context.graph.pulse;
+        let before = pulse.begin(Activity::Calling(context.graph.id));
+        while !pulse.is_overdue() {
+            if let Some(result) = self.result(IDLE_MAX) {
+                pulse.begin(before);
+                return Ok(result);
+            }
         }
+
+        let cause = "the instance has closed before the call ended".into();
+        Err(context
+            .graph
+            .fatal(context.node, self.source.clone(), cause))
     }
 }
 
-/// Returns the runtime of all calls of the process. It has a thread of its own, since a stream thread blocks while
-/// it waits for results, and since a call that computes must not delay heartbeats.
+/// Returns the runtime of all calls of the process. It has a thread of its own, since a stream thread may block
+/// while it waits for results, and since a call that computes must not delay heartbeats.
 fn runtime() -> Result<&'static Handle, BoxError> {
     static RUNTIME: OnceLock<std::io::Result<Handle>> = OnceLock::new();
     let started = RUNTIME.get_or_init(|| {
@@ -111,9 +150,8 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
     pub(crate) fn new(start: CallFn<K, V, R>, limits: AsyncCalls) -> Self {
         Self {
             start,
-            limits,
+            in_flight_max: limits.in_flight_max,
             in_flight: VecDeque::new(),
-            polling: None,
             is_full: false,
         }
     }
@@ -123,16 +161,11 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
         let _current = runtime.enter();
         let call = (self.start)(key, value);
 
-        let limit = self.limits.timeout;
         let (answer, result) = sync_channel(1);
         let task = runtime.spawn(async move {
-            let ended = tokio::time::timeout(limit, call).await;
             // The receiver is gone if the task has closed meanwhile.
-            let _ = answer.send(ended.unwrap_or_else(|_| {
-                Err(format!("the call has not ended within {limit:?}").into())
-            }));
+            let _ = answer.send(AssertUnwindSafe(call).catch_unwind().await);
         });
-
         Call {
             result,
             task: task.abort_handle(),
@@ -143,29 +176,22 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
     /// in flight.
     fn forward_results(&mut self, context: &Context<'_>, left_max: usize) -> ProcessResult {
         while let Some(oldest) = self.in_flight.front() {
-            let waits = self.in_flight.len() > left_max;
-            let result = match &oldest.call {
-                Some(call) => match call.result(waits) {
-                    Some(result) => result.map(Some),
-                    None => break,
-                },
-                None => Ok(None),
+            let result = match oldest.result(Duration::ZERO) {
+                Some(result) => result,
+                None if self.in_flight.len() > left_max => oldest.await_result(context)?,
+                None => break,
             };
-            let Some(InFlight {
-                key,
-                timestamp,
-                headers,
-                source,
-                ..
-            }) = self.in_flight.pop_front()
-            else {
+            let Some(record) = self.in_flight.pop_front() else {
                 break;
             };
+            context.graph.calls_in_flight.update(|count| count - 1);
+            context.graph.calls_ended.update(|count| count + 1);
 
             // An error, also of a sink below, is about this record and not about the one in process.
-            let in_process = context.graph.source.replace(source);
-            let context = context.at(timestamp, &headers);
-            let flow = Flow::nothing(timestamp, &headers).with_key(key.as_ref());
+            let in_process = context.graph.source.replace(record.source);
+            let context = context.at(record.timestamp, &record.headers);
+            let flow =
+                Flow::nothing(record.timestamp, &record.headers).with_key(record.key.as_ref());
             let forwarded = result
                 .map_err(ProcessError::from_boxed)
                 .and_then(|value| context.forward(flow.with_value(value.as_ref())));
@@ -173,38 +199,31 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
             context.graph.source.replace(in_process);
         }
 
-        let is_full = self.in_flight.len() >= self.limits.in_flight_max;
+        let is_full = self.in_flight.len() >= self.in_flight_max;
         let was_full = std::mem::replace(&mut self.is_full, is_full);
         context
             .graph
             .full_operators
             .update(|count| count + usize::from(is_full) - usize::from(was_full));
-
-        if !self.in_flight.is_empty() {
-            self.polling.get_or_insert_with(|| {
-                context.schedule(CALL_POLL_INTERVAL_MS, PunctuationType::WallClockTime)
-            });
-        } else if let Some(polling) = self.polling.take() {
-            context.graph.punctuations.borrow_mut().cancel(polling);
-        }
         Ok(())
     }
 }
 
 impl<K: Clone + 'static, V: 'static, R: Send + 'static> Node for AsyncMap<K, V, R> {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
-        let allowed = CallOverlap::of(context.graph, context.node);
-        context
-            .graph
-            .call_overlap
-            .update(|overlap| overlap.max(allowed));
+        let graph = context.graph;
+        let allowed = CallOverlap::of(graph, context.node);
+        graph.call_overlap.update(|overlap| overlap.max(allowed));
+        graph.note_calls(context.node, self.in_flight_max);
         runtime().map(drop).map_err(ProcessError::from_boxed)
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
         let runtime = runtime().map_err(ProcessError::from_boxed)?;
-        // A full task gets no input, so this waits only if one input record has caused several.
-        self.forward_results(context, self.limits.in_flight_max - 1)?;
+        // A full task gets no input, and its caches and windows pause. So this waits only for a burst
+        // that cannot pause, such as that of `flat_map`.
+        self.forward_results(context, self.in_flight_max - 1)?;
+
         self.in_flight.push_back(InFlight {
             key: flow.key::<K>().cloned(),
             timestamp: flow.timestamp,
@@ -214,15 +233,20 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> Node for AsyncMap<K, V, 
                 .value::<V>()
                 .map(|value| self.call(runtime, flow.key(), value)),
         });
+        context.graph.calls_in_flight.update(|count| count + 1);
         self.forward_results(context, usize::MAX)
     }
 
-    fn punctuate(&mut self, context: &Context<'_>, _: u64, _: i64) -> ProcessResult {
+    fn passes(&self, _: &Context<'_>, time: i64) -> i64 {
+        let timestamps = self.in_flight.iter().map(|record| record.timestamp);
+        timestamps.fold(time, i64::min)
+    }
+
+    fn collect(&mut self, context: &Context<'_>) -> ProcessResult {
         self.forward_results(context, usize::MAX)
     }
 
-    fn finish(&mut self, context: &Context<'_>) -> ProcessResult<bool> {
-        let had_calls = !self.in_flight.is_empty();
-        self.forward_results(context, 0).map(|()| had_calls)
+    fn finish(&mut self, context: &Context<'_>) -> ProcessResult {
+        self.forward_results(context, 0)
     }
 }

@@ -1,64 +1,144 @@
-//! When operators look for closed windows: not with each record, but at most once in an interval of
-//! wall-clock time, and always before the store forgets some. Java's operators lack the latter, and
-//! lose final results when stream time passes the retention between two looks.
+//! Sends the final results of windows that have closed.
+//!
+//! Operators do not look for them with each record, but at most once in an interval of wall-clock
+//! time, and always before the store forgets some. Java's operators lack the latter, and lose final
+//! results when stream time passes the retention between two looks.
 
-use crate::task::Context;
+use std::vec::IntoIter;
+
+use crate::error::ProcessResult;
 use crate::task::state::StoreSlot;
+use crate::task::{Context, NO_TIME, Unfinished};
 
-/// An operator's own stream time, and when it next looks for final results.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Closing {
+/// An operator's own stream time, and how far it is with its final results. `T` is a row of its store.
+pub(crate) struct Closing<T> {
     observed: i64,
     next_look: i64,
+    /// The rows that a pause has left, and the place where it came.
+    unsent: Option<(IntoIter<T>, Unfinished)>,
 }
 
-impl Default for Closing {
+/// The times between which windows have closed.
+#[derive(Clone, Copy)]
+pub(crate) struct ClosedSpan {
+    /// The close time up to which all results are sent; `None` before the first.
+    pub sent_until: Option<i64>,
+    pub close_time: i64,
+}
+
+impl<T> Default for Closing<T> {
     fn default() -> Self {
         Self {
-            observed: -1,
+            observed: NO_TIME,
             next_look: 0,
+            unsent: None,
         }
     }
 }
 
-impl Closing {
-    /// Notes a record's time; returns the highest one.
+impl<T> Closing<T> {
+    /// Notes a record's time; returns the time by which windows close.
     ///
     /// For final results, the times in a restored store count too. A late or repeated record would
     /// otherwise not find its window past the retention, and replace the result with its own part.
-    pub(crate) fn observe(&mut self, timestamp: i64, store: &StoreSlot) -> i64 {
+    pub(crate) fn observe(
+        &mut self,
+        context: &Context<'_>,
+        timestamp: i64,
+        store: &StoreSlot,
+    ) -> i64 {
         let stored = store.latest_time().filter(|_| store.spec.emits_closed);
-        self.observed = self.observed.max(timestamp).max(stored.unwrap_or(-1));
-        self.observed
+        self.observed = self.observed.max(timestamp).max(stored.unwrap_or(NO_TIME));
+        context.closing_time(self.observed)
     }
 
-    /// Returns whether the interval has passed. If so, the next one begins.
+    /// Returns whether the operator should look for closed windows. If so, the next interval begins.
     pub(crate) fn is_due(&mut self, context: &Context<'_>) -> bool {
         let now = context.graph.wall_clock.get();
         let is_due = now >= self.next_look;
         if is_due {
             self.next_look = now + context.graph.config.emit_interval_windows_ms();
         }
-        is_due
+        is_due || self.unsent.is_some()
     }
 
-    /// Returns `None` if windows are already sent up to `close_time` or later. Otherwise returns
-    /// the time up to which they are sent, which is `None` before the first emission.
-    pub(crate) fn begin(
+    /// Sends the windows that have closed since the last time, until the task is congested.
+    ///
+    /// `find` returns them in an order that a restart does not change; `None` if the span is too short
+    /// to count.
+    pub(crate) fn emit(
+        &mut self,
         context: &Context<'_>,
-        store: &str,
+        store: &StoreSlot,
         close_time: i64,
-    ) -> Option<Option<i64>> {
-        let sent = context.graph.emitted.borrow().get(store).copied();
-        sent.is_none_or(|sent| sent < close_time).then_some(sent)
-    }
+        find: impl Fn(ClosedSpan) -> ProcessResult<Option<Vec<T>>>,
+        send: impl Fn(&T) -> ProcessResult,
+    ) -> ProcessResult {
+        loop {
+            // An earlier owner of the task may have paused. Its span comes first.
+            let paused = context.take_unfinished(store);
+            let unsent = match self.unsent.take() {
+                Some(unsent) => Some(unsent),
+                None => begin(context, store, paused, close_time, &find)?,
+            };
+            let Some((mut rows, mut place)) = unsent else {
+                return Ok(());
+            };
 
-    /// Notes that the store's windows are sent up to `close_time`.
-    pub(crate) fn done(context: &Context<'_>, store: &str, close_time: i64) {
-        context
-            .graph
-            .emitted
-            .borrow_mut()
-            .insert(store.to_owned(), close_time);
+            let mut result = Ok(());
+            while result.is_ok()
+                && !context.graph.is_congested()
+                && let Some(row) = rows.next()
+            {
+                place.sent += 1;
+                result = send(&row);
+            }
+
+            if rows.len() > 0 {
+                store.keep_unsent(Some(sent_until(context, store).unwrap_or(NO_TIME)));
+                context.pause(store, place);
+                self.unsent = Some((rows, place));
+                return result;
+            }
+
+            store.keep_unsent(None);
+            let mut emitted = context.graph.emitted.borrow_mut();
+            emitted.insert(store.stored_name.clone(), place.time);
+            result?;
+        }
     }
+}
+
+/// Returns the close time up to which all of a store's results are sent.
+pub(crate) fn sent_until(context: &Context<'_>, store: &StoreSlot) -> Option<i64> {
+    let emitted = context.graph.emitted.borrow();
+    emitted.get(&store.stored_name).copied()
+}
+
+/// Finds the rows to send; `None` if no window has closed.
+fn begin<T>(
+    context: &Context<'_>,
+    store: &StoreSlot,
+    paused: Option<Unfinished>,
+    close_time: i64,
+    find: impl Fn(ClosedSpan) -> ProcessResult<Option<Vec<T>>>,
+) -> ProcessResult<Option<(IntoIter<T>, Unfinished)>> {
+    let sent_until = sent_until(context, store);
+    let fresh = Unfinished {
+        time: close_time,
+        sent: 0,
+    };
+    let is_unsent = |place: &Unfinished| sent_until < Some(place.time);
+    let Some(place) = paused.into_iter().chain([fresh]).find(is_unsent) else {
+        return Ok(None);
+    };
+
+    let rows = find(ClosedSpan {
+        sent_until,
+        close_time: place.time,
+    })?;
+    Ok(rows.map(|mut rows| {
+        rows.drain(..place.sent.min(rows.len()));
+        (rows.into_iter(), place)
+    }))
 }

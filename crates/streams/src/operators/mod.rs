@@ -33,7 +33,7 @@ pub(crate) use self::regroup::{
 pub(crate) use self::self_join::SelfJoin;
 pub(crate) use self::sessions::{Merger, SessionAggregate, SessionView};
 pub(crate) use self::sliding::SlidingAggregate;
-pub(crate) use self::stream_join::{JoinSide, JoinWindow, StreamJoin, StreamJoiner};
+pub(crate) use self::stream_join::{JoinSide, JoinWindow, Lateness, StreamJoin, StreamJoiner};
 pub(crate) use self::stream_table_join::{
     BufferedJoin, MappedKey, OwnKey, StreamTableFn, StreamTableJoin, TableKey, TableLookup,
 };

@@ -77,7 +77,8 @@ impl<K: 'static, V: 'static, U: 'static, R: 'static> Node for SelfJoin<K, V, U, 
         }
 
         // The record meets itself once, at its place in the order of time.
-        let mut meets_itself = time > self.stream_time - self.windows.retention_ms() + 1;
+        let mut meets_itself =
+            time > context.closing_time(self.stream_time) - self.windows.retention_ms() + 1;
         for found in window::fetch(slot, &key, times(after_ms, before_ms), false)? {
             if found.start > time && meets_itself {
                 meets_itself = false;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::aggregate::Fold;
-use super::closing::Closing;
+use super::closing::{ClosedSpan, Closing, sent_until};
 use super::view::{Getter, TableView, Value};
 use crate::error::{ProcessResult, SerdeError};
 use crate::operators::Switch;
@@ -14,7 +14,7 @@ use crate::record::Headers;
 use crate::serde::{SharedSerde, to_bytes};
 use crate::task::state::session::{self, Found};
 use crate::task::state::{FlushListener, StoreSlot, serdes};
-use crate::task::{Context, Flow, Node};
+use crate::task::{Context, Flow, NO_TIME, Node};
 use crate::windows::{EmitStrategy, SessionWindows, Window, Windowed};
 
 /// Typed access to a session store.
@@ -128,7 +128,7 @@ pub(crate) struct SessionAggregate<K, V, A, F> {
     merge: Merger<K, A>,
     emit: EmitStrategy,
     sends_old: Switch,
-    closing: Closing,
+    closing: Closing<Found>,
     rows: Option<Rc<Rows<K, A>>>,
     takes: PhantomData<fn(V)>,
 }
@@ -191,7 +191,9 @@ where
         }
 
         if merged.end < close_time {
-            context.drop_record("its session is closed");
+            if !context.forward_late(flow)? {
+                context.drop_record("its session is closed");
+            }
             return Ok(());
         }
 
@@ -219,36 +221,36 @@ where
         )
     }
 
+    /// Notes a record's time. Returns the time before which a session must end to be closed.
+    fn close_time(&mut self, context: &Context<'_>, timestamp: i64, rows: &Rows<K, A>) -> i64 {
+        let time = self.closing.observe(context, timestamp, &rows.slot);
+        time - self.windows.grace_ms - self.windows.gap_ms
+    }
+
     fn emit_closed(
-        &self,
+        &mut self,
         context: &Context<'_>,
         flow: Flow<'_>,
         rows: &Rows<K, A>,
         close_time: i64,
     ) -> ProcessResult {
-        let Some(last) = Closing::begin(context, &self.store, close_time) else {
-            return Ok(());
+        let find = |span: ClosedSpan| {
+            let from = span.sent_until.unwrap_or(0).max(0);
+            let to = span.close_time - 1;
+            Ok((from <= to)
+                .then(|| session::closed(&rows.slot, (from, to)))
+                .transpose()?)
         };
-        let from = last.unwrap_or(0).max(0);
-        let to = close_time - 1;
-        if to < from {
-            return Ok(());
-        }
-
-        for found in session::closed(&rows.slot, (from, to))? {
+        let send = |found: &Found| {
             let windowed = Windowed {
                 key: rows.key.deserialize(&found.key)?,
                 window: found.window,
             };
-            rows.send(
-                context,
-                flow,
-                &windowed,
-                (Some(&rows.decode(&found.row)?), None),
-            )?;
-        }
-        Closing::done(context, &self.store, close_time);
-        Ok(())
+            let value = rows.decode(&found.row)?;
+            rows.send(context, flow, &windowed, (Some(&value), None))
+        };
+        self.closing
+            .emit(context, &rows.slot, close_time, find, send)
     }
 }
 
@@ -279,9 +281,7 @@ where
             return Ok(());
         };
 
-        let close_time = self.closing.observe(flow.timestamp, &rows.slot)
-            - self.windows.grace_ms
-            - self.windows.gap_ms;
+        let close_time = self.close_time(context, flow.timestamp, &rows);
         let emits_closed = self.emit == EmitStrategy::OnWindowClose;
         if emits_closed && rows.slot.forgets_at(flow.timestamp) {
             self.emit_closed(context, flow, &rows, close_time)?;
@@ -291,6 +291,30 @@ where
             self.emit_closed(context, flow, &rows, close_time)?;
         }
         Ok(())
+    }
+
+    fn emit_due(&mut self, context: &Context<'_>) -> ProcessResult {
+        if self.emit != EmitStrategy::OnWindowClose || !self.closing.is_due(context) {
+            return Ok(());
+        }
+        let Some(rows) = self.rows.clone() else {
+            return Ok(());
+        };
+
+        let close_time = self.close_time(context, NO_TIME, &rows);
+        let flow = Flow::nothing(close_time, Headers::NONE);
+        self.emit_closed(context, flow, &rows, close_time)
+    }
+
+    /// A result has its session's end as its timestamp. That is also true of the deletion of a session
+    /// which a later record has merged into another.
+    fn passes(&self, context: &Context<'_>, time: i64) -> i64 {
+        match (self.emit, &self.rows) {
+            (EmitStrategy::OnWindowClose, Some(rows)) => {
+                time.min(sent_until(context, &rows.slot).unwrap_or(NO_TIME))
+            }
+            _ => time.saturating_sub(self.windows.gap_ms),
+        }
     }
 }
 

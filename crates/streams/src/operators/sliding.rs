@@ -9,13 +9,14 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::aggregate::Fold;
-use super::closing::Closing;
+use super::closing::{ClosedSpan, Closing, sent_until};
 use super::view::Value;
 use super::window_output::WindowOutput;
 use crate::error::ProcessResult;
 use crate::operators::Switch;
-use crate::task::state::window;
-use crate::task::{Context, Flow, Node};
+use crate::record::Headers;
+use crate::task::state::window::{self, Found};
+use crate::task::{Context, Flow, NO_TIME, Node};
 use crate::windows::{EmitStrategy, SlidingWindows};
 
 pub(crate) struct SlidingAggregate<K, V, A, F> {
@@ -24,7 +25,7 @@ pub(crate) struct SlidingAggregate<K, V, A, F> {
     pub fold: Arc<F>,
     pub emit: EmitStrategy,
     pub sends_old: Switch,
-    pub closing: Closing,
+    pub closing: Closing<Found>,
     pub output: Option<WindowOutput<K, A>>,
     pub takes: PhantomData<fn(V)>,
 }
@@ -250,11 +251,15 @@ where
         key: &K,
         output: &WindowOutput<K, A>,
     ) -> ProcessResult {
-        let close_time =
-            self.closing.observe(flow.timestamp, &output.rows.slot) - self.windows.grace_ms;
+        let close_time = self
+            .closing
+            .observe(context, flow.timestamp, &output.rows.slot)
+            - self.windows.grace_ms;
         let difference_ms = self.windows.difference_ms;
         if flow.timestamp.saturating_add(difference_ms) < close_time {
-            context.drop_record("its window is closed");
+            if !context.forward_late(flow)? {
+                context.drop_record("its window is closed");
+            }
             return Ok(());
         }
 
@@ -295,26 +300,25 @@ where
     }
 
     fn emit_closed(
-        &self,
+        &mut self,
         context: &Context<'_>,
         flow: Flow<'_>,
         output: &WindowOutput<K, A>,
         close_time: i64,
     ) -> ProcessResult {
-        let Some(last) = Closing::begin(context, &self.store, close_time) else {
-            return Ok(());
+        let store = &*output.rows.slot;
+        let difference_ms = self.windows.difference_ms;
+        let find = |span: ClosedSpan| {
+            let to = span.close_time - difference_ms - 1;
+            let from = span
+                .sent_until
+                .map_or(0, |last| (last - difference_ms).max(0));
+            Ok((to >= 0)
+                .then(|| window::closed(store, (from, to)))
+                .transpose()?)
         };
-        let to = close_time - self.windows.difference_ms - 1;
-        if to < 0 {
-            return Ok(());
-        }
-
-        let from = last.map_or(0, |last| (last - self.windows.difference_ms).max(0));
-        for found in window::closed(&output.rows.slot, (from, to))? {
-            output.forward_final(context, flow, &found)?;
-        }
-        Closing::done(context, &self.store, close_time);
-        Ok(())
+        let send = |found: &Found| output.forward_final(context, flow, found);
+        self.closing.emit(context, store, close_time, find, send)
     }
 }
 
@@ -348,5 +352,29 @@ where
         let result = self.process_record(context, flow, key, &output);
         self.output = Some(output);
         result
+    }
+
+    fn emit_due(&mut self, context: &Context<'_>) -> ProcessResult {
+        if self.emit != EmitStrategy::OnWindowClose || !self.closing.is_due(context) {
+            return Ok(());
+        }
+        let Some(output) = self.output.take() else {
+            return Ok(());
+        };
+
+        let time = self.closing.observe(context, NO_TIME, &output.rows.slot);
+        let flow = Flow::nothing(time, Headers::NONE);
+        let result = self.emit_closed(context, flow, &output, time - self.windows.grace_ms);
+        self.output = Some(output);
+        result
+    }
+
+    /// Time stays at the start of the oldest window whose final result is not sent.
+    fn passes(&self, context: &Context<'_>, time: i64) -> i64 {
+        let (EmitStrategy::OnWindowClose, Some(output)) = (self.emit, &self.output) else {
+            return time;
+        };
+        let sent_until = sent_until(context, &output.rows.slot).unwrap_or(NO_TIME);
+        time.min(sent_until.saturating_sub(self.windows.difference_ms))
     }
 }

@@ -10,21 +10,50 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::error::{OperatorError, ProcessResult};
+use crate::limits::OUTPUTS_PER_RUN;
+use crate::record::Headers;
 use crate::serde::{SharedSerde, read_list, to_bytes};
 use crate::task::state::window::{self, Found};
 use crate::task::state::{Contents, Row, StoreSlot, append, serdes};
-use crate::task::{Context, Flow, JoinClock, Node};
+use crate::task::{Context, Flow, JoinClock, Node, Unfinished};
 use crate::windows::JoinWindows;
 
 /// Keeps a side's records, after the join has seen them.
 pub(crate) struct JoinWindow<K, V> {
     store: String,
+    lateness: Lateness,
     slot: Option<(Rc<StoreSlot>, SharedSerde<K>, SharedSerde<V>)>,
 }
 
+/// When a record of one side is too late for its join.
+#[derive(Clone)]
+pub(crate) struct Lateness {
+    /// Name of the join, under which both sides find their clock.
+    pub join: String,
+    /// For how long after its own time a record can find partners, with the grace period.
+    pub open_ms: i64,
+}
+
 impl<K, V> JoinWindow<K, V> {
-    pub(crate) fn new(store: String) -> Self {
-        Self { store, slot: None }
+    pub(crate) fn new(store: String, lateness: Lateness) -> Self {
+        Self {
+            store,
+            lateness,
+            slot: None,
+        }
+    }
+
+    /// Returns whether the record has gone to the stream of late records.
+    fn diverts(&self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult<bool> {
+        let graph = context.graph;
+        if graph.nodes[context.node].late_child.is_none() {
+            return Ok(false);
+        }
+
+        let clock = graph.join_clocks.borrow().get(&self.lateness.join).cloned();
+        let observed = clock.map_or(flow.timestamp, |clock| clock.stream_time.get());
+        let closes = flow.timestamp.saturating_add(self.lateness.open_ms);
+        Ok(closes < context.closing_time(observed) && context.forward_late(flow)?)
     }
 }
 
@@ -37,6 +66,10 @@ impl<K: 'static, V: 'static> Node for JoinWindow<K, V> {
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
+        if self.diverts(context, flow)? {
+            return Ok(());
+        }
+
         context.forward(flow)?;
         let (Some(key), Some((slot, key_serde, value_serde))) = (flow.key::<K>(), &self.slot)
         else {
@@ -121,6 +154,15 @@ impl<K, T, U, R> StreamJoin<K, T, U, R> {
     }
 }
 
+/// How much of the waiting records a search looks at.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Search {
+    /// As much as Kafka does when a record has come, which decides when the next record searches.
+    ForRecord,
+    /// Only the closed ones, and at most those of one step.
+    ForTick,
+}
+
 /// Key of a waiting record: time, side, key.
 fn waiting_key(time: i64, is_left: bool, key: &[u8]) -> Vec<u8> {
     [
@@ -165,7 +207,8 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         context.forward(flow.with_key(key).with_value(joined.as_ref()))
     }
 
-    /// Forwards the records that have waited for a partner until their window closed.
+    /// Forwards the records that have waited for a partner until their window closed, if it is time to
+    /// look for them.
     fn emit_closed(
         &self,
         context: &Context<'_>,
@@ -179,17 +222,41 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         // The sum wraps if no record waits. The store is then searched too, and the next search is
         // an interval later.
         let closes = clock.min_time.get().wrapping_add(after).wrapping_add(grace);
-        let now = context.graph.wall_clock.get();
-        if closes >= clock.stream_time.get() || now < clock.next_look.get() {
+        let time = context.closing_time(clock.stream_time.get());
+        if closes >= time || context.graph.wall_clock.get() < clock.next_look.get() {
             return Ok(());
         }
+        self.sweep(context, flow, open, slot, Search::ForRecord)
+    }
+
+    /// Forwards and deletes the waiting records whose windows are closed, until the task is congested.
+    fn sweep(
+        &self,
+        context: &Context<'_>,
+        flow: Flow<'_>,
+        open: &Open<K, U>,
+        slot: &StoreSlot,
+        search: Search,
+    ) -> ProcessResult {
+        let graph = context.graph;
+        let clock = &open.clock;
+        let time = context.closing_time(clock.stream_time.get());
         clock
             .next_look
-            .set(now + context.graph.config.emit_interval_joins_ms());
+            .set(graph.wall_clock.get() + graph.config.emit_interval_joins_ms());
 
+        let closed = self.closed(clock, slot, time, search)?;
+        let mut is_complete = search == Search::ForRecord || closed.len() < OUTPUTS_PER_RUN;
+        // Kafka deletes each record only after it has forwarded the next one.
         let mut last: Option<Vec<u8>> = None;
-        for (waiting, row) in self.closed(clock, slot)? {
-            self.forward_waiting(context, flow, open, &waiting, &row)?;
+        for (waiting, row) in closed {
+            if graph.is_congested() {
+                is_complete = false;
+                break;
+            }
+            // A record that the error handler skips is deleted too, or each sweep would fail on it.
+            self.forward_waiting(context, flow, open, &waiting, &row)
+                .or_else(|error| context.handle_error(flow, error))?;
             if let Some(last) = last.replace(waiting) {
                 slot.write(context, &last, None)?;
             }
@@ -197,17 +264,32 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         if let Some(last) = last {
             slot.write(context, &last, None)?;
         }
+
+        if is_complete {
+            clock.swept_time.set(time);
+        } else {
+            context.pause(slot, Unfinished { time, sent: 0 });
+        }
         Ok(())
     }
 
-    /// Returns the waiting records whose windows are closed, the oldest first.
-    fn closed(&self, clock: &JoinClock, slot: &StoreSlot) -> Result<Vec<Row>, OperatorError> {
+    /// Returns the waiting records whose windows this time has closed, the oldest first.
+    fn closed(
+        &self,
+        clock: &JoinClock,
+        slot: &StoreSlot,
+        stream_time: i64,
+        search: Search,
+    ) -> Result<Vec<Row>, OperatorError> {
         let JoinWindows {
             before_ms,
             after_ms,
             grace_ms,
             ..
         } = self.side.windows;
+        let is_closed = |time: i64, reach: i64| {
+            time.saturating_add(reach).saturating_add(grace_ms) < stream_time
+        };
         let mut left_is_open = false;
         let mut right_is_open = false;
         let mut closed = Vec::new();
@@ -218,11 +300,13 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
                 return true;
             };
             clock.min_time.set(time);
-            if left_is_open && right_is_open {
+            let has_all =
+                closed.len() >= OUTPUTS_PER_RUN || !is_closed(time, before_ms.min(after_ms));
+            if (left_is_open && right_is_open) || (search == Search::ForTick && has_all) {
                 return false;
             }
-            let after = if is_left { after_ms } else { before_ms };
-            if time.saturating_add(after).saturating_add(grace_ms) < clock.stream_time.get() {
+
+            if is_closed(time, if is_left { after_ms } else { before_ms }) {
                 closed.push((key.to_vec(), row.to_vec()));
             } else if is_left {
                 left_is_open = true;
@@ -294,7 +378,8 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         (key, to): (&[u8], i64),
     ) -> ProcessResult {
         // Kafka leaves the grace period out here, and gives a late record a null although its partner still comes.
-        let is_open = to.saturating_add(self.side.windows.grace_ms) >= open.clock.stream_time.get();
+        let time = context.closing_time(open.clock.stream_time.get());
+        let is_open = to.saturating_add(self.side.windows.grace_ms) >= time;
         let slot = open.waiting.as_ref().filter(|_| is_open);
         let (Some(slot), Some(value)) = (slot, flow.value::<T>()) else {
             return self.forward_joined(context, flow, flow.key(), (flow.value(), None));
@@ -381,5 +466,46 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
             self.keep_waiting(context, flow, open, (&key, to))?;
         }
         Ok(())
+    }
+
+    /// The left side sweeps for both.
+    fn emit_due(&mut self, context: &Context<'_>) -> ProcessResult {
+        let Some(open) = self.open.as_ref().filter(|_| self.side.is_left) else {
+            return Ok(());
+        };
+        let Some(slot) = &open.waiting else {
+            return Ok(());
+        };
+
+        // After a restart, the record that has caused the burst does not come again.
+        let clock = &open.clock;
+        let paused = context.take_unfinished(slot);
+        if let Some(paused) = paused {
+            clock.stream_time.update(|time| time.max(paused.time));
+        }
+
+        let time = context.closing_time(clock.stream_time.get());
+        let is_due = time > clock.swept_time.get()
+            && context.graph.wall_clock.get() >= clock.next_look.get();
+        if paused.is_none() && !is_due {
+            return Ok(());
+        }
+        let flow = Flow::nothing(time, Headers::NONE);
+        self.sweep(context, flow, open, slot, Search::ForTick)
+    }
+
+    /// A record without a partner leaves with its own timestamp.
+    fn passes(&self, _: &Context<'_>, time: i64) -> i64 {
+        let Some(open) = self.open.as_ref().filter(|open| open.waiting.is_some()) else {
+            return time;
+        };
+        let windows = self.side.windows;
+        let wait_ms = windows.before_ms.max(windows.after_ms);
+        let swept_time = open.clock.swept_time.get();
+        time.min(
+            swept_time
+                .saturating_sub(wait_ms)
+                .saturating_sub(windows.grace_ms),
+        )
     }
 }

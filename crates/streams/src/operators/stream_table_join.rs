@@ -8,7 +8,7 @@ use super::view::Getter;
 use crate::error::{OperatorError, ProcessResult};
 use crate::serde::{SharedSerde, to_bytes};
 use crate::task::state::{Buffered, Contents, Parts, StoreSlot, serdes};
-use crate::task::{Context, Flow, Node};
+use crate::task::{Context, Flow, NO_TIME, Node};
 
 /// Finds the table's key for a record.
 pub(crate) trait TableKey<K, V, T>: Send + Sync + 'static {
@@ -188,23 +188,28 @@ where
         let Some((_, key_serde, value_serde)) = &self.slot else {
             return Ok(());
         };
-        while let Some((row_key, key, record)) = due(slot, self.grace_ms) {
-            let key = key_serde.deserialize(&key)?;
-            let value = record
-                .new
-                .as_deref()
-                .map(|value| value_serde.deserialize(value))
-                .transpose()?;
+        while let Some((row_key, key, record)) = due(context, slot, self.grace_ms) {
+            // The buffer alone tells what is due, so nothing has to be noted for a restart.
+            if context.graph.is_congested() {
+                context.graph.has_paused.set(true);
+                break;
+            }
 
             let before = context.graph.source.replace(record.source);
             let context = context.at(record.timestamp, &record.headers);
             let flow = Flow::nothing(record.timestamp, &record.headers);
-            let result = self.join.join(
-                &context,
-                flow.with_key(Some(&key)).with_value(value.as_ref()),
-            );
+            let join = || {
+                let key = key_serde.deserialize(&key)?;
+                let value = record.new.as_deref();
+                let value = value
+                    .map(|value| value_serde.deserialize(value))
+                    .transpose()?;
+                let flow = flow.with_key(Some(&key)).with_value(value.as_ref());
+                self.join.join(&context, flow)
+            };
+            // An error is this record's. If the handler skips it, it leaves the buffer all the same.
+            join().or_else(|error| context.handle_error(flow, error))?;
             context.graph.source.replace(before);
-            result?;
 
             if let Contents::Joins(buffer) = &mut *slot.contents.borrow_mut() {
                 buffer.remove(context.graph, slot.changelog.as_ref(), &row_key);
@@ -214,9 +219,16 @@ where
     }
 }
 
-fn due(slot: &StoreSlot, grace_ms: i64) -> Option<(Vec<u8>, Vec<u8>, Buffered)> {
+fn due(
+    context: &Context<'_>,
+    slot: &StoreSlot,
+    grace_ms: i64,
+) -> Option<(Vec<u8>, Vec<u8>, Buffered)> {
     match &*slot.contents.borrow() {
-        Contents::Joins(buffer) => buffer.due(grace_ms),
+        Contents::Joins(buffer) => {
+            let time = context.closing_time(buffer.observed().unwrap_or(NO_TIME));
+            buffer.due(time - grace_ms)
+        }
         _ => None,
     }
 }
@@ -268,5 +280,16 @@ where
         } else {
             self.join.join(context, flow)
         }
+    }
+
+    fn emit_due(&mut self, context: &Context<'_>) -> ProcessResult {
+        match &self.slot {
+            Some((slot, ..)) => self.join_due(context, slot),
+            None => Ok(()),
+        }
+    }
+
+    fn passes(&self, _: &Context<'_>, time: i64) -> i64 {
+        time.saturating_sub(self.grace_ms)
     }
 }

@@ -7,7 +7,7 @@ use super::view::{Getter, TableView, Value};
 use crate::error::{OperatorError, ProcessResult};
 use crate::serde::{SharedSerde, to_bytes};
 use crate::task::state::{Buffered, ChangeBuffer, Contents, Parts, StoreSlot, serdes};
-use crate::task::{Context, Flow, Node};
+use crate::task::{Context, Flow, Node, Unfinished};
 
 /// The time from which a key's wait counts: its record's, or its window's end.
 pub(crate) type BufferTime<K> = Arc<dyn Fn(&K, i64) -> i64 + Send + Sync>;
@@ -71,21 +71,30 @@ impl<K: 'static, V: 'static> Suppress<K, V> {
         .unwrap_or(false)
     }
 
-    fn is_due(&self, slot: &StoreSlot) -> bool {
-        let expired = self.stream_time.saturating_sub(self.settings.wait_ms);
-        with_buffer(slot, |buffer| buffer.min_time())
-            .flatten()
-            .is_some_and(|time| time <= expired)
+    /// Forwards the records whose wait is over, until the task is congested.
+    fn emit_expired(&self, context: &Context<'_>, slot: &StoreSlot) -> ProcessResult {
+        let time = context.closing_time(self.stream_time);
+        let expired = time.saturating_sub(self.settings.wait_ms);
+        let oldest = || with_buffer(slot, |buffer| buffer.min_time()).flatten();
+
+        while oldest().is_some_and(|oldest| oldest <= expired) {
+            // Records that only wait for their turn must not make the buffer overflow.
+            if context.graph.is_congested() && !self.is_full(slot) {
+                context.pause(slot, Unfinished { time, sent: 0 });
+                break;
+            }
+            self.emit_oldest(context, slot)?;
+        }
+        Ok(())
     }
 
     /// Forwards the oldest record as it was when it came, and takes it from the buffer.
     fn emit_oldest(&self, context: &Context<'_>, slot: &StoreSlot) -> ProcessResult {
         let first = with_buffer(slot, |buffer| buffer.first()).flatten();
-        if let Some((key, record)) = first {
-            self.forward(context, &key, record)?;
-        }
+        let forwarded = first.map_or(Ok(()), |(key, record)| self.forward(context, &key, record));
+        // A record that the error handler skips must not hold up all others.
         with_buffer(slot, ChangeBuffer::pop);
-        Ok(())
+        forwarded
     }
 
     fn forward(&self, context: &Context<'_>, key: &[u8], record: Buffered) -> ProcessResult {
@@ -146,9 +155,7 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
             buffer.put(time, key, Buffered::of(context, parts))
         });
 
-        while self.is_due(slot) {
-            self.emit_oldest(context, slot)?;
-        }
+        self.emit_expired(context, slot)?;
         while self.is_full(slot) {
             if !self.settings.emits_early {
                 let counts = with_buffer(slot, |buffer| (buffer.len(), buffer.weight));
@@ -164,6 +171,26 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
             self.emit_oldest(context, slot)?;
         }
         Ok(())
+    }
+
+    fn emit_due(&mut self, context: &Context<'_>) -> ProcessResult {
+        let Some((slot, ..)) = &self.slot else {
+            return Ok(());
+        };
+        // After a restart, the record that has caused the burst does not come again.
+        if let Some(paused) = context.take_unfinished(slot) {
+            self.stream_time = self.stream_time.max(paused.time);
+        }
+        self.emit_expired(context, slot)
+    }
+
+    /// Records leave with their own timestamps. That includes those that have yet to come within the
+    /// grace period.
+    fn passes(&self, _: &Context<'_>, time: i64) -> i64 {
+        let slot = self.slot.as_ref().map(|(slot, ..)| slot);
+        let oldest = slot.and_then(|slot| with_buffer(slot, ChangeBuffer::oldest_timestamp)?);
+        let expired = time.saturating_sub(self.settings.wait_ms);
+        expired.min(oldest.unwrap_or(i64::MAX))
     }
 }
 

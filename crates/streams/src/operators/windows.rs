@@ -4,12 +4,14 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::aggregate::Fold;
-use super::closing::Closing;
+use super::closing::{ClosedSpan, Closing, sent_until};
 use super::window_output::WindowOutput;
 use crate::error::ProcessResult;
 use crate::operators::Switch;
-use crate::task::state::window;
-use crate::task::{Context, Flow, Node};
+use crate::record::Headers;
+use crate::task::state::StoreSlot;
+use crate::task::state::window::{self, Found};
+use crate::task::{Context, Flow, NO_TIME, Node};
 use crate::windows::{EmitStrategy, TimeWindows, UnlimitedWindows, Window};
 
 /// Windows that depend on a record's timestamp alone.
@@ -46,6 +48,20 @@ impl FixedWindows {
             Self::Unlimited(_) => Vec::new(),
         }
     }
+
+    /// Returns the rows of the windows that have closed in a span; `None` if no window has.
+    fn closed(self, store: &StoreSlot, span: ClosedSpan) -> ProcessResult<Option<Vec<Found>>> {
+        let size = self.size_ms();
+        let to = span.close_time - size;
+        let from = span.sent_until.map_or(0, |last| (last - size).max(0) + 1);
+        // If both times lie in the same windows, no further window has closed.
+        if to < 0
+            || (span.sent_until.is_some() && self.windows_for(to) == self.windows_for(from - 1))
+        {
+            return Ok(None);
+        }
+        Ok(Some(window::closed(store, (from, to))?))
+    }
 }
 
 pub(crate) struct WindowAggregate<K, V, A, F> {
@@ -54,7 +70,7 @@ pub(crate) struct WindowAggregate<K, V, A, F> {
     pub fold: Arc<F>,
     pub emit: EmitStrategy,
     pub sends_old: Switch,
-    pub closing: Closing,
+    pub closing: Closing<Found>,
     pub output: Option<WindowOutput<K, A>>,
     pub takes: PhantomData<fn(V)>,
 }
@@ -93,31 +109,56 @@ where
 
     /// Forwards the results of windows that have closed since the last time.
     fn emit_closed(
-        &self,
+        &mut self,
         context: &Context<'_>,
         flow: Flow<'_>,
         output: &WindowOutput<K, A>,
         close_time: i64,
     ) -> ProcessResult {
-        let size = self.windows.size_ms();
-        let Some(last) = Closing::begin(context, &self.store, close_time) else {
-            return Ok(());
-        };
+        let store = &*output.rows.slot;
+        self.closing.emit(
+            context,
+            store,
+            close_time,
+            |span| self.windows.closed(store, span),
+            |found| output.forward_final(context, flow, found),
+        )
+    }
 
-        let to = close_time - size;
-        let from = last.map_or(0, |last| (last - size).max(0) + 1);
-        if to < 0 {
-            return Ok(());
-        }
-        // Both times lie in the same windows, so no further window has closed.
-        if last.is_some() && self.windows.windows_for(to) == self.windows.windows_for(from - 1) {
+    fn process_record(
+        &mut self,
+        context: &Context<'_>,
+        flow: Flow<'_>,
+        key: &K,
+        output: &WindowOutput<K, A>,
+    ) -> ProcessResult {
+        let store = &*output.rows.slot;
+        let close_time =
+            self.closing.observe(context, flow.timestamp, store) - self.windows.grace_ms();
+        let key_bytes = output.rows.key_bytes(key)?;
+
+        let windows = self.windows.windows_for(flow.timestamp);
+        let newest = windows.last();
+        if newest.is_some_and(|newest| newest.end <= close_time) && context.forward_late(flow)? {
             return Ok(());
         }
 
-        for found in window::closed(&output.rows.slot, (from, to))? {
-            output.forward_final(context, flow, &found)?;
+        let emits_closed = self.emit == EmitStrategy::OnWindowClose;
+        if emits_closed && newest.is_some_and(|newest| store.forgets_at(newest.start)) {
+            self.emit_closed(context, flow, output, close_time)?;
         }
-        Closing::done(context, &self.store, close_time);
+
+        for window in windows {
+            if window.end <= close_time {
+                context.drop_record("its window is closed");
+            } else {
+                self.update(context, flow, output, (key, &key_bytes, window))?;
+            }
+        }
+
+        if emits_closed && self.closing.is_due(context) {
+            self.emit_closed(context, flow, output, close_time)?;
+        }
         Ok(())
     }
 }
@@ -149,35 +190,34 @@ where
             return Ok(());
         };
 
-        let close_time =
-            self.closing.observe(flow.timestamp, &output.rows.slot) - self.windows.grace_ms();
-
-        // An error is kept in `result`, because `output` must be put back in any case.
-        let (key_bytes, mut result): (Vec<u8>, ProcessResult) = match output.rows.key_bytes(key) {
-            Ok(bytes) => (bytes, Ok(())),
-            Err(error) => (Vec::new(), Err(error.into())),
-        };
-
-        let emits_closed = self.emit == EmitStrategy::OnWindowClose;
-        let windows = self.windows.windows_for(flow.timestamp);
-        let forgets = |newest: &Window| output.rows.slot.forgets_at(newest.start);
-        if result.is_ok() && emits_closed && windows.last().is_some_and(forgets) {
-            result = self.emit_closed(context, flow, &output, close_time);
-        }
-
-        for window in windows {
-            if window.end <= close_time {
-                context.drop_record("its window is closed");
-            } else if result.is_ok() {
-                result = self.update(context, flow, &output, (key, &key_bytes, window));
-            }
-        }
-
-        if result.is_ok() && emits_closed && self.closing.is_due(context) {
-            result = self.emit_closed(context, flow, &output, close_time);
-        }
-
+        let result = self.process_record(context, flow, key, &output);
         self.output = Some(output);
         result
+    }
+
+    fn emit_due(&mut self, context: &Context<'_>) -> ProcessResult {
+        if self.emit != EmitStrategy::OnWindowClose || !self.closing.is_due(context) {
+            return Ok(());
+        }
+        let Some(output) = self.output.take() else {
+            return Ok(());
+        };
+
+        let time = self.closing.observe(context, NO_TIME, &output.rows.slot);
+        let flow = Flow::nothing(time, Headers::NONE);
+        let result = self.emit_closed(context, flow, &output, time - self.windows.grace_ms());
+        self.output = Some(output);
+        result
+    }
+
+    /// A final result has the timestamp of a record in its window, so time stays at the start of the
+    /// oldest window that is not sent.
+    fn passes(&self, context: &Context<'_>, time: i64) -> i64 {
+        let (EmitStrategy::OnWindowClose, Some(output)) = (self.emit, &self.output) else {
+            return time;
+        };
+        let sent_until = sent_until(context, &output.rows.slot);
+        let oldest = sent_until.and_then(|sent| self.windows.windows_for(sent).first().copied());
+        time.min(oldest.map_or(NO_TIME, |oldest| oldest.start))
     }
 }

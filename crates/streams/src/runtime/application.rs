@@ -9,9 +9,11 @@ use klamm_client::StreamsEndpoint;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 use super::metrics::Report;
 use super::plan::{PartitionCounts, Plan};
+use super::stalls::StallKey;
 use super::state_dir::{StateDir, check_name};
 use super::thread::{Orders, Question};
 use super::{Environment, StreamsError};
@@ -19,6 +21,7 @@ use crate::config::StreamsConfig;
 use crate::error::TopologyError;
 use crate::limits::CLOSE_PATIENCE;
 use crate::serde::Uuid;
+use crate::task::Pulse;
 use crate::task::state::StoreBuilder;
 use crate::topology::Topology;
 
@@ -62,6 +65,8 @@ pub(super) struct Application {
     /// Whether the threads are to hand their tasks over.
     pub is_leaving: AtomicBool,
     pub state: watch::Sender<State>,
+    /// When each stall was last logged.
+    pub warned_stalls: Mutex<BTreeMap<StallKey, Instant>>,
     thread_count: AtomicUsize,
     board: Mutex<Board>,
 }
@@ -83,6 +88,8 @@ pub(super) struct ThreadLink {
     /// Takes the time that the thread has for closing; `None` once it was told to.
     pub stop: Option<oneshot::Sender<Duration>>,
     pub report: Report,
+    pub reported_at: Instant,
+    pub pulse: Arc<Pulse>,
 }
 
 impl Application {
@@ -127,6 +134,7 @@ impl Application {
             background: OnceLock::new(),
             is_paused: AtomicBool::new(false),
             state: watch::Sender::new(State::Rebalancing),
+            warned_stalls: Mutex::default(),
             thread_count: AtomicUsize::new(0),
             board: Mutex::default(),
         }))
@@ -222,10 +230,13 @@ impl Board {
             (1..=self.threads.len() + 1).find(|number| !self.threads.contains_key(number))?;
         let (questions, asked) = mpsc::unbounded_channel();
         let (stop, stopped) = oneshot::channel();
+        let pulse = Arc::<Pulse>::default();
         let link = ThreadLink {
             questions,
             stop: Some(stop),
             report: Report::default(),
+            reported_at: Instant::now(),
+            pulse: pulse.clone(),
         };
         self.threads.insert(number, link);
 
@@ -233,6 +244,7 @@ impl Board {
             number,
             questions: asked,
             stop: stopped,
+            pulse,
         })
     }
 
@@ -270,6 +282,10 @@ impl Board {
 impl ThreadLink {
     pub(super) fn stop(&mut self, patience: Duration) {
         if let Some(stop) = self.stop.take() {
+            // The time counts from now, also for a thread that is blocked and hears of it later.
+            if let Some(deadline) = Instant::now().checked_add(patience) {
+                self.pulse.deadline.get_or_init(|| deadline);
+            }
             // A thread that has just ended no longer listens.
             let _ = stop.send(patience);
         }

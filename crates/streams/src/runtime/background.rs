@@ -1,4 +1,5 @@
-//! The one thread beside the stream threads: it sends their heartbeats and serves `/metrics`.
+//! The one thread beside the stream threads: it sends their heartbeats, logs their stalls and
+//! serves `/metrics`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use tokio::runtime::Builder;
 
 use super::application::Application;
 use super::{State, StreamsError};
+use crate::limits::METRICS_INTERVAL;
 
 /// Starts the thread, which ends with the instance. Returns the address of the metrics.
 pub(super) fn start(application: &Arc<Application>) -> Result<Option<SocketAddr>, StreamsError> {
@@ -33,12 +35,21 @@ pub(super) fn start(application: &Arc<Application>) -> Result<Option<SocketAddr>
         runtime.spawn(serve(listener, application.clone()));
     }
 
+    runtime.spawn(watch(application.clone()));
+
     let application = application.clone();
     let thread = std::thread::Builder::new().name("StreamsHeartbeat".to_owned());
     thread
         .spawn(move || runtime.block_on(application.wait_for(State::has_ended)))
         .map_err(StreamsError::Thread)?;
     Ok(address)
+}
+
+async fn watch(application: Arc<Application>) {
+    loop {
+        tokio::time::sleep(METRICS_INTERVAL).await;
+        application.warn_of_stalls();
+    }
 }
 
 fn listen(address: &(String, u16)) -> std::io::Result<(std::net::TcpListener, SocketAddr)> {

@@ -13,8 +13,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::StreamsError;
-use super::active::raw_record;
 use super::application::Application;
+use super::input::raw_record;
 use crate::limits::{LOOKUP_WARNING_INTERVAL, RETRY_PAUSE_MAX};
 use crate::task::state::StoreSlot;
 use crate::task::{Task, TaskGraph, TaskId};

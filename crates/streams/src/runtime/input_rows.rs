@@ -6,7 +6,7 @@
 use klamm_client::TopicPartition;
 
 use super::StreamsError;
-use super::active::raw_record;
+use super::input::raw_record;
 use crate::config::StreamsConfig;
 use crate::error::{BoxError, RecordOrigin, TaskError};
 use crate::error_handler::{Decision, ErrorContext};
@@ -23,21 +23,24 @@ pub(super) struct InputRows<'r> {
 }
 
 impl InputRows<'_> {
-    pub(super) fn restore(&self, record: klamm_client::Record<'_>) -> Result<(), StreamsError> {
+    /// Returns the record as it was stored; `None` if it was skipped.
+    pub(super) fn restore(
+        &self,
+        record: klamm_client::Record<'_>,
+    ) -> Result<Option<RawRecord>, StreamsError> {
         let mut record = raw_record(self.partition, record);
         if let Err(error) = self.reader.rewrite(&mut record, &self.store.spec) {
-            return Ok(self.skip(&record, error.into())?);
+            self.skip(&record, error.into())?;
+            return Ok(None);
         }
 
         let Some(key) = &record.key else {
-            return Ok(());
+            return Ok(None);
         };
-        Ok(self.store.restore(
-            key,
-            record.value.as_deref(),
-            record.timestamp,
-            &record.headers,
-        )?)
+        let value = record.value.as_deref();
+        self.store
+            .restore(key, value, record.timestamp, &record.headers)?;
+        Ok(Some(record))
     }
 
     /// Skips an unreadable record if the deserialization handler does. Its dead letters were sent when the record

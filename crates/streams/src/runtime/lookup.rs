@@ -6,6 +6,7 @@
 //! every record that belongs to those offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use klamm_client::{
@@ -16,8 +17,8 @@ use klamm_client::{
 use super::StreamsError;
 use super::plan::{PartitionCounts, Plan};
 use crate::limits::TOMBSTONE_RETENTION_MS;
-use crate::task::TaskId;
 use crate::task::state::{RestoreSource, StoreSlot};
+use crate::task::{NO_TIME, NameHash, Progress, TaskId};
 
 /// Why a thread has a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +85,7 @@ impl Lookup {
                 .iter()
                 .filter(|input| part.restored_inputs.contains(&input.topic));
             changelogs.extend(restored.map(|input| (input.clone(), OffsetSpec::Latest)));
-            if *role == Role::Active || part.restores_from_input() {
+            if *role == Role::Active || part.standbys_need_commits() {
                 inputs.extend(own_inputs);
             }
             for topic in &part.topics.changelogs {
@@ -174,6 +175,40 @@ impl Lookup {
                 .map_or(0, |committed| committed.offset.min(end)),
         };
         Some((partition, end))
+    }
+
+    /// Keeps a restore from forgetting windows that the task still needs. The newest row in a changelog
+    /// may be far ahead of the task's watermark, or of the final results that it has sent.
+    pub(super) fn hold_expiry(&self, task: TaskId, stores: &[Rc<StoreSlot>]) {
+        let inputs = self.plan.inputs(task, &self.counts);
+        let committed = inputs.iter().filter_map(|input| self.committed.get(input));
+        let commits = Vec::from_iter(committed.filter_map(|at| Progress::decode(&at.metadata)));
+        let notes = || commits.iter().filter_map(|commit| commit.notes.as_ref());
+
+        let highest = commits.iter().map(|commit| commit.partition_time).max();
+        let watermark = notes().filter_map(|notes| notes.kept).max().or(highest);
+        for store in stores {
+            if self
+                .plan
+                .part(task)
+                .waiting_stores
+                .contains(&store.spec.name)
+            {
+                store.set_watermark(watermark.unwrap_or(NO_TIME));
+            }
+
+            if store.spec.emits_closed {
+                let name = &store.stored_name;
+                let sent_until = commits
+                    .iter()
+                    .filter_map(|commit| commit.emitted.get(name))
+                    .max();
+                // The task's first results may be under way, or begin before a standby looks again.
+                let may_have_paused = self.tasks.get(&task) == Some(&Role::Standby)
+                    || notes().any(|notes| notes.unfinished.contains_key(&NameHash::of(name)));
+                store.keep_unsent(sent_until.copied().or(may_have_paused.then_some(NO_TIME)));
+            }
+        }
     }
 
     pub(super) fn restore_source(&self, task: TaskId, store: &StoreSlot) -> Option<RestoreSource> {

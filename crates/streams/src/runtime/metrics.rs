@@ -1,10 +1,12 @@
 //! Metrics under Kafka's names. Each thread counts by itself and publishes a report every second.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use klamm_http::exposition::{Kind, Page};
 
+use super::Stall;
 use super::active::Active;
 use super::application::Application;
 use super::lookup::Role;
@@ -78,6 +80,7 @@ pub(super) struct Report {
     pub is_running: bool,
     pub has_handed_over: bool,
     pub tasks: Vec<TaskMetadata>,
+    pub stalls: Vec<Stall>,
     pub metrics: Vec<(Kind, Metric)>,
 }
 
@@ -131,6 +134,7 @@ impl StreamThread {
         let mut report = Report {
             is_running: self.is_running(),
             has_handed_over: self.has_handed_over(),
+            stalls: self.stalls(),
             ..Report::default()
         };
         let mut thread = Scope {
@@ -153,8 +157,15 @@ impl StreamThread {
                 TaskState::Standby
             };
             if let Some(active) = self.active.get(&id) {
-                state = TaskState::Running;
-                lag = Some(0);
+                if !active.is_filling() {
+                    state = TaskState::Running;
+                }
+                let fills = active.inputs.iter().filter_map(|input| input.fill.as_ref());
+                lag = Some(
+                    fills
+                        .map(|fill| (fill.committed.offset - fill.next).max(0))
+                        .sum(),
+                );
                 self.measure_task(&mut task, active);
             }
             if let Some(lag) = lag {
@@ -189,6 +200,12 @@ impl StreamThread {
         thread.counter(OWN, "rollbacks-total", totals.rollbacks as f64);
         thread.counter(OWN, "offset-resets-total", totals.offset_resets as f64);
         thread.counter(OWN, "restored-records-total", self.restorer.restored as f64);
+
+        for holder in self.watermarks.holders.values() {
+            let mut topic = thread.with("topic", &holder.partition.topic);
+            let mut partition = topic.with("partition", holder.partition.partition);
+            partition.gauge(OWN, "time-held-back-ms", holder.behind_ms as f64);
+        }
 
         for (topic, (records, bytes)) in &self.sender.produced {
             let mut topic = thread.with("topic", topic);
@@ -237,6 +254,9 @@ impl StreamThread {
                 input.consumed_records as f64,
             );
             topic.counter(TOPIC, "bytes-consumed-total", input.consumed_bytes as f64);
+            if let Some(clock) = &input.clock {
+                topic.gauge(OWN, "watermark-ms", clock.time().time as f64);
+            }
             if let Some((end, position)) = self
                 .consumer
                 .high_watermark(&input.partition)
@@ -326,6 +346,19 @@ impl Application {
                 "failed-stream-threads",
                 board.failed_threads as f64,
             );
+
+            let stalls = self.stalls(board);
+            client.gauge(OWN, "stalls", stalls.len() as f64);
+            let mut longest = BTreeMap::new();
+            for stall in stalls {
+                let known = longest.entry(stall.cause()).or_insert(Duration::ZERO);
+                *known = stall.duration().max(*known);
+            }
+            for (cause, duration) in longest {
+                let mut scope = client.with("cause", cause);
+                scope.gauge(OWN, "stalled-seconds", duration.as_secs_f64());
+            }
+
             metrics.extend(
                 board
                     .threads

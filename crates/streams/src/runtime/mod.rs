@@ -11,6 +11,7 @@ mod clients;
 mod environment;
 mod executor;
 mod globals;
+mod input;
 mod input_rows;
 mod lookup;
 mod metrics;
@@ -22,9 +23,13 @@ mod queries;
 mod rates;
 mod restore;
 mod sender;
+mod stalls;
 mod state_dir;
+mod table_fill;
+mod takeover;
 mod thread;
 mod transaction_size;
+mod watermarks;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -42,9 +47,10 @@ pub use self::metrics::{Metric, TaskMetadata, TaskState};
 pub use self::queries::{
     Answer, Instance, KeyMetadata, Position, QueryError, StoreQuery, StoreReader,
 };
+pub use self::stalls::Stall;
 use self::state_dir::StateDir;
 use crate::config::StreamsConfig;
-use crate::limits::{CLOSE_PATIENCE, HAND_OVER_PATIENCE, IDLE_MAX};
+use crate::limits::{CLOSE_MARGIN, CLOSE_PATIENCE, HAND_OVER_PATIENCE, IDLE_MAX};
 use crate::restore_event::RestoreStage;
 use crate::serde::{Uuid, outage};
 use crate::streams_error::{FailureResponse, StreamsError};
@@ -222,6 +228,21 @@ impl Streams {
         })
     }
 
+    /// Returns what has kept the instance from making progress for more than ten seconds; nothing if all
+    /// is well. The instance may be [`State::Running`] all the same.
+    ///
+    /// ```
+    /// # fn example(streams: klamm_streams::Streams) {
+    /// for stall in streams.stalls() {
+    ///     println!("{stall}");
+    /// }
+    /// # }
+    /// ```
+    pub fn stalls(&self) -> Vec<Stall> {
+        self.application
+            .read(|board| self.application.stalls(board))
+    }
+
     /// Returns the metrics, as the threads last published them.
     pub fn metrics(&self) -> Vec<Metric> {
         self.application.metrics()
@@ -306,10 +327,24 @@ impl Streams {
         self.close_within(CLOSE_PATIENCE).await
     }
 
-    /// Closes, and gives up on the brokers after this time. A processor that blocks is still waited for.
+    /// Closes, and gives up on brokers and async calls after this time.
+    ///
+    /// A processor that blocks cannot be interrupted. The call then fails in time all the same, and the
+    /// instance ends when the processor returns.
     pub async fn close_within(&self, patience: Duration) -> Result<(), StreamsError> {
         self.application.change(|board| board.close(patience));
-        self.wait().await
+
+        // The caller may have no timers of tokio's, so the instance's own runtime keeps the time.
+        let Some(background) = self.application.background.get() else {
+            return self.wait().await;
+        };
+        let limit = patience.saturating_add(CLOSE_MARGIN);
+        let deadline = background.spawn(async move { tokio::time::sleep(limit).await });
+        tokio::select! {
+            biased;
+            result = self.wait() => result,
+            Ok(()) = deadline => Err(StreamsError::CloseTimedOut(patience)),
+        }
     }
 }
 

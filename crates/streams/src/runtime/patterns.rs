@@ -20,6 +20,7 @@ pub(super) struct PatternSource {
     pub reset: Option<OffsetReset>,
     /// Whether it is a side of a join, whose topics need the same number of partitions.
     pub is_joined: bool,
+    pub pipeline: Option<usize>,
 }
 
 impl Plan {
@@ -70,6 +71,8 @@ impl Plan {
                     taken.push(topic);
                     source.check(topic, counts[topic], tasks)?;
                     part.inputs.insert(topic.as_str().into(), source.reset);
+                    let pipeline = source.pipeline.map(|id| (topic.as_str().into(), id));
+                    part.pipelines.extend(pipeline);
                 }
             }
         }
@@ -92,12 +95,7 @@ impl PatternSource {
 
 impl Part {
     fn is_announced(&self, topic: &str) -> bool {
-        self.topics.source_topics.iter().any(|name| name == topic)
-            || self
-                .topics
-                .repartition_sources
-                .iter()
-                .any(|source| source.name == topic)
+        self.topics.source_topics.iter().any(|name| name == topic) || self.is_repartition(topic)
     }
 
     /// Returns the topics that it reads although its group does not know of them.

@@ -8,10 +8,12 @@ use klamm_text::pattern::Pattern;
 
 use super::StreamsError;
 use super::patterns::PatternSource;
+use super::takeover::Descriptions;
 use crate::config::StreamsConfig;
-use crate::task::TaskId;
+use crate::task::{NameHash, TaskId};
 use crate::topology::{
-    NodeKind, OffsetReset, Topics, Topology, TopologyNode, hash_order, matching, whole_name,
+    NodeKind, OffsetReset, Pipelines, Topics, Topology, TopologyNode, hash_order, matching,
+    whole_name,
 };
 
 /// Partition counts by topic.
@@ -32,6 +34,33 @@ pub(super) struct Part {
     /// The input topics that a store has as its changelog.
     pub restored_inputs: BTreeSet<Arc<str>>,
     pub topics: Subtopology,
+    pub descriptions: Descriptions,
+    /// The store of each input topic that is read as a table, if that store has a changelog.
+    pub tables: BTreeMap<Arc<str>, String>,
+    /// The pipeline of each input topic whose time a window behind a repartition topic depends on.
+    pub pipelines: BTreeMap<Arc<str>, usize>,
+    /// The sources of those topics.
+    pub timed_sources: Vec<TimedSource>,
+    /// The sinks whose watermarks other tasks wait for.
+    pub timed_sinks: Vec<TimedSink>,
+    /// The stores whose rows expire by a watermark.
+    pub waiting_stores: BTreeSet<String>,
+    has_final_results: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct TimedSource {
+    /// Its index in the task.
+    pub node: usize,
+    pub pipeline: usize,
+}
+
+#[derive(Clone)]
+pub(super) struct TimedSink {
+    /// Its index in the task.
+    pub node: usize,
+    pub pipeline: usize,
+    pub topic: Arc<str>,
 }
 
 impl Plan {
@@ -40,6 +69,7 @@ impl Plan {
         topology: &Topology,
         config: &StreamsConfig,
         existing: &[String],
+        descriptions: &Descriptions,
     ) -> Result<Self, StreamsError> {
         let internal = topology
             .internal_topics(config)
@@ -65,6 +95,8 @@ impl Plan {
             config,
             matched,
             internal: internal.collect(),
+            pipelines: topology.pipelines(&topology.record_flow()),
+            descriptions,
         };
         let mut parts = BTreeMap::new();
         for (id, members) in topology.subtopologies() {
@@ -162,8 +194,25 @@ impl Plan {
 }
 
 impl Part {
-    pub(super) fn restores_from_input(&self) -> bool {
+    /// Returns whether its commits say how far a standby restores its stores, or which rows it keeps.
+    pub(super) fn standbys_need_commits(&self) -> bool {
         !self.restored_inputs.is_empty()
+            || !self.waiting_stores.is_empty()
+            || self.has_final_results
+    }
+
+    pub(super) fn is_repartition(&self, topic: &str) -> bool {
+        let mut sources = self.topics.repartition_sources.iter();
+        sources.any(|source| source.name == topic)
+    }
+
+    /// Returns whether other tasks wait for the time of its inputs or sinks.
+    pub(super) fn tells_time(&self) -> bool {
+        !self.timed_sinks.is_empty()
+            || self
+                .pipelines
+                .keys()
+                .any(|topic| !self.is_repartition(topic))
     }
 
     /// Returns the topics that its stores are restored from.
@@ -197,6 +246,8 @@ struct Planner<'p> {
     matched: BTreeMap<&'p str, MatchedPattern<'p>>,
     /// Sorted by name.
     internal: Vec<NewTopic>,
+    pipelines: Pipelines,
+    descriptions: &'p Descriptions,
 }
 
 impl Planner<'_> {
@@ -204,7 +255,8 @@ impl Planner<'_> {
         let mut inputs = BTreeMap::new();
         let mut sinks = BTreeSet::new();
         let mut patterns = Vec::new();
-        for node in members.iter().map(|&member| &self.topology.nodes[member]) {
+        for &member in &members {
+            let node = &self.topology.nodes[member];
             match &node.kind {
                 NodeKind::Source { topics, reset, .. } => {
                     if let Topics::Pattern(pattern) = topics {
@@ -219,6 +271,7 @@ impl Planner<'_> {
                             pattern,
                             reset: *reset,
                             is_joined,
+                            pipeline: self.pipelines.of_node[member],
                         });
                     }
                     for topic in self.read_by(node) {
@@ -266,14 +319,62 @@ impl Planner<'_> {
         let restored_inputs = mirrors
             .filter_map(|store| store.restored_from.clone())
             .collect();
-        let stores = stores.iter().map(|store| store.spec.name.clone()).collect();
-        Part {
+        let names = stores.iter().map(|store| NameHash::of(&store.stored_name));
+        let described = |name| Some((name, self.descriptions.get(&name)?.clone()));
+        let mut part = Part {
             members,
             inputs,
             patterns,
-            stores,
+            stores: stores.iter().map(|store| store.spec.name.clone()).collect(),
             restored_inputs,
             topics,
+            descriptions: names.filter_map(described).collect(),
+            tables: BTreeMap::new(),
+            pipelines: BTreeMap::new(),
+            timed_sources: Vec::new(),
+            timed_sinks: Vec::new(),
+            waiting_stores: BTreeSet::new(),
+            has_final_results: stores.iter().any(|store| store.spec.emits_closed),
+        };
+
+        let logged = self.topology.logged_stores();
+        for store in logged.filter(|store| part.stores.contains(&store.spec.name)) {
+            let table = self.topology.table_of(store);
+            part.tables
+                .extend(table.map(|topic| (topic.into(), store.spec.name.clone())));
+        }
+        self.add_pipelines(&mut part);
+        part
+    }
+
+    /// Notes which inputs, sinks and stores of a sub-topology have watermarks.
+    fn add_pipelines(&self, part: &mut Part) {
+        for (node, &member) in part.members.iter().enumerate() {
+            let Some(pipeline) = self.pipelines.of_node[member] else {
+                continue;
+            };
+
+            match &self.topology.nodes[member].kind {
+                NodeKind::Source { .. } => {
+                    part.timed_sources.push(TimedSource { node, pipeline });
+                    let topics = self.read_by(&self.topology.nodes[member]).into_iter();
+                    part.pipelines
+                        .extend(topics.map(|topic| (topic.into(), pipeline)));
+                }
+                NodeKind::Sink { topic, .. } => {
+                    let sink = topic.as_ref().map(|topic| TimedSink {
+                        node,
+                        pipeline,
+                        topic: self.topology.full_topic(topic, self.config).into(),
+                    });
+                    part.timed_sinks.extend(sink);
+                }
+                NodeKind::Processor { stores, .. } => {
+                    if self.pipelines.behind_repartition.contains(&member) {
+                        part.waiting_stores.extend(stores.iter().cloned());
+                    }
+                }
+            }
         }
     }
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use klamm_client::{ConsumeError, Consumer, Event, Records, StartAt, TopicPartition};
 
 use super::StreamsError;
-use super::active::headers;
 use super::catch_up::CatchUp;
+use super::input::headers;
 use super::input_rows::InputRows;
 use super::lookup::{Lookup, Role};
 use super::state_dir::TaskStores;
@@ -67,6 +67,7 @@ impl Restorer {
         role: Role,
         lookup: &Rc<Lookup>,
     ) {
+        lookup.hold_expiry(task, &stores.slots);
         for store in &stores.slots {
             let Some((partition, end)) = lookup.restore_range(task, store) else {
                 continue;
@@ -235,7 +236,8 @@ impl Restorer {
                         reader,
                         config: &self.config,
                     }
-                    .restore(record)?,
+                    .restore(record)
+                    .map(drop)?,
                     None => store.restore(
                         key,
                         record.value,

@@ -11,15 +11,18 @@ use klamm_client::{
 };
 
 use super::StreamsError;
-use super::active::Active;
+use super::active::{Active, Phase};
 use crate::error::TaskError;
 use crate::limits::FAREWELL_PATIENCE;
 use crate::task::state::StoreSlot;
-use crate::task::{Cause, Output, Partitioning, Task, TaskId};
+use crate::task::{Cause, Output, Outputs, Partitioning, Task, TaskId};
 
 pub(super) struct Sender {
     producer: Producer,
     transaction: Transaction,
+    /// Whether a task's outputs wait for its commit. No transaction is open while async calls run then,
+    /// so it cannot time out, and a task that waits for its calls keeps no other from committing.
+    withholds: bool,
     /// In the order of sending.
     unsettled: VecDeque<(Delivery, Purpose)>,
     /// Records and bytes by topic.
@@ -46,7 +49,7 @@ enum Purpose {
 }
 
 impl Sender {
-    pub(super) fn new(producer: Producer, is_exactly_once: bool) -> Self {
+    pub(super) fn new(producer: Producer, is_exactly_once: bool, has_async_calls: bool) -> Self {
         let transaction = if is_exactly_once {
             Transaction::Uninitialized
         } else {
@@ -55,6 +58,7 @@ impl Sender {
         Self {
             producer,
             transaction,
+            withholds: is_exactly_once && has_async_calls,
             unsettled: VecDeque::new(),
             produced: BTreeMap::new(),
             produced_bytes: 0,
@@ -78,23 +82,45 @@ impl Sender {
         Ok(())
     }
 
-    /// Sends a task's outputs, and the dead letters of those that cannot be sent.
+    /// Sends a task's outputs, and the dead letters of those that cannot be sent, unless they wait for
+    /// its commit.
     pub(super) async fn send(&mut self, active: &mut Active) -> Result<(), StreamsError> {
-        let task = &mut active.task;
-        while !task.graph.outputs.borrow().is_empty() {
+        if self.withholds {
+            active.withhold();
+            return Ok(());
+        }
+        self.send_now(active).await
+    }
+
+    async fn send_now(&mut self, active: &mut Active) -> Result<(), StreamsError> {
+        for mut outputs in std::mem::take(&mut active.withheld) {
             active.has_sent = true;
-            self.begin()?;
-            let mut outputs = task.take_outputs();
-            let causes = outputs.take_causes();
-            for (output, cause) in outputs.iter().zip(causes) {
-                match self.produce(&output, task.graph.wall_clock.get()).await {
-                    Ok(delivery) => self
-                        .unsettled
-                        .push_back((delivery, purpose(task, &output, cause))),
-                    Err(error) => refused(task, output.topic, cause, error.into())?,
-                }
+            self.produce_all(&mut outputs, &active.task).await?;
+        }
+
+        while !active.task.graph.outputs.borrow().is_empty() {
+            active.has_sent = true;
+            let mut outputs = active.task.take_outputs();
+            self.produce_all(&mut outputs, &active.task).await?;
+            active.task.reuse(outputs);
+        }
+        Ok(())
+    }
+
+    async fn produce_all(
+        &mut self,
+        outputs: &mut Outputs,
+        task: &Task,
+    ) -> Result<(), StreamsError> {
+        self.begin()?;
+        let causes = outputs.take_causes();
+        for (output, cause) in outputs.iter().zip(causes) {
+            match self.produce(&output, task.graph.wall_clock.get()).await {
+                Ok(delivery) => self
+                    .unsettled
+                    .push_back((delivery, purpose(task, &output, cause))),
+                Err(error) => refused(task, output.topic, cause, error.into())?,
             }
-            task.reuse(outputs);
         }
         Ok(())
     }
@@ -185,14 +211,17 @@ impl Sender {
         Ok(())
     }
 
-    /// Sends all outputs and waits until they are acknowledged.
+    /// Sends all outputs, except the withheld ones of tasks that have not settled, and waits until they
+    /// are acknowledged.
     pub(super) async fn flush(
         &mut self,
         tasks: &mut BTreeMap<TaskId, Active>,
     ) -> Result<(), StreamsError> {
         loop {
             for active in tasks.values_mut() {
-                self.send(active).await?;
+                if !self.withholds || active.phase == Phase::Settled {
+                    self.send_now(active).await?;
+                }
             }
             if self.unsettled.is_empty() {
                 return Ok(());

@@ -109,7 +109,7 @@ impl StateDir {
         let is_in_memory =
             store.spec.is_of_dsl && config.dsl_stores_in_memory && store.spec.engine.is_none();
         let root = self.root.as_ref().filter(|_| !is_in_memory)?;
-        Some(root.join(owner).join(&store.spec.name))
+        Some(root.join(owner).join(&store.stored_name))
     }
 
     /// Gives new stores the rows that were saved. `None` while another thread still has the task.

@@ -49,9 +49,18 @@ impl TransactionSize {
         })
     }
 
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.bytes_max.is_some()
+    }
+
     pub(super) fn is_full(&self) -> bool {
+        self.is_filled_by(0)
+    }
+
+    /// Returns whether the open transaction is full once it has so many bytes more.
+    pub(super) fn is_filled_by(&self, unsent: usize) -> bool {
         self.bytes_max
-            .is_some_and(|bytes_max| self.bytes >= bytes_max)
+            .is_some_and(|bytes_max| self.bytes + unsent as u64 >= bytes_max)
     }
 
     /// Notes that the open transaction has been committed or given up.

@@ -9,6 +9,7 @@ use crate::record::Headers;
 pub struct SerdeContext<'r> {
     topic: &'r str,
     is_key: bool,
+    is_internal: bool,
     headers: Cow<'r, Headers>,
 }
 
@@ -18,6 +19,7 @@ impl<'r> SerdeContext<'r> {
         Self {
             topic,
             is_key: true,
+            is_internal: false,
             headers: Cow::Borrowed(headers),
         }
     }
@@ -27,6 +29,14 @@ impl<'r> SerdeContext<'r> {
         Self {
             is_key: false,
             ..Self::of_key(topic, headers)
+        }
+    }
+
+    /// Says whether the topic is a repartition topic.
+    pub(crate) fn internal(self, is_internal: bool) -> Self {
+        Self {
+            is_internal,
+            ..self
         }
     }
 
@@ -43,6 +53,11 @@ impl<'r> SerdeContext<'r> {
     /// Returns whether the bytes are the record's key.
     pub fn is_key(&self) -> bool {
         self.is_key
+    }
+
+    /// Returns whether a sink writes to one of the application's repartition topics.
+    pub fn is_internal(&self) -> bool {
+        self.is_internal
     }
 
     /// Returns the record's headers.

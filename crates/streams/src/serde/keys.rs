@@ -9,6 +9,22 @@ use super::{Serde, SharedSerde, to_bytes};
 use crate::error::SerdeError;
 use crate::limits::KEYS_CHECKED;
 
+/// The methods of a key serde that do not depend on the key's type.
+pub(crate) trait KeySchema: Send + Sync {
+    fn prefix(&self) -> Result<Option<Vec<u8>>, SerdeError>;
+    fn keep(&self, earlier: &[u8]) -> Result<(), SerdeError>;
+}
+
+impl<K> KeySchema for SharedSerde<K> {
+    fn prefix(&self) -> Result<Option<Vec<u8>>, SerdeError> {
+        self.stored_prefix()
+    }
+
+    fn keep(&self, earlier: &[u8]) -> Result<(), SerdeError> {
+        self.keep_prefix(earlier)
+    }
+}
+
 /// The key serde of a store. It checks the first keys, and refuses all keys after one has failed the check.
 pub(crate) struct CheckedKeys<K> {
     serde: SharedSerde<K>,
@@ -63,5 +79,13 @@ impl<K> Serde<K> for CheckedKeys<K> {
 
     fn partition_prefix(&self, bytes: &[u8]) -> Option<usize> {
         self.serde.partition_prefix(bytes)
+    }
+
+    fn stored_prefix(&self) -> Result<Option<Vec<u8>>, SerdeError> {
+        self.serde.stored_prefix()
+    }
+
+    fn keep_prefix(&self, earlier: &[u8]) -> Result<(), SerdeError> {
+        self.serde.keep_prefix(earlier)
     }
 }

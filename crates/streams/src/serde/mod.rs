@@ -19,7 +19,7 @@ use crate::error::SerdeError;
 
 pub use self::context::SerdeContext;
 pub use self::json::JsonSerde;
-pub(crate) use self::keys::CheckedKeys;
+pub(crate) use self::keys::{CheckedKeys, KeySchema};
 pub use self::list::{FixedSize, List};
 pub(crate) use self::list::{read_list, write_list};
 pub use self::outage::Outage;
@@ -63,6 +63,26 @@ pub trait Serde<T>: Send + Sync {
     /// schemas. A task warns if its joined topics have keys of several schemas, since those choose other partitions.
     fn schema_prefix<'b>(&self, _context: &SerdeContext<'_>, _bytes: &'b [u8]) -> Option<&'b [u8]> {
         None
+    }
+
+    /// Returns the leading bytes that name the schema of all that [`Serde::serialize`] writes; `None`
+    /// if the format has no schemas. They are part of a store's description.
+    fn stored_prefix(&self) -> Result<Option<Vec<u8>>, SerdeError> {
+        Ok(None)
+    }
+
+    /// Goes on with the keys that an earlier version has stored. `earlier` is such a key, or its
+    /// prefix.
+    ///
+    /// Stores and partitions find a key by its bytes, so afterwards the serde must write the earlier
+    /// prefix, both in [`Serde::serialize`] and to [internal topics](SerdeContext::is_internal). It
+    /// is called before an instance processes its first record.
+    ///
+    /// # Errors
+    /// If the two schemas give equal keys different bytes. The instance is then refused with this
+    /// reason.
+    fn keep_prefix(&self, _earlier: &[u8]) -> Result<(), SerdeError> {
+        Ok(())
     }
 }
 

@@ -78,6 +78,14 @@ impl<K> Serde<Windowed<K>> for TimeWindowed<K> {
     fn schema_prefix<'b>(&self, context: &SerdeContext<'_>, bytes: &'b [u8]) -> Option<&'b [u8]> {
         self.key.schema_prefix(context, bytes)
     }
+
+    fn stored_prefix(&self) -> Result<Option<Vec<u8>>, SerdeError> {
+        self.key.stored_prefix()
+    }
+
+    fn keep_prefix(&self, earlier: &[u8]) -> Result<(), SerdeError> {
+        self.key.keep_prefix(earlier)
+    }
 }
 
 /// Keys of sessions: the key, then 8 bytes of session end and 8 of its start.
@@ -136,6 +144,14 @@ impl<K> Serde<Windowed<K>> for SessionWindowed<K> {
 
     fn schema_prefix<'b>(&self, context: &SerdeContext<'_>, bytes: &'b [u8]) -> Option<&'b [u8]> {
         self.key.schema_prefix(context, bytes)
+    }
+
+    fn stored_prefix(&self) -> Result<Option<Vec<u8>>, SerdeError> {
+        self.key.stored_prefix()
+    }
+
+    fn keep_prefix(&self, earlier: &[u8]) -> Result<(), SerdeError> {
+        self.key.keep_prefix(earlier)
     }
 }
 

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use super::failure::{self, Failed};
 use super::flow::Flow;
 use super::graph::TaskGraph;
+use super::notes::{NameHash, Unfinished};
 use super::punctuation::{PunctuationId, PunctuationType};
 use crate::error::{OperatorError, ProcessError, ProcessResult};
 use crate::record::Headers;
@@ -116,6 +117,36 @@ impl<'t> Context<'t> {
         self.warn_of_drop(reason);
     }
 
+    /// Gives a record whose windows have all closed to the stream of late records. Returns false if
+    /// the operator has none.
+    pub(crate) fn forward_late(&self, flow: Flow<'_>) -> ProcessResult<bool> {
+        match self.graph.nodes[self.node].late_child {
+            Some(child) => self.graph.process(child, flow).map(|()| true),
+            None => Ok(false),
+        }
+    }
+
+    /// Returns the time by which the operator closes windows, given the highest timestamp that it has seen.
+    pub(crate) fn closing_time(&self, observed: i64) -> i64 {
+        self.graph.closing_time(self.node, observed)
+    }
+
+    /// Notes that the operator has stopped in sending a store's rows. A tick lets it go on.
+    pub(crate) fn pause(&self, store: &StoreSlot, place: Unfinished) {
+        self.graph.has_paused.set(true);
+        let mut unfinished = self.graph.unfinished.borrow_mut();
+        unfinished.insert(NameHash::of(&store.stored_name), place);
+    }
+
+    /// Returns where the operator has stopped, in this process or before the task's last commit.
+    pub(crate) fn take_unfinished(&self, store: &StoreSlot) -> Option<Unfinished> {
+        let mut unfinished = self.graph.unfinished.borrow_mut();
+        if unfinished.is_empty() {
+            return None;
+        }
+        unfinished.remove(&NameHash::of(&store.stored_name))
+    }
+
     /// Counts a record that a later one replaces, as Kafka does. Nothing is lost, so there is no warning.
     pub(crate) fn skip_superseded(&self) {
         self.graph.dropped.update(|count| count + 1);
@@ -160,7 +191,7 @@ impl<'t> Context<'t> {
         kind: PunctuationType,
     ) -> PunctuationId {
         let now = match kind {
-            PunctuationType::StreamTime => self.graph.stream_time.get(),
+            PunctuationType::StreamTime => self.closing_time(self.graph.stream_time.get()),
             PunctuationType::WallClockTime => self.graph.wall_clock.get(),
         };
         let first = if start < now {

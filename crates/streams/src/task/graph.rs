@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::call_overlap::CallOverlap;
+use super::clock::Clock;
 use super::context::Context;
 use super::drop_warnings::DropWarnings;
 use super::failure::{self, Failed};
@@ -16,10 +17,13 @@ use super::flow::Flow;
 use super::join_clock::JoinClock;
 use super::key_schemas::KeySchemas;
 use super::node::Node;
+use super::notes::{NameHash, Unfinished};
 use super::output::{Output, Outputs, Partitioning};
+use super::pulse::Pulse;
 use super::punctuation::Punctuations;
 use crate::config::StreamsConfig;
 use crate::error::{BoxError, OperatorError, ProcessError, ProcessResult, RecordOrigin, TaskError};
+use crate::limits::OUTPUTS_PER_RUN;
 use crate::record::Headers;
 use crate::task::state::{Blob, StoreSlot};
 use crate::task_id::TaskId;
@@ -28,6 +32,10 @@ use crate::task_id::TaskId;
 pub(crate) struct NodeSlot {
     pub name: String,
     pub children: Vec<usize>,
+    /// The child that gets only the records which come too late. It is not among `children`.
+    pub late_child: Option<usize>,
+    /// `None` if no window behind a repartition topic depends on its time.
+    pub clock: Option<Clock>,
     /// Names of the stores that it may use.
     pub stores: Vec<String>,
     /// Whether its errors go to the processing error handler; those of sinks go to their parent's.
@@ -74,8 +82,8 @@ pub(crate) struct TaskGraph {
     pub nodes: Vec<NodeSlot>,
     pub stores: Vec<Rc<StoreSlot>>,
     pub global_stores: Vec<Rc<StoreSlot>>,
-    /// Names of repartition topics, which get the application's id in front.
-    pub internal_topics: Vec<String>,
+    /// The full name of each repartition topic, by its name in the topology.
+    pub internal_topics: BTreeMap<String, Arc<str>>,
     pub outputs: RefCell<Outputs>,
     pub source: RefCell<Source>,
     pub punctuations: RefCell<Punctuations>,
@@ -101,6 +109,25 @@ pub(crate) struct TaskGraph {
     pub full_operators: Cell<usize>,
     /// The least overlap that any of its async operators allows.
     pub call_overlap: Cell<CallOverlap>,
+    pub calls_in_flight: Cell<usize>,
+    pub calls_ended: Cell<u64>,
+    /// The lowest limit of calls in flight; `None` if the task has no async operator.
+    pub calls_max: Cell<Option<usize>>,
+    /// Whether operators may stop in a burst. The caller then has to tick until they have finished.
+    pub may_pause: bool,
+    /// Whether an operator has stopped in a burst since the last tick began.
+    pub has_paused: Cell<bool>,
+    /// Where those with a store have stopped; committed with the offsets.
+    pub unfinished: RefCell<BTreeMap<NameHash, Unfinished>>,
+    /// The operator whose punctuator is being called.
+    pub punctuating: Cell<Option<usize>>,
+    /// Whether that punctuator wants to go on later.
+    pub repeats_punctuation: Cell<bool>,
+    /// Whether a processor here or upstream has given a record an earlier timestamp.
+    pub is_backdated: Cell<bool>,
+    /// Whether upstream tasks tell no watermarks, so that windows close by their own records.
+    pub ignores_upstream: Cell<bool>,
+    pub pulse: Arc<Pulse>,
 }
 
 impl TaskGraph {
@@ -118,7 +145,7 @@ impl TaskGraph {
             nodes: Vec::new(),
             stores: stores.to_vec(),
             global_stores: global_stores.to_vec(),
-            internal_topics: Vec::new(),
+            internal_topics: BTreeMap::new(),
             outputs: RefCell::default(),
             source: RefCell::new(Source::none()),
             punctuations: RefCell::default(),
@@ -135,6 +162,17 @@ impl TaskGraph {
             punctuated: Cell::new(0),
             full_operators: Cell::new(0),
             call_overlap: Cell::new(CallOverlap::Free),
+            calls_in_flight: Cell::new(0),
+            calls_ended: Cell::new(0),
+            calls_max: Cell::new(None),
+            may_pause: false,
+            has_paused: Cell::new(false),
+            unfinished: RefCell::default(),
+            punctuating: Cell::new(None),
+            repeats_punctuation: Cell::new(false),
+            is_backdated: Cell::new(false),
+            ignores_upstream: Cell::new(false),
+            pulse: Arc::default(),
         }
     }
 
@@ -168,6 +206,18 @@ impl TaskGraph {
 
     pub(crate) fn is_output_full(&self) -> bool {
         self.outputs.borrow().size() >= self.output_bytes_max
+    }
+
+    /// Returns whether an operator that has many records to forward should pause.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.awaits_calls()
+            || (self.may_pause
+                && (self.outputs.borrow().len() >= OUTPUTS_PER_RUN || self.is_output_full()))
+    }
+
+    /// Returns whether an async operator is full, and operators should pause for it.
+    pub(crate) fn awaits_calls(&self) -> bool {
+        self.may_pause && self.full_operators.get() > 0
     }
 
     pub(crate) fn context<'t>(
@@ -215,17 +265,22 @@ impl TaskGraph {
         self.source.replace(Source::none());
         self.punctuated.update(|count| count + 1);
         let context = self.context(node, timestamp, Headers::NONE);
+        self.punctuating.set(Some(node));
         let result = self.nodes[node]
             .node
             .borrow_mut()
             .punctuate(&context, id, timestamp);
+        self.punctuating.set(None);
         result.or_else(|error| failure::handle(&context, Failed::Punctuation, error))
     }
 
-    /// Writes all changes that stores hold back, in the order of the stores.
+    /// Writes all changes that stores hold back, in the order of the stores, until one pauses.
     pub(crate) fn flush_stores(&self) -> ProcessResult {
         for store in &self.stores {
             store.flush(self)?;
+            if store.is_flushing() {
+                break;
+            }
         }
         Ok(())
     }
@@ -257,14 +312,7 @@ impl TaskGraph {
 
     /// Returns a topic's full name: internal ones start with the application's id.
     pub(crate) fn full_topic(&self, topic: &str) -> Arc<str> {
-        if self
-            .internal_topics
-            .iter()
-            .any(|internal| internal == topic)
-        {
-            format!("{}-{topic}", self.config.application_id).into()
-        } else {
-            topic.into()
-        }
+        let internal = self.internal_topics.get(topic);
+        internal.map_or_else(|| topic.into(), Arc::clone)
     }
 }

@@ -27,6 +27,11 @@ impl Heads {
         self.0.is_empty()
     }
 
+    /// Returns the queue whose first record is the oldest, and that record's timestamp.
+    pub(crate) fn peek(&self) -> Option<(usize, i64)> {
+        self.0.first().map(|head| (head.queue, head.timestamp))
+    }
+
     pub(crate) fn push(&mut self, timestamp: i64, queue: usize) {
         let mut position = self.0.len();
         self.0.push(Head { timestamp, queue });

@@ -11,6 +11,8 @@ pub(crate) struct JoinClock {
     pub min_time: Cell<i64>,
     /// The wall-clock time before which the waiting records are not scanned again.
     pub next_look: Cell<i64>,
+    /// All records whose windows this time has closed are forwarded.
+    pub swept_time: Cell<i64>,
 }
 
 impl Default for JoinClock {
@@ -19,6 +21,7 @@ impl Default for JoinClock {
             stream_time: Cell::new(-1),
             min_time: Cell::new(i64::MAX),
             next_look: Cell::new(0),
+            swept_time: Cell::new(-1),
         }
     }
 }

@@ -4,10 +4,12 @@
 //!
 //! - [`Task::add`], then [`Task::process`] once for each record;
 //! - [`Task::punctuate`] with the time of the wall clock;
-//! - [`Task::prepare_commit`] flushes what caches hold back. What [`Task::take_outputs`] returns
-//!   then must be stored before the input's offsets are committed.
+//! - [`Task::tick`] from time to time, and before any further record if an operator has paused;
+//! - [`Task::settle`] flushes what caches hold back. What [`Task::take_outputs`] returns then must
+//!   be stored before the input's offsets are committed.
 
 mod call_overlap;
+mod clock;
 mod context;
 mod drop_warnings;
 mod failure;
@@ -17,18 +19,22 @@ mod heads;
 mod join_clock;
 mod key_schemas;
 mod node;
+mod notes;
 mod output;
 mod progress;
+mod pulse;
 mod punctuation;
 mod sink;
 mod source;
 pub(crate) mod state;
+mod steps;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
 pub(crate) use self::call_overlap::CallOverlap;
+pub(crate) use self::clock::{Clock, NO_TIME};
 pub(crate) use self::context::Context;
 pub(crate) use self::failure::SERIALIZATION_EXCEPTION;
 pub(crate) use self::flow::Flow;
@@ -36,9 +42,13 @@ pub(crate) use self::graph::{NodeSlot, Source, TaskGraph};
 use self::heads::Heads;
 pub(crate) use self::join_clock::JoinClock;
 pub(crate) use self::node::{Intercepted, Node, Stateless, Supplier, stateless};
+pub(crate) use self::notes::{
+    InputTime, Mark, NameHash, Notes, StoreDescription, Unfinished, WaitingMarks,
+};
 pub(crate) use self::output::Cause;
 pub(crate) use self::output::{Output, Outputs, Partitioning};
-use self::progress::Progress;
+pub(crate) use self::progress::Progress;
+pub(crate) use self::pulse::{Activity, Pulse};
 pub use self::punctuation::{PunctuationId, PunctuationType};
 pub(crate) use self::sink::{FlowWriter, SinkNode, ValueWriter};
 pub use self::sink::{MulticastFn, PartitionFn, SinkTopic, TopicFn};
@@ -47,7 +57,6 @@ pub use self::source::{TimestampExtractor, TimestampFn};
 use crate::error::{BoxError, ProcessError, Raised, TaskError};
 use crate::limits::OUTPUTS_PER_RUN;
 use crate::record::Headers;
-use crate::serde::outage;
 use crate::task::state::StoreSlot;
 pub(crate) use crate::task_id::TaskId;
 
@@ -73,6 +82,8 @@ pub(crate) struct Task {
     heads: Heads,
     /// The source of the record that was processed last.
     last_source: usize,
+    /// The punctuation that has paused, and is called again by the next tick.
+    paused_call: Option<steps::Call>,
     /// The sum over all records of how far each was behind stream time.
     pub(crate) lateness_ms: f64,
     /// The sum of how far each was behind the wall clock.
@@ -94,6 +105,7 @@ impl Task {
             queues: Vec::new(),
             heads: Heads::default(),
             last_source: NO_NODE,
+            paused_call: None,
             lateness_ms: 0.0,
             age_ms: 0.0,
         };
@@ -170,33 +182,69 @@ impl Task {
         self.heads.len()
     }
 
+    /// Returns the queue whose record is processed next, and that record's timestamp.
+    pub(crate) fn next_record(&self) -> Option<(usize, i64)> {
+        self.heads.peek()
+    }
+
+    /// Returns the source that reads a queue.
+    pub(crate) fn source_of(&self, queue: usize) -> usize {
+        self.queues[queue].node
+    }
+
+    /// Returns whether the next record would overtake an async call that it has to wait for.
+    pub(crate) fn next_awaits_calls(&self) -> bool {
+        self.has_calls()
+            && self.next_record().is_some_and(|(queue, _)| {
+                let has_other_source = self.source_of(queue) != self.last_source;
+                self.graph.call_overlap.get().waits(has_other_source)
+            })
+    }
+
+    /// Returns the notes that are the same for all inputs of the task.
+    pub(crate) fn notes(&self) -> Notes {
+        let watermarks = self.graph.stores.iter().map(|store| store.watermark());
+        Notes {
+            backdated: self.graph.is_backdated.get(),
+            kept: watermarks.min().filter(|time| *time < i64::MAX),
+            unfinished: self.graph.unfinished.borrow().clone(),
+            ..Notes::default()
+        }
+    }
+
     /// Returns the metadata to commit with a queue's offset.
-    pub(crate) fn progress(&self, queue: usize) -> String {
+    pub(crate) fn progress(&self, queue: usize, notes: Notes) -> String {
         Progress {
             partition_time: self.queue(queue).partition_time(),
             emitted: self.graph.emitted.borrow().clone(),
+            notes: Some(notes),
         }
         .encode()
     }
 
     /// Continues from committed metadata, so that stream time does not go back and no final result is sent
     /// twice.
-    pub(crate) fn resume(&mut self, queue: usize, metadata: &str) {
-        let Some(Progress {
-            partition_time,
-            emitted,
-        }) = Progress::decode(metadata)
-        else {
-            return;
-        };
-
-        self.queues[queue].queue.resume(partition_time);
+    pub(crate) fn resume(&mut self, queue: usize, progress: &Progress) {
+        self.queues[queue].queue.resume(progress.partition_time);
         self.graph
             .stream_time
-            .update(|time| time.max(partition_time));
-        for (store, time) in emitted {
-            let known = self.graph.emitted.get_mut().entry(store).or_insert(time);
-            *known = time.max(*known);
+            .update(|time| time.max(progress.partition_time));
+
+        // The task's inputs may have been committed at different times, so the furthest one counts.
+        for (store, time) in &progress.emitted {
+            let emitted = self.graph.emitted.get_mut();
+            let known = emitted.entry(store.clone()).or_insert(*time);
+            *known = (*time).max(*known);
+        }
+
+        let Some(notes) = &progress.notes else { return };
+        *self.graph.is_backdated.get_mut() |= notes.backdated;
+        for (store, place) in &notes.unfinished {
+            let unfinished = self.graph.unfinished.get_mut();
+            let known = unfinished.entry(*store).or_insert(*place);
+            if (place.time, place.sent) > (known.time, known.sent) {
+                *known = *place;
+            }
         }
     }
 
@@ -284,31 +332,8 @@ impl Task {
         let result = input.process(&self.graph, node);
         result.map_err(|error| self.error(node, error))?;
         self.rank(queue)?;
-        self.call(PunctuationType::StreamTime, self.graph.stream_time.get())?;
+        self.call(PunctuationType::StreamTime)?;
         Ok(true)
-    }
-
-    /// Calls the punctuations by wall clock that are due.
-    pub(crate) fn punctuate(&mut self, now: i64) -> Result<(), TaskError> {
-        self.graph.wall_clock.set(now);
-        self.call(PunctuationType::WallClockTime, now)
-    }
-
-    fn call(&mut self, kind: PunctuationType, now: i64) -> Result<(), TaskError> {
-        loop {
-            // The borrow ends before the call, because a punctuator may schedule or cancel others.
-            let due = self.graph.punctuations.borrow_mut().take_due(kind, now);
-            let Some((node, id)) = due else {
-                return Ok(());
-            };
-            // A punctuator by stream time expects all records up to that time.
-            if kind == PunctuationType::StreamTime {
-                while self.finish_calls()? {}
-            }
-            self.graph
-                .punctuate(node, id, now)
-                .map_err(|error| self.error(node, error))?;
-        }
     }
 
     /// When the next punctuation by wall clock is due.
@@ -319,42 +344,6 @@ impl Task {
     /// Whether a processor has asked for a commit since the last one.
     pub(crate) fn commit_requested(&self) -> bool {
         self.graph.commit_requested.get()
-    }
-
-    /// Makes all stores and operators forward what they hold in memory. After that the outputs
-    /// reflect every processed record, so its offset may be committed with them.
-    pub(crate) fn prepare_commit(&mut self) -> Result<(), TaskError> {
-        self.graph.commit_requested.set(false);
-        // A flush may start calls, and their results may fill caches.
-        self.flush_caches()?;
-        while self.finish_calls()? {
-            self.flush_caches()?;
-        }
-
-        // A processor may have ignored a serde that gave up, and gone on without a row.
-        if let Some(failure) = outage::take_failure() {
-            return Err(self.error(NO_NODE, failure.into()));
-        }
-        Ok(())
-    }
-
-    /// Waits for the async calls in flight, and forwards their results. Returns whether there were any.
-    fn finish_calls(&self) -> Result<bool, TaskError> {
-        let mut had_calls = false;
-        for (node, slot) in self.graph.nodes.iter().enumerate() {
-            let context = self
-                .graph
-                .context(node, self.graph.wall_clock.get(), Headers::NONE);
-            let finished = slot.node.borrow_mut().finish(&context);
-            had_calls |= finished.map_err(|error| self.error(node, error))?;
-        }
-        Ok(had_calls)
-    }
-
-    pub(crate) fn flush_caches(&mut self) -> Result<(), TaskError> {
-        self.graph
-            .flush_stores()
-            .map_err(|error| self.error(NO_NODE, error))
     }
 
     /// Takes the records to be sent. Give the buffer back with [`Task::reuse`].

@@ -22,9 +22,25 @@ pub(crate) trait Node {
         Ok(())
     }
 
-    /// Forwards all records that it holds only in memory. Returns whether there were any.
-    fn finish(&mut self, _context: &Context<'_>) -> ProcessResult<bool> {
-        Ok(false)
+    /// Forwards what its time has closed, and goes on after a pause.
+    fn emit_due(&mut self, _context: &Context<'_>) -> ProcessResult {
+        Ok(())
+    }
+
+    /// Returns the watermark for its children, given its own. That is earlier if it may still forward
+    /// older records.
+    fn passes(&self, _context: &Context<'_>, time: i64) -> i64 {
+        time
+    }
+
+    /// Forwards the results of its async calls that have ended.
+    fn collect(&mut self, _context: &Context<'_>) -> ProcessResult {
+        Ok(())
+    }
+
+    /// Waits for all its async calls, and forwards their results.
+    fn finish(&mut self, _context: &Context<'_>) -> ProcessResult {
+        Ok(())
     }
 
     /// Called once when the task ends.
@@ -78,7 +94,19 @@ impl Node for Intercepted {
         self.node.punctuate(context, id, timestamp)
     }
 
-    fn finish(&mut self, context: &Context<'_>) -> ProcessResult<bool> {
+    fn emit_due(&mut self, context: &Context<'_>) -> ProcessResult {
+        self.node.emit_due(context)
+    }
+
+    fn passes(&self, context: &Context<'_>, time: i64) -> i64 {
+        self.node.passes(context, time)
+    }
+
+    fn collect(&mut self, context: &Context<'_>) -> ProcessResult {
+        self.node.collect(context)
+    }
+
+    fn finish(&mut self, context: &Context<'_>) -> ProcessResult {
         self.node.finish(context)
     }
 

@@ -1,39 +1,44 @@
 //! The times that a task commits beside each offset, in the format of Kafka Streams.
 //!
 //! Base64 of: the version, 8 bytes of partition time, and in version 2 the number of entries, each a
-//! length, a store's name and 8 bytes of time.
+//! length, a store's name and 8 bytes of time. Klamm's [`Notes`] follow the last entry.
 
 use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
+use super::notes::Notes;
+
 const VERSION: u8 = 2;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// The highest timestamp of the partition; −1 before its first record.
     pub partition_time: i64,
     /// The close time up to which the final results of each store were sent.
     pub emitted: BTreeMap<String, i64>,
+    /// `None` if Java's library or a release before 0.3 has committed the offset.
+    pub notes: Option<Notes>,
 }
 
 impl Progress {
-    pub(super) fn encode(&self) -> String {
+    pub(crate) fn encode(&self) -> String {
         let mut bytes = vec![VERSION];
         bytes.extend(self.partition_time.to_be_bytes());
-        if !self.emitted.is_empty() {
+        if !self.emitted.is_empty() || self.notes.is_some() {
             bytes.extend((self.emitted.len() as u32).to_be_bytes());
         }
         for (store, time) in &self.emitted {
             bytes.extend((store.len() as u32).to_be_bytes());
             bytes.extend(store.bytes().chain(time.to_be_bytes()));
         }
+        bytes.extend(self.notes.iter().flat_map(Notes::encode));
         STANDARD.encode(bytes)
     }
 
     /// `None` if the offset was committed by something else, such as a reset.
-    pub(super) fn decode(text: &str) -> Option<Self> {
+    pub(crate) fn decode(text: &str) -> Option<Self> {
         let bytes = STANDARD.decode(text).ok()?;
         let [1 | VERSION, rest @ ..] = &bytes[..] else {
             return None;
@@ -58,6 +63,7 @@ impl Progress {
         Some(Self {
             partition_time: i64::from_be_bytes(*time),
             emitted,
+            notes: Notes::decode(rest),
         })
     }
 }
@@ -71,7 +77,8 @@ mod tests {
         assert_eq!(
             Progress {
                 partition_time: 1,
-                emitted: BTreeMap::new()
+                emitted: BTreeMap::new(),
+                notes: None,
             }
             .encode(),
             "AgAAAAAAAAAB"
@@ -79,6 +86,10 @@ mod tests {
         let progress = Progress {
             partition_time: 99,
             emitted: [("a".into(), 5), ("bc".into(), -1)].into(),
+            notes: Some(Notes {
+                kept: Some(7),
+                ..Notes::default()
+            }),
         };
         assert_eq!(
             Progress::decode(&progress.encode()).as_ref(),

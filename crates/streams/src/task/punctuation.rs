@@ -61,6 +61,10 @@ impl Punctuations {
         self.schedules.retain(|schedule| schedule.id != id.0);
     }
 
+    pub(crate) fn is_scheduled(&self, id: u64) -> bool {
+        self.schedules.iter().any(|schedule| schedule.id == id)
+    }
+
     pub(crate) fn all(&self) -> impl Iterator<Item = (PunctuationId, Duration, PunctuationType)> {
         self.schedules.iter().map(|schedule| {
             (
@@ -72,8 +76,12 @@ impl Punctuations {
     }
 
     /// Returns the node and the id of the earliest call that is due, and moves its schedule beyond
-    /// `now`.
-    pub(crate) fn take_due(&mut self, kind: PunctuationType, now: i64) -> Option<(usize, u64)> {
+    /// that node's time.
+    pub(crate) fn take_due(
+        &mut self,
+        kind: PunctuationType,
+        time_of: impl Fn(usize) -> i64,
+    ) -> Option<(usize, u64)> {
         if kind == PunctuationType::WallClockTime {
             // A clock that was set back must not stop the calls for that long.
             for schedule in self
@@ -81,17 +89,17 @@ impl Punctuations {
                 .iter_mut()
                 .filter(|schedule| schedule.kind == kind && !schedule.is_anchored)
             {
+                let now = time_of(schedule.node);
                 schedule.next = schedule.next.min(now.saturating_add(schedule.interval));
             }
         }
 
         // A schedule stays at the end of time once it is there, and would be due for ever.
-        let due = self
-            .schedules
-            .iter_mut()
-            .filter(|schedule| schedule.kind == kind && schedule.next <= now.min(i64::MAX - 1));
+        let due = self.schedules.iter_mut().filter(|schedule| {
+            schedule.kind == kind && schedule.next <= time_of(schedule.node).min(i64::MAX - 1)
+        });
         let schedule = due.min_by_key(|schedule| schedule.next)?;
-        schedule.next = next_on_grid(schedule.next, schedule.interval, now);
+        schedule.next = next_on_grid(schedule.next, schedule.interval, time_of(schedule.node));
         Some((schedule.node, schedule.id))
     }
 
@@ -120,8 +128,11 @@ mod tests {
     fn the_highest_timestamp_causes_one_call() {
         let mut punctuations = Punctuations::default();
         let PunctuationId(id) = punctuations.schedule(1, StreamTime, 0, 1, false);
-        assert_eq!(punctuations.take_due(StreamTime, i64::MAX), Some((1, id)));
-        assert_eq!(punctuations.take_due(StreamTime, i64::MAX), None);
+        assert_eq!(
+            punctuations.take_due(StreamTime, |_| i64::MAX),
+            Some((1, id))
+        );
+        assert_eq!(punctuations.take_due(StreamTime, |_| i64::MAX), None);
     }
 
     #[test]
@@ -129,8 +140,11 @@ mod tests {
         let mut punctuations = Punctuations::default();
         let PunctuationId(id) = punctuations.schedule(1, WallClockTime, 10_100, 100, false);
         punctuations.schedule(2, WallClockTime, 10_100, 100, true);
-        assert_eq!(punctuations.take_due(WallClockTime, 5000), None);
-        assert_eq!(punctuations.take_due(WallClockTime, 5100), Some((1, id)));
-        assert_eq!(punctuations.take_due(WallClockTime, 5100), None);
+        assert_eq!(punctuations.take_due(WallClockTime, |_| 5000), None);
+        assert_eq!(
+            punctuations.take_due(WallClockTime, |_| 5100),
+            Some((1, id))
+        );
+        assert_eq!(punctuations.take_due(WallClockTime, |_| 5100), None);
     }
 }

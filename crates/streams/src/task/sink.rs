@@ -97,6 +97,7 @@ pub(crate) struct SinkNode<K, V> {
     /// Whether windowed keys are placed by their key alone.
     pub places_by_prefix: bool,
     full_topic: Option<Arc<str>>,
+    is_internal: bool,
     key_bytes: Vec<u8>,
     value_bytes: Vec<u8>,
 }
@@ -115,6 +116,7 @@ impl<K: 'static, V: 'static> SinkNode<K, V> {
             multicast: None,
             places_by_prefix: true,
             full_topic: None,
+            is_internal: false,
             key_bytes: Vec::new(),
             value_bytes: Vec::new(),
         }
@@ -134,6 +136,7 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
     fn init(&mut self, context: &Context<'_>) -> ProcessResult {
         if let SinkTopic::Named(topic) = &self.topic {
             self.full_topic = Some(context.graph.full_topic(topic));
+            self.is_internal = context.graph.internal_topics.contains_key(topic);
         }
         Ok(())
     }
@@ -160,7 +163,7 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
 
         self.key_bytes.clear();
         self.value_bytes.clear();
-        let mut target = SerdeContext::of_key(topic, flow.headers);
+        let mut target = SerdeContext::of_key(topic, flow.headers).internal(self.is_internal);
         let written = write_part(&*self.key, &mut target, flow.key(), &mut self.key_bytes)
             .and_then(|has_key| {
                 target.turn_to_value();

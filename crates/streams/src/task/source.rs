@@ -112,6 +112,9 @@ pub(crate) trait Queue {
     /// The highest timestamp that was processed; −1 before the first.
     fn partition_time(&self) -> i64;
 
+    /// The timestamp of the record that `head` has read, if it still waits.
+    fn head_time(&self) -> Option<i64>;
+
     /// Continues with the partition time of an earlier run.
     fn resume(&mut self, partition_time: i64);
 }
@@ -363,6 +366,10 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
 
     fn partition_time(&self) -> i64 {
         self.partition_time
+    }
+
+    fn head_time(&self) -> Option<i64> {
+        self.head.as_ref().map(|head| head.timestamp)
     }
 
     fn resume(&mut self, partition_time: i64) {

@@ -213,6 +213,8 @@ impl<K, V> std::fmt::Debug for MockProcessorContext<K, V> {
 
 fn slot(name: &str, node: impl Node + 'static) -> NodeSlot {
     NodeSlot {
+        late_child: None,
+        clock: None,
         name: name.to_owned(),
         children: Vec::new(),
         stores: Vec::new(),

@@ -8,7 +8,8 @@ impl Groups {
         Self((0..count).collect())
     }
 
-    fn root(&self, mut member: usize) -> usize {
+    /// Returns the first member of this one's group.
+    pub(crate) fn root(&self, mut member: usize) -> usize {
         while self.0[member] != member {
             member = self.0[member];
         }

@@ -5,6 +5,7 @@
 //! Streams gives.
 
 mod describe;
+mod flow;
 mod groups;
 mod hash_order;
 mod processors;
@@ -13,9 +14,10 @@ mod topic_settings;
 
 use std::any::TypeId;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 pub use self::describe::TopologyDescription;
+pub(crate) use self::flow::{Pipelines, RecordFlow};
 use self::groups::Groups;
 pub(crate) use self::hash_order::hash_order;
 pub(crate) use self::processors::{matching, whole_name};
@@ -135,6 +137,16 @@ pub struct Topology {
     pub(crate) internal_topics: BTreeMap<String, Option<i32>>,
     /// Sources whose topics need the same number of partitions.
     pub(crate) copartitioned: Vec<BTreeSet<String>>,
+    /// The topic of each processor that turns a topic's records into a table.
+    pub(crate) table_sources: BTreeMap<String, String>,
+    /// The processors that turn a table into a stream.
+    pub(crate) table_ends: BTreeSet<String>,
+    /// The processors that get only the records which are too late for their parent.
+    pub(crate) late_branches: BTreeSet<String>,
+    pub(crate) has_async_calls: bool,
+    /// The names that an earlier version had for stores and repartition topics whose generated names
+    /// have shifted. An instance sets them before it joins its group.
+    pub(crate) former_names: OnceLock<BTreeMap<String, String>>,
 }
 
 impl std::fmt::Debug for Topology {
@@ -241,7 +253,6 @@ impl Topology {
 
     /// Returns the repartition topics and changelogs of the application, sorted by name.
     pub fn internal_topics(&self, config: &StreamsConfig) -> Vec<InternalTopic> {
-        let full = |name: &str| format!("{}-{name}", config.application_id);
         let read = |topic: &str| {
             self.nodes.iter().any(|node| {
                 matches!(&node.kind, NodeKind::Source { topics: Topics::Names(names), .. }
@@ -250,7 +261,7 @@ impl Topology {
         };
         let repartition = self.internal_topics.iter().filter(|(name, _)| read(name));
         let repartition = repartition.map(|(name, partitions)| InternalTopic {
-            name: full(name),
+            name: self.full_topic(name, config),
             partitions: *partitions,
             settings: repartition_settings()
                 .into_iter()
@@ -258,11 +269,8 @@ impl Topology {
                 .collect(),
         });
 
-        let logged = self.stores.iter().filter(|store| {
-            store.spec.logged && store.source_topic.is_none() && !store.processors.is_empty()
-        });
-        let changelogs = logged.map(|store| InternalTopic {
-            name: full(&format!("{}-changelog", store.spec.name)),
+        let changelogs = self.logged_stores().map(|store| InternalTopic {
+            name: self.changelog_topic(&store.spec.name, config),
             partitions: None,
             settings: create_time(store.spec.changelog_settings(config)),
         });
@@ -270,6 +278,12 @@ impl Topology {
         let mut topics: Vec<_> = repartition.chain(changelogs).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         topics
+    }
+
+    /// Returns the stores that have a changelog.
+    pub(crate) fn logged_stores(&self) -> impl Iterator<Item = &StoreEntry> {
+        let stores = self.stores.iter();
+        stores.filter(|store| store.has_changelog() && !store.processors.is_empty())
     }
 
     /// Returns the descriptions of all stores, global ones included.

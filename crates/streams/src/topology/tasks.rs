@@ -11,7 +11,8 @@ use crate::config::StreamsConfig;
 use crate::error::TaskError;
 use crate::task::state::StoreSlot;
 use crate::task::{
-    Context, Flow, Intercepted, Node, NodeSlot, Reader, SourceTopics, Stateless, Task, TaskGraph,
+    Clock, Context, Flow, Intercepted, Node, NodeSlot, Reader, SourceTopics, Stateless, Task,
+    TaskGraph,
 };
 
 impl Topology {
@@ -30,10 +31,36 @@ impl Topology {
         mut graph: TaskGraph,
     ) -> Result<Task, TaskError> {
         graph.nodes = self.make_nodes(members, &graph.config);
-        graph.internal_topics = self.internal_topics.keys().cloned().collect();
+        let full = |topic: &String| (topic.clone(), self.full_topic(topic, &graph.config).into());
+        graph.internal_topics = self.internal_topics.keys().map(full).collect();
         let readers = self.readers(members, &graph.config);
         self.group_sources(members, &mut graph);
         Task::new(graph, readers)
+    }
+
+    /// Gives a task's operators their watermarks. Only a caller that advances those of the sources may
+    /// ask for them.
+    pub(crate) fn add_clocks(&self, members: &[usize], graph: &mut TaskGraph) {
+        let flow = self.record_flow();
+        let pipelines = self.pipelines(&flow);
+        let in_task = |node: usize| members.iter().position(|member| *member == node);
+
+        for (slot, &member) in graph.nodes.iter_mut().zip(members) {
+            if pipelines.of_node[member].is_none() {
+                continue;
+            }
+            let parents = self.nodes[member].parents.iter();
+            let parents = parents.filter_map(|parent| in_task(self.index(parent)?));
+            let writers = flow
+                .writers(member)
+                .iter()
+                .filter_map(|&node| in_task(node));
+            slot.clock = Some(Clock::new(
+                parents.collect(),
+                writers.collect(),
+                pipelines.behind_repartition.contains(&member),
+            ));
+        }
     }
 
     /// Names the sources whose keys must be on their right partitions: joined ones, and those of a task with stores.
@@ -90,6 +117,8 @@ impl Topology {
             NodeSlot {
                 name: node.name.clone(),
                 children: Vec::new(),
+                late_child: None,
+                clock: None,
                 stores,
                 handles_errors,
                 processed: Cell::new(0),
@@ -100,7 +129,12 @@ impl Topology {
         let mut nodes: Vec<_> = members.iter().map(new).collect();
         for (i, &member) in members.iter().enumerate() {
             for parent in &self.nodes[member].parents {
-                if let Some(&parent) = position.get(&**parent) {
+                let Some(&parent) = position.get(&**parent) else {
+                    continue;
+                };
+                if self.late_branches.contains(&self.nodes[member].name) {
+                    nodes[parent].late_child = Some(i);
+                } else {
                     nodes[parent].children.push(i);
                 }
             }
@@ -129,11 +163,11 @@ impl Topology {
 
                 let source_topic = entry.source_topic.as_ref();
                 let source = source_topic.map(|topic| self.full_topic(topic, config).into());
-                let mut slot = StoreSlot::new(
-                    entry.spec.clone(),
-                    (entry.changelog(config), source),
-                    config,
-                );
+                let changelog = entry
+                    .has_changelog()
+                    .then(|| self.changelog_topic(name, config).into());
+                let mut slot = StoreSlot::new(entry.spec.clone(), (changelog, source), config);
+                self.stored_name(name).clone_into(&mut slot.stored_name);
                 slot.source = source_topic.and_then(|topic| self.reader_of(topic));
                 opened.push(Rc::new(slot));
             }
@@ -141,13 +175,13 @@ impl Topology {
         opened
     }
 
-    fn reader_of(&self, topic: &String) -> Option<Arc<dyn Reader>> {
+    pub(crate) fn reader_of(&self, topic: &str) -> Option<Arc<dyn Reader>> {
         self.nodes.iter().find_map(|node| match &node.kind {
             NodeKind::Source {
                 topics: Topics::Names(names),
                 reader,
                 ..
-            } if names.contains(topic) => Some(reader.clone()),
+            } if names.iter().any(|name| name == topic) => Some(reader.clone()),
             _ => None,
         })
     }
@@ -187,17 +221,27 @@ impl Topology {
     /// Returns a topic's name, with the application's id in front if it is internal.
     pub(crate) fn full_topic(&self, topic: &str, config: &StreamsConfig) -> String {
         if self.internal_topics.contains_key(topic) {
-            format!("{}-{topic}", config.application_id)
+            format!("{}-{}", config.application_id, self.stored_name(topic))
         } else {
             topic.to_owned()
         }
     }
+
+    pub(crate) fn changelog_topic(&self, store: &str, config: &StreamsConfig) -> String {
+        let store = self.stored_name(store);
+        format!("{}-{store}-changelog", config.application_id)
+    }
+
+    /// Returns the name that a store or a repartition topic has outside this process.
+    pub(crate) fn stored_name<'n>(&'n self, name: &'n str) -> &'n str {
+        let former = self.former_names.get().and_then(|names| names.get(name));
+        former.map_or(name, String::as_str)
+    }
 }
 
 impl StoreEntry {
-    /// The topic to which changes are written.
-    pub(crate) fn changelog(&self, config: &StreamsConfig) -> Option<Arc<str>> {
-        let is_written = self.spec.logged && self.source_topic.is_none();
-        is_written.then(|| format!("{}-{}-changelog", config.application_id, self.spec.name).into())
+    /// Returns whether its changes are written to a topic of its own.
+    pub(crate) fn has_changelog(&self) -> bool {
+        self.spec.logged && self.source_topic.is_none()
     }
 }

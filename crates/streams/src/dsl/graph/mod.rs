@@ -45,6 +45,10 @@ pub(crate) struct Traits {
     /// Turned on if the parent (of this name, or any) is versioned: late updates are then ignored.
     pub versioned_semantics: Vec<(Option<String>, Switch)>,
     pub suppresses: bool,
+    /// It gets only the records that are too late for its parent.
+    pub takes_late_records: bool,
+    /// It turns a table into the stream of its changes.
+    pub ends_table: bool,
 }
 
 /// The graph, and the counter that numbers names.
@@ -60,6 +64,7 @@ pub(crate) struct Graph {
     pub internal_topics: Vec<String>,
     /// Names of stores and topics that the user has not chosen.
     pub generated_names: Vec<String>,
+    pub has_async_calls: bool,
     /// The error of the first invalid call, which `build` returns.
     error: Option<TopologyError>,
 }
@@ -85,6 +90,7 @@ impl Graph {
             copartitioned: Vec::new(),
             internal_topics: Vec::new(),
             generated_names: Vec::new(),
+            has_async_calls: false,
             error: None,
         }
     }

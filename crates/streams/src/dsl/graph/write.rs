@@ -21,6 +21,7 @@ impl Graph {
         self.enable_versioned_semantics()?;
 
         let mut topology = Topology::new();
+        topology.has_async_calls = self.has_async_calls;
         topology
             .internal_topics
             .extend(self.internal_topics.drain(..).map(|topic| (topic, None)));
@@ -85,6 +86,13 @@ impl Graph {
         topology: &mut Topology,
     ) -> Result<(), TopologyError> {
         let node = &self.nodes[id];
+        if node.traits.takes_late_records {
+            topology.late_branches.insert(node.name.clone());
+        }
+        if node.traits.ends_table {
+            topology.table_ends.insert(node.name.clone());
+        }
+
         let parents = || {
             node.parents
                 .iter()
@@ -171,6 +179,9 @@ fn write_table(
         None,
     )?;
     write_processor(processor, vec![source.clone()], topology)?;
+    topology
+        .table_sources
+        .insert(processor.name.clone(), topic.clone());
 
     if config.optimization.reuse_source_topics {
         for connection in processor

@@ -7,18 +7,21 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use klamm_client::{
-    AutoOffsetReset, ConsumeError, StartAt, StreamsMember, StreamsTasks, TopicPartition, Uuid,
+    AutoOffsetReset, ConsumeError, GroupOffset, StartAt, StreamsMember, StreamsTasks,
+    TopicPartition, Uuid,
 };
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
 use super::StreamThread;
 use crate::limits::{ABSENCE_MS_MIN, LOOKUP_WARNING_INTERVAL, RETRY_PAUSE};
-use crate::runtime::active::{Active, Input};
+use crate::runtime::active::Active;
 use crate::runtime::application::Application;
+use crate::runtime::input::Input;
 use crate::runtime::lookup::{Lookup, Role};
 use crate::runtime::own_commits::Behind;
 use crate::runtime::state_dir::TaskStores;
+use crate::runtime::table_fill::TableFill;
 use crate::runtime::{RestoreStage, StreamsError};
 use crate::task::state::StoreSlot;
 use crate::task::{TaskGraph, TaskId};
@@ -39,12 +42,9 @@ impl StreamThread {
             .collect();
         tracing::info!(thread = self.name, active = ?tasks.active, standby = ?tasks.standby, warmup = ?tasks.warmup, "tasks are assigned");
 
-        if self
-            .active
-            .keys()
-            .any(|task| assigned.get(task) != Some(&Role::Active))
-        {
-            self.commit_or_roll_back().await?;
+        let is_revoked = |task: TaskId| assigned.get(&task) != Some(&Role::Active);
+        if self.active.keys().copied().any(is_revoked) {
+            self.commit_or_roll_back(is_revoked).await?;
         }
         self.keep_only(&assigned)?;
         self.assigned = Some(assigned);
@@ -115,7 +115,7 @@ impl StreamThread {
             None if self.lacks_input_of(task) => is_due,
             None => !self.active.contains_key(&task),
             Some(role) => {
-                is_due && role == Role::Standby && self.plan.part(task).restores_from_input()
+                is_due && role == Role::Standby && self.plan.part(task).standbys_need_commits()
             }
         };
         let tasks = assigned.iter().map(|(task, role)| (*task, *role));
@@ -325,30 +325,29 @@ impl StreamThread {
             self.now_ms(),
         );
         graph.partition_counts = Some(lookup.counts.clone());
-        let task = self
+        graph.may_pause = true;
+        graph.pulse = self.pulse.clone();
+        let part = lookup.plan.part(id);
+        let mut task = self
             .application
-            .call_out(|| topology.make_task(&self.plan.part(id).members, graph))?;
+            .call_out(|| topology.make_task(&part.members, graph))?;
+        topology.add_clocks(&part.members, &mut task.graph);
 
-        let mut active = Active::new(task, stores);
+        let mut inputs = Vec::new();
         for partition in lookup.plan.inputs(id, &lookup.counts) {
             let committed = lookup.committed.get(&partition);
             let topic_id = lookup.topic_ids[&partition.topic];
-            match committed {
-                Some(committed) => self.consumer.assign_committed(&partition, committed),
-                None => {
-                    let start = self.start_without_offset(&partition, topic_id)?;
-                    self.consumer.assign_also(partition.clone(), start);
-                }
-            }
-            let is_later = lookup
-                .plan
-                .part(id)
-                .later_inputs()
-                .any(|topic| *topic == partition.topic);
-            // A look-up during the restore may have missed the topic. Its records would find no task then.
-            active.has_new_inputs |= self.plan.reader_of(&partition).is_none();
-            active.add_input(partition, committed, topic_id, is_later);
+            let mut input = Input::new(partition, topic_id, committed, part, &mut task);
+            input.fill =
+                committed.and_then(|committed| self.table_fill(&input, committed, id, &stores));
+            self.begin_reading(&input, committed)?;
+            inputs.push(input);
         }
+
+        let mut active = Active::new(task, stores, inputs, part);
+        // A look-up during the restore may have missed a topic. Its records would find no task then.
+        let is_unknown = |input: &Input| self.plan.reader_of(&input.partition).is_none();
+        active.has_new_inputs = active.inputs.iter().any(is_unknown);
 
         self.warn_of_lost_offsets(&active);
         for store in &active.stores.slots {
@@ -357,6 +356,50 @@ impl StreamThread {
         self.active.insert(id, active);
         self.totals.tasks_created += 1;
         self.last.report = None;
+        Ok(())
+    }
+
+    /// Returns the fill that the table of this input needs, if any.
+    fn table_fill(
+        &self,
+        input: &Input,
+        committed: &GroupOffset,
+        task: TaskId,
+        stores: &TaskStores,
+    ) -> Option<TableFill> {
+        let partition = &input.partition;
+        let name = self.plan.part(task).tables.get(&partition.topic)?;
+        let store = stores.slots.iter().find(|store| store.spec.name == *name)?;
+        // A table that is told to begin at a later time does not want the earlier rows.
+        if matches!(
+            self.reset(partition),
+            Ok(StartAt::Latest | StartAt::Timestamp(_))
+        ) {
+            return None;
+        }
+
+        let reader = self.application.topology.reader_of(&partition.topic)?;
+        let fill = TableFill::begin(store, reader, committed, input.committed_notes.as_ref())?;
+        tracing::info!(%task, store = name, %partition, "the table's store is new; filling it from its topic");
+        Some(fill)
+    }
+
+    fn begin_reading(
+        &self,
+        input: &Input,
+        committed: Option<&GroupOffset>,
+    ) -> Result<(), StreamsError> {
+        let partition = &input.partition;
+        let start = match (&input.fill, committed) {
+            (Some(fill), _) if fill.next > 0 => StartAt::Offset(fill.next),
+            (Some(_), _) => StartAt::Earliest,
+            (None, Some(committed)) => {
+                self.consumer.assign_committed(partition, committed);
+                return Ok(());
+            }
+            (None, None) => self.start_without_offset(partition, input.topic_id)?,
+        };
+        self.consumer.assign_also(partition.clone(), start);
         Ok(())
     }
 

@@ -12,9 +12,11 @@ use tokio::time::{Instant, sleep, timeout};
 use super::StreamThread;
 use crate::error::TableError;
 use crate::limits::{
-    DELETION_CHECK_INTERVAL, FAREWELL_PATIENCE, HOUSEKEEPING_INTERVAL, QUERY_COMMIT_INTERVAL,
-    RETRY_PAUSE, RETRY_PAUSE_MAX, UNSAVED_MS_MAX, UNSAVED_OFFSETS_MAX,
+    CALL_POLL_INTERVAL, DELETION_CHECK_INTERVAL, FAREWELL_PATIENCE, HOUSEKEEPING_INTERVAL,
+    QUERY_COMMIT_INTERVAL, RETRY_PAUSE, RETRY_PAUSE_MAX, SETTLE_PATIENCE, UNSAVED_MS_MAX,
+    UNSAVED_OFFSETS_MAX, WITHHELD_BYTES_MAX,
 };
+use crate::runtime::active::{Active, Phase};
 use crate::runtime::application::Application;
 use crate::runtime::lookup::{Role, unknown};
 use crate::runtime::purge::{Processed, purge};
@@ -22,6 +24,7 @@ use crate::runtime::sender::Sender;
 use crate::runtime::{RestoreStage, State, StreamsError};
 use crate::serde::outage;
 use crate::task::state::{Compaction, StoreSlot};
+use crate::task::{Activity, TaskId};
 
 pub(super) fn new_sender(
     application: &Application,
@@ -34,7 +37,11 @@ pub(super) fn new_sender(
         .producer(&application.thread_name(thread), &transactional_id)?;
     let producer = application.environment.producer(config)?;
     producer.share_coordinators(consumer);
-    Ok(Sender::new(producer, application.config.is_exactly_once()))
+    Ok(Sender::new(
+        producer,
+        application.config.is_exactly_once(),
+        application.topology.has_async_calls,
+    ))
 }
 
 /// Returns an error once one of these partitions no longer exists. A commit that names it would be repeated until
@@ -69,29 +76,26 @@ impl StreamThread {
         let config = self.application.config.clone();
         let share = self.application.share(config.unsaved_bytes_max);
         let is_full = self.unsaved_bytes() > share;
-        let is_asked_for = self.transaction_size.is_full()
-            || self
-                .active
-                .values()
-                .any(|active| active.task.commit_requested() || active.must_restart());
         let is_awaited = !self.after_commit.get_mut().is_empty()
             && self.last.commit.elapsed() >= QUERY_COMMIT_INTERVAL;
-        if !is_full
-            && !is_asked_for
-            && !is_awaited
-            && self.last.commit.elapsed() < config.commit_every()
-        {
-            return Ok(());
+        let is_due = self.last.commit.elapsed() >= config.commit_every();
+        if !(is_full || is_awaited || is_due || self.is_commit_asked_for()) {
+            if !self.active.values().any(Active::needs_commit) {
+                return Ok(());
+            }
+            // Without a transaction, the other tasks keep their caches, which save them outputs.
+            if !config.is_exactly_once() {
+                return self.commit(Active::needs_commit, |_| false).await;
+            }
         }
 
-        self.commit().await?;
+        self.commit_all(|_| false).await?;
         if is_full {
             self.save_largest_stores(share / 2)?;
         }
-        for (task, active) in self
-            .active
-            .extract_if(.., |_, active| active.must_restart())
-        {
+        for (task, active) in self.active.extract_if(.., |_, active| {
+            active.phase == Phase::Working && active.must_restart()
+        }) {
             self.restorer.keep(
                 task,
                 self.application.call_out(|| active.close(&self.consumer)),
@@ -107,26 +111,63 @@ impl StreamThread {
         Ok(())
     }
 
-    async fn commit(&mut self) -> Result<(), StreamsError> {
+    /// Returns whether the transaction is full, or a task that is not on its way to a commit asks for one.
+    fn is_commit_asked_for(&self) -> bool {
+        let working = || {
+            self.active
+                .values()
+                .filter(|active| active.phase == Phase::Working)
+        };
+        let withheld = working().map(Active::withheld_bytes).sum();
+        self.transaction_size.is_filled_by(withheld)
+            || withheld >= WITHHELD_BYTES_MAX
+            || working().any(|active| active.task.commit_requested() || active.must_restart())
+    }
+
+    /// Commits all tasks, except those that still wait for async calls and are not `needed`.
+    async fn commit_all(&mut self, is_needed: impl Fn(TaskId) -> bool) -> Result<(), StreamsError> {
+        self.commit(|_| true, is_needed).await?;
+        self.last.commit = Instant::now();
+
+        if self
+            .active
+            .values()
+            .all(|active| active.phase == Phase::Working)
+        {
+            for question in self.after_commit.take() {
+                self.take_question(question);
+            }
+        }
+        Ok(())
+    }
+
+    /// Commits the wanted tasks as far as they settle in time. The others get a commit when they have.
+    async fn commit(
+        &mut self,
+        is_wanted: impl Fn(&Active) -> bool,
+        is_needed: impl Fn(TaskId) -> bool,
+    ) -> Result<(), StreamsError> {
         let began = Instant::now();
-        let mut tasks = self.active.values_mut();
-        self.application
-            .call_out(|| tasks.try_for_each(|active| active.task.prepare_commit()))?;
+        self.settle(is_wanted, is_needed).await?;
         // A processor may have ignored a read that failed, and gone on with a wrong state.
         if let Some(error) = self.damage() {
             return Err(error.into());
         }
+        self.pulse.begin(Activity::Committing);
         self.sender.flush(&mut self.active).await?;
 
         // Each repeat has at least one more input that begins again at offset 0.
         loop {
-            let mut offsets: BTreeMap<_, _> = self
-                .active
-                .values()
+            let settled = || {
+                self.active
+                    .values()
+                    .filter(|active| active.phase == Phase::Settled)
+            };
+            let mut offsets: BTreeMap<_, _> = settled()
                 .flat_map(|active| active.offsets(&self.consumer))
                 .collect();
             self.leave_out_deleted_topics(&mut offsets)?;
-            if offsets.is_empty() && !self.active.values().any(|active| active.has_sent) {
+            if offsets.is_empty() && !settled().any(|active| active.has_sent) {
                 break;
             }
 
@@ -142,11 +183,51 @@ impl StreamThread {
             }
         }
 
-        self.last.commit = Instant::now();
-        for question in self.after_commit.take() {
-            self.take_question(question);
+        for active in self.active.values_mut() {
+            if active.phase == Phase::Settled && active.note_committed() {
+                self.failures = None;
+            }
         }
+        self.pulse.begin(Activity::Waiting);
         Ok(())
+    }
+
+    /// Lets the wanted tasks flush their caches, and waits a moment for their async calls. It waits
+    /// without a limit for those that are needed.
+    async fn settle(
+        &mut self,
+        is_wanted: impl Fn(&Active) -> bool,
+        is_needed: impl Fn(TaskId) -> bool,
+    ) -> Result<(), StreamsError> {
+        // A task that has missed an earlier commit is slow, and must not delay each of the next ones.
+        let began = Instant::now();
+        let mut newly_settling = BTreeSet::new();
+        for (id, active) in &mut self.active {
+            if is_wanted(active) && active.begin_commit() {
+                newly_settling.insert(*id);
+            }
+        }
+
+        loop {
+            let now_ms = self.now_ms();
+            let is_patient = began.elapsed() < SETTLE_PATIENCE;
+            let mut waits = false;
+            for (id, active) in &mut self.active {
+                self.pulse.begin(Activity::Processing(*id));
+                self.application.call_out(|| active.settle(now_ms))?;
+                self.pulse.begin(Activity::Waiting);
+                self.sender.send(active).await?;
+
+                let is_awaited = is_needed(*id) || (is_patient && newly_settling.contains(id));
+                waits |= is_awaited && active.phase == Phase::Settling;
+            }
+
+            if !waits {
+                return Ok(());
+            }
+            self.publish();
+            sleep(CALL_POLL_INTERVAL).await;
+        }
     }
 
     /// Commits offsets for the topics that they were read from. Returns the partitions whose topics
@@ -186,9 +267,6 @@ impl StreamThread {
 
     fn note_commit(&mut self, offsets: BTreeMap<TopicPartition, GroupOffset>, began: Instant) {
         self.own_commits.note(offsets);
-        for active in self.active.values_mut() {
-            active.note_committed();
-        }
         self.retry_pause = Duration::ZERO;
         self.transaction_size.note_sent(self.sender.produced_bytes);
         self.transaction_size.end(true);
@@ -212,11 +290,14 @@ impl StreamThread {
         }
     }
 
-    /// Leaves the thread without uncommitted work: commits it, or else rolls it back.
-    pub(super) async fn commit_or_roll_back(&mut self) -> Result<(), StreamsError> {
-        let mut committed = self.commit().await;
+    /// Leaves these tasks without uncommitted work: commits it, or else rolls it back.
+    pub(super) async fn commit_or_roll_back(
+        &mut self,
+        is_needed: impl Fn(TaskId) -> bool,
+    ) -> Result<(), StreamsError> {
+        let mut committed = self.commit_all(&is_needed).await;
         if committed.is_ok() && self.finds_new_topics().await {
-            committed = self.commit().await;
+            committed = self.commit_all(&is_needed).await;
         }
         self.recover(committed).await
     }
@@ -269,6 +350,7 @@ impl StreamThread {
                 if error.is_recoverable() || self.application.config.wants_retry(&error) =>
             {
                 tracing::warn!(thread = self.name, %error, "discarding uncommitted work; continuing from the last commit");
+                self.note_failure(&error);
             }
             (None, result) => return result,
         }
@@ -349,11 +431,13 @@ impl StreamThread {
         self.publish();
     }
 
-    /// Returns all stores of the thread. Those that may be read now are compacted eagerly.
+    /// Returns the stores of the thread, except those of tasks that have missed the last commit. Those
+    /// that may be read now are compacted eagerly.
     fn stores(&self) -> impl Iterator<Item = (&Rc<StoreSlot>, Compaction)> {
         let active = self
             .active
             .values()
+            .filter(|active| active.phase == Phase::Working)
             .map(|active| (&active.stores.slots, true));
         let followers = self.restorer.followers.iter().map(|(task, follower)| {
             let is_standby = self.restorer.role(*task) == Some(Role::Standby);

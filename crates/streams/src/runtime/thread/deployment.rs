@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::StreamThread;
 use crate::limits::COPY_REPORT_INTERVAL;
 use crate::runtime::lookup::Role;
+use crate::runtime::watermarks;
 use crate::task::TaskId;
 
 // The coordinator's `streams/tags.rs` says what each tag means.
@@ -73,6 +74,7 @@ impl StreamThread {
         let own = [
             (SUBTOPOLOGIES, Some(subtopologies.join(","))),
             (START, Some(self.application.start_id.to_string())),
+            (watermarks::TAG, watermarks::tag(&self.plan)),
             (THREADS, Some(config.stream_threads.to_string())),
             (
                 REJOINS,

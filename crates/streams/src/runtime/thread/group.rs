@@ -15,6 +15,7 @@ use crate::limits::{FAREWELL_PATIENCE, MISSING_TOPIC_PATIENCE, RETRY_PAUSE_MAX};
 use crate::runtime::StreamsError;
 use crate::runtime::application::Application;
 use crate::runtime::plan::Plan;
+use crate::runtime::takeover::{Descriptions, take_over};
 use crate::topology::Topics;
 
 /// Returns the instance's plan; the first thread makes it.
@@ -56,14 +57,34 @@ pub(super) async fn prepare(
             .collect();
     }
 
+    let descriptions = describe_stores(application, admin, &known).await?;
     if let Some(count) = config.standby_replicas {
         ask_for_standbys(admin, &config.application_id, count).await;
     }
-    let made = Plan::new(topology, config, &existing)?.numbered_like(&known);
+    let made = Plan::new(topology, config, &existing, &descriptions)?.numbered_like(&known);
     if !known.is_empty() {
         warn_of_short_retention(admin, &made).await;
     }
     Ok(plan.get_or_init(|| Arc::new(made)).clone())
+}
+
+/// Takes over the state of earlier versions, and returns the stores' descriptions. Waits for the brokers.
+async fn describe_stores(
+    application: &Application,
+    admin: &Admin,
+    known: &[Subtopology],
+) -> Result<Descriptions, StreamsError> {
+    loop {
+        match take_over(application, admin, known).await {
+            Err(error) if error.is_recoverable() => {
+                tracing::warn!(%error, "could not look up the stores of earlier versions; trying again");
+                sleep(RETRY_PAUSE_MAX).await;
+            }
+            // Joining needs the same login and rights, and its error explains them.
+            Err(StreamsError::Admin(error)) => return Err(StreamsError::Join(error)),
+            result => return result,
+        }
+    }
 }
 
 /// Returns the sub-topologies that the group has; none if it is new. Waits for the brokers, as joining does.

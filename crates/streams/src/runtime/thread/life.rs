@@ -1,6 +1,5 @@
 //! The life of a stream thread: start, recovery, failure, replacement and shutdown.
 
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
@@ -9,18 +8,21 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::{SetOnce, mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use super::{Question, StreamThread};
+use crate::error::panic_message;
 use crate::limits::{FAREWELL_PATIENCE, RETRY_PAUSE};
 use crate::runtime::application::Application;
 use crate::runtime::{FailureResponse, StreamsError};
+use crate::task::Pulse;
 
 /// A thread's ends of the channels from its instance.
 pub(in crate::runtime) struct Orders {
     pub number: usize,
     pub questions: mpsc::UnboundedReceiver<Question>,
     pub stop: oneshot::Receiver<Duration>,
+    pub pulse: Arc<Pulse>,
 }
 
 struct Life<'l> {
@@ -28,6 +30,7 @@ struct Life<'l> {
     number: usize,
     questions: &'l mut mpsc::UnboundedReceiver<Question>,
     stopping: &'l SetOnce<()>,
+    pulse: &'l Arc<Pulse>,
 }
 
 /// Runs a stream thread, and those that replace it, to the end.
@@ -36,6 +39,7 @@ pub(in crate::runtime) async fn run(application: Arc<Application>, orders: Order
         number,
         mut questions,
         stop,
+        pulse,
     } = orders;
     let stopping = SetOnce::new();
     let life = Life {
@@ -43,12 +47,16 @@ pub(in crate::runtime) async fn run(application: Arc<Application>, orders: Order
         number,
         questions: &mut questions,
         stopping: &stopping,
+        pulse: &pulse,
     };
 
     let deadline = async {
         let patience = stop.await.unwrap_or_default();
         let _ = stopping.set(());
-        sleep(patience).await;
+        match pulse.deadline.get() {
+            Some(deadline) => sleep_until(*deadline).await,
+            None => sleep(patience).await,
+        }
         StreamsError::CloseTimedOut(patience)
     };
 
@@ -63,20 +71,28 @@ pub(in crate::runtime) async fn run(application: Arc<Application>, orders: Order
 impl Life<'_> {
     async fn live(mut self) -> Result<(), StreamsError> {
         let mut has_joined = false;
+        let mut failures = None;
         loop {
             let mut thread = tokio::select! {
                 biased;
                 _ = self.stopping.wait() => return Ok(()),
-                opened = StreamThread::open(self.application.clone(), self.number) => opened?,
+                opened = StreamThread::open(self.application.clone(), self.number, self.pulse.clone()) => opened?,
             };
             thread.deployment.has_joined = has_joined;
+            thread.failures = failures;
             let result = without_panics(self.work(&mut thread)).await;
             has_joined = thread.deployment.has_joined;
+            if result.is_err() && self.pulse.is_overdue() {
+                // An operator has given up a call. The deadline reports that, and no handler is asked.
+                return std::future::pending().await;
+            }
 
             let response = result.as_ref().err().map(|error| self.decide(error));
             if let Err(error) = &result {
+                thread.note_failure(error);
                 thread.give_up(error).await;
             }
+            failures = thread.failures.take();
             if let Some(member) = thread.member.take() {
                 let leaving = member.leave(response == Some(FailureResponse::ShutDownApplication));
                 // A member that could not leave is removed when its session ends.
@@ -95,7 +111,7 @@ impl Life<'_> {
             let result = self.turn(thread).await;
             thread.recover(result).await?;
         }
-        thread.commit_or_roll_back().await?;
+        thread.commit_or_roll_back(|_| true).await?;
         thread.keep_only(&BTreeMap::new())
     }
 
@@ -138,7 +154,10 @@ impl Life<'_> {
         self.application.change(|board| board.failed_threads += 1);
         let handler = self.application.config.failure_handler.as_ref();
         let handler = handler.filter(|_| !matches!(error, StreamsError::ShutdownRequested(_)));
-        let response = handler.map(|handler| handler(error)).unwrap_or_default();
+        let mut response = handler.map(|handler| handler(error)).unwrap_or_default();
+        if response == FailureResponse::ReplaceThread && error.refuses_version() {
+            response = FailureResponse::ShutDownInstance;
+        }
         tracing::error!(thread = self.application.thread_name(self.number), %error, ?response, "a stream thread failed");
         response
     }
@@ -149,11 +168,5 @@ async fn without_panics(
     work: impl Future<Output = Result<(), StreamsError>>,
 ) -> Result<(), StreamsError> {
     let result = AssertUnwindSafe(work).catch_unwind().await;
-    result.unwrap_or_else(|panic| Err(StreamsError::Panicked(message(&*panic).to_owned())))
-}
-
-fn message(panic: &(dyn Any + Send)) -> &str {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied())
-        .unwrap_or("no message")
+    result.unwrap_or_else(|panic| Err(StreamsError::Panicked(panic_message(&*panic).to_owned())))
 }

@@ -4,7 +4,7 @@
 //! if that is due. Invariants:
 //! - Offsets are committed only after all records that they caused are acknowledged.
 //! - An offset is committed for the topic that it was read from, and not for a later one of the same name.
-//! - Stores are saved only right after a commit, so their files hold nothing uncommitted.
+//! - A task's stores are saved only right after its commit, so their files hold nothing uncommitted.
 //! - After any doubt about a commit, all running tasks are dropped with their unsaved changes and
 //!   start again from the committed offsets.
 //! - Heartbeats, commits and look-ups go to one coordinator. After a failed commit the thread leaves its
@@ -15,6 +15,7 @@ mod commit;
 mod deployment;
 mod group;
 mod life;
+mod waits;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -30,10 +31,12 @@ use tokio::time::Instant;
 
 use self::deployment::Deployment;
 pub(super) use self::life::{Orders, run};
+use self::waits::Failures;
 use super::StreamsError;
-use super::active::{Active, Input};
+use super::active::{Active, Phase};
 use super::application::Application;
 use super::globals::Globals;
+use super::input::Input;
 use super::lookup::{Lookup, Role};
 use super::metrics::Totals;
 use super::own_commits::OwnCommits;
@@ -42,11 +45,12 @@ use super::rates::Rates;
 use super::restore::Restorer;
 use super::sender::Sender;
 use super::transaction_size::TransactionSize;
+use super::watermarks::Watermarks;
 use crate::limits::{
-    IDLE_MAX, LOOKUP_INTERVAL, METRICS_INTERVAL, RESTORED_PER_ROUND, RETRY_PAUSE, ROUND_TIME_MAX,
-    UNSETTLED_MAX,
+    CALL_POLL_INTERVAL, IDLE_MAX, LOOKUP_INTERVAL, METRICS_INTERVAL, RESTORED_PER_ROUND,
+    RETRY_PAUSE, ROUND_TIME_MAX, UNSETTLED_MAX,
 };
-use crate::task::TaskId;
+use crate::task::{Activity, Pulse, TaskId};
 
 /// An interactive query; the thread answers it between two rounds.
 pub(super) type Question = Box<dyn FnOnce(&StreamThread) + Send>;
@@ -65,7 +69,10 @@ pub(super) struct StreamThread {
     pub plan: Arc<Plan>,
     /// Queries that wait for the next commit.
     pub after_commit: RefCell<Vec<Question>>,
+    pub watermarks: Watermarks,
     number: usize,
+    pulse: Arc<Pulse>,
+    failures: Option<Failures>,
     /// `None` until the global stores are loaded, and always if the topology has nothing but those.
     member: Option<StreamsMember>,
     /// The condition that holds up the assignment, and since when.
@@ -114,7 +121,11 @@ struct Times {
 }
 
 impl StreamThread {
-    async fn open(application: Arc<Application>, number: usize) -> Result<Self, StreamsError> {
+    async fn open(
+        application: Arc<Application>,
+        number: usize,
+        pulse: Arc<Pulse>,
+    ) -> Result<Self, StreamsError> {
         let Application {
             config,
             environment,
@@ -177,6 +188,9 @@ impl StreamThread {
             consumer,
             name,
             number,
+            pulse,
+            failures: None,
+            watermarks: Watermarks::default(),
         })
     }
 
@@ -189,6 +203,7 @@ impl StreamThread {
         self.hear_group().await?;
         self.sender.initialize().await?;
         self.look_up()?;
+        self.survey()?;
         let has_restored = self.restore()?;
         let mut has_processed = self.process().await?;
 
@@ -207,7 +222,29 @@ impl StreamThread {
         self.commit_if_due().await?;
         self.inform_coordinator();
         self.publish();
-        Ok(has_restored || has_processed || self.next_turn.is_some())
+        let has_burst = !self.is_paused() && self.active.values().any(Active::can_go_on);
+        Ok(has_restored || has_processed || has_burst || self.next_turn.is_some())
+    }
+
+    /// Takes the result of a survey of the watermarks, and starts the next one when it is due.
+    fn survey(&mut self) -> Result<(), StreamsError> {
+        if let Some(found) = self.watermarks.survey.try_join_next() {
+            self.watermarks.surveyed(found, &mut self.active)?;
+        }
+
+        match self.watermarks.due_in(&self.active) {
+            Some(Duration::ZERO) => self.watermarks.start_survey(
+                self.consumer.admin(),
+                &self.application.config.application_id,
+                self.plan.clone(),
+                self.application.read(|board| board.counts.clone()),
+                &self.active,
+            ),
+            // The thread has no task that waits for a watermark any more.
+            None if self.watermarks.survey.is_empty() => self.watermarks.holders.clear(),
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Answers an interactive query.
@@ -258,9 +295,12 @@ impl StreamThread {
             if self.next_turn.is_none() && first < Some(*id) && began.elapsed() >= ROUND_TIME_MAX {
                 self.next_turn = Some(*id);
             }
-            if !is_paused && first <= Some(*id) && self.next_turn.is_none() {
+            let may_work = !is_paused || active.phase == Phase::Settling;
+            if may_work && first <= Some(*id) && self.next_turn.is_none() {
                 active.task.graph.output_bytes_max = output_bytes_max;
+                self.pulse.begin(Activity::Processing(*id));
                 let count = self.application.call_out(|| active.process(now_ms))?;
+                self.pulse.begin(Activity::Waiting);
                 self.totals.processed += count as u64;
                 self.totals.punctuated += active.task.graph.punctuated.take();
             }
@@ -286,6 +326,7 @@ impl StreamThread {
         let share = self
             .application
             .share(self.application.config.cache_size_max);
+        // A cache that has paused goes on by itself when its async calls have room.
         while self
             .active
             .values()
@@ -295,6 +336,7 @@ impl StreamThread {
             && let Some(largest) = self
                 .active
                 .values_mut()
+                .filter(|active| active.cached_bytes() > 0 && !active.task.is_flushing())
                 .max_by_key(|active| active.cached_bytes())
         {
             self.application.call_out(|| largest.task.flush_caches())?;
@@ -386,8 +428,15 @@ impl StreamThread {
             .config
             .commit_every()
             .saturating_sub(self.last.commit.elapsed());
+        let has_calls = self.active.values().any(|active| active.task.has_calls());
+        let calls = has_calls.then_some(CALL_POLL_INTERVAL);
         let pause = punctuation
             .min(commit)
+            .min(
+                calls
+                    .or(self.watermarks.due_in(&self.active))
+                    .unwrap_or(IDLE_MAX),
+            )
             .clamp(Duration::from_millis(1), IDLE_MAX);
 
         let member = self.member.as_ref();
@@ -396,6 +445,7 @@ impl StreamThread {
             biased;
             Some(()) = news => Ok(()),
             Some(found) = self.lookup.join_next() => self.looked_up(found),
+            Some(found) = self.watermarks.survey.join_next() => self.watermarks.surveyed(found, &mut self.active),
             event = self.consumer.next() => {
                 self.receive(event)?;
                 // The rest of the fetch may hold older records of a task's other partitions.
@@ -417,7 +467,10 @@ impl StreamThread {
         let runs = |(task, role): (&TaskId, &Role)| {
             *role == Role::Standby
                 || self.lacks_input_of(*task)
-                || self.active.get(task).is_some_and(Active::is_positioned)
+                || self
+                    .active
+                    .get(task)
+                    .is_some_and(|active| active.is_positioned() && !active.is_filling())
         };
         let runs_all = self
             .assigned
@@ -462,8 +515,12 @@ impl StreamThread {
             self.application.change(|board| {
                 if let Some(link) = board.threads.get_mut(&self.number) {
                     link.report = report;
+                    link.reported_at = Instant::now();
                 }
             });
+            if self.application.background.get().is_none() {
+                self.application.warn_of_stalls();
+            }
         }
     }
 }

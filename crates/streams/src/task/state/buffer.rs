@@ -177,6 +177,8 @@ pub(crate) struct ChangeBuffer {
     /// Keys whose changelog record is to be written when the task commits.
     changed: BTreeSet<Vec<u8>>,
     pub weight: usize,
+    /// No record has a lower timestamp. It is found again when it is needed after one has left.
+    oldest: Option<i64>,
 }
 
 impl ChangeBuffer {
@@ -189,7 +191,16 @@ impl ChangeBuffer {
         self.records.first_key_value().map(|((time, _), _)| *time)
     }
 
+    /// Returns a time that no record's timestamp is below; `None` if the buffer is empty.
+    pub(crate) fn oldest_timestamp(&mut self) -> Option<i64> {
+        if self.oldest.is_none() {
+            self.oldest = self.records.values().map(|record| record.timestamp).min();
+        }
+        self.oldest
+    }
+
     pub(crate) fn put(&mut self, time: i64, key: Vec<u8>, record: Buffered) {
+        self.oldest = self.oldest.map(|oldest| oldest.min(record.timestamp));
         self.changed.insert(key.clone());
         self.insert(time, key, record);
     }
@@ -215,6 +226,7 @@ impl ChangeBuffer {
     /// Takes the record with the earliest buffer time from the buffer.
     pub(crate) fn pop(&mut self) {
         if let Some(((_, key), record)) = self.records.pop_first() {
+            self.oldest = None;
             self.times.remove(&key);
             self.weight -= record.weight(&key);
             self.changed.insert(key);
@@ -291,7 +303,7 @@ impl JoinBuffer {
     ) -> bool {
         if self
             .observed
-            .is_some_and(|observed| observed - grace_ms > record.timestamp)
+            .is_some_and(|observed| context.closing_time(observed) - grace_ms > record.timestamp)
         {
             return false;
         }
@@ -314,11 +326,16 @@ impl JoinBuffer {
         true
     }
 
-    /// Returns the earliest record if it is due: its key in the buffer, its own key, and the
-    /// record.
-    pub(crate) fn due(&self, grace_ms: i64) -> Option<(Vec<u8>, Vec<u8>, Buffered)> {
+    /// Returns the highest timestamp of all records that it has held.
+    pub(crate) fn observed(&self) -> Option<i64> {
+        self.observed
+    }
+
+    /// Returns the earliest record if it is not after `time`: its key in the buffer, its own key, and
+    /// the record.
+    pub(crate) fn due(&self, time: i64) -> Option<(Vec<u8>, Vec<u8>, Buffered)> {
         let (row_key, record) = self.records.first_key_value()?;
-        let is_due = record.timestamp <= self.observed? - grace_ms;
+        let is_due = record.timestamp <= time;
         let own = row_key
             .get(JOIN_KEY_PREFIX_BYTES..row_key.len() - JOIN_KEY_SUFFIX_BYTES)?
             .to_vec();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{StoreEngine, ValueFormat};
 use crate::config::StreamsConfig;
-use crate::serde::{CheckedKeys, HasSerde, SharedSerde};
+use crate::serde::{CheckedKeys, HasSerde, KeySchema, SharedSerde};
 use crate::windows::millis;
 
 /// What a window store keeps.
@@ -57,6 +57,8 @@ pub struct StoreBuilder {
     pub(crate) key_serde: Arc<dyn Any + Send + Sync>,
     /// A `SharedSerde<V>`.
     pub(crate) value_serde: Arc<dyn Any + Send + Sync>,
+    /// The key serde once more, for those who do not know `K`.
+    pub(crate) key_schema: Arc<dyn KeySchema>,
 }
 
 /// Returns a `SharedSerde<K>` that refuses keys without stable bytes.
@@ -75,6 +77,7 @@ impl StoreBuilder {
     ) -> Self {
         let name = name.into();
         Self {
+            key_schema: Arc::new(key_serde.clone()),
             key_serde: checked(key_serde, &name),
             name,
             kind,
@@ -184,6 +187,7 @@ impl StoreBuilder {
         value: SharedSerde<V>,
     ) -> Self {
         Self {
+            key_schema: Arc::new(key.clone()),
             key_serde: checked(key, &self.name),
             value_serde: Arc::new(value),
             ..self

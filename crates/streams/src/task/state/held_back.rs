@@ -65,9 +65,15 @@ pub(crate) struct HeldBack {
     /// The size of all keys and rows.
     pub weight: usize,
     context_bytes: usize,
+    /// The lowest timestamp of all changes.
+    pub oldest: Option<i64>,
 }
 
 impl HeldBack {
+    pub(crate) fn len(&self) -> usize {
+        self.changes.len()
+    }
+
     pub(crate) fn find(&self, key: &[u8]) -> Option<usize> {
         self.changes.get_index_of(key)
     }
@@ -92,6 +98,7 @@ impl HeldBack {
         self.context_bytes -= change.context_bytes();
 
         self.next += 1;
+        self.oldest = Some(self.oldest.unwrap_or(i64::MAX).min(context.timestamp));
         change.order = self.next;
         change.timestamp = context.timestamp;
         change.new = new.map(Blob::from);
@@ -122,7 +129,7 @@ impl HeldBack {
     }
 
     /// Returns all changes, ordered by when each key was last changed.
-    pub(crate) fn into_changes(mut self) -> impl Iterator<Item = (Blob, Change)> {
+    pub(crate) fn into_flush(self) -> Flush {
         let mut order: Vec<(u64, usize)> = self
             .changes
             .values()
@@ -130,10 +137,32 @@ impl HeldBack {
             .zip(0..)
             .collect();
         order.sort_unstable();
-        order.into_iter().filter_map(move |(_, index)| {
-            self.changes
-                .get_index_mut(index)
-                .map(|(key, change)| (key.clone(), std::mem::take(change)))
-        })
+        Flush {
+            held: self,
+            order: order.into_iter(),
+        }
+    }
+}
+
+/// The changes that a flush has yet to forward.
+pub(crate) struct Flush {
+    held: HeldBack,
+    /// The number of each change, and its index.
+    order: std::vec::IntoIter<(u64, usize)>,
+}
+
+impl Flush {
+    pub(crate) fn oldest(&self) -> Option<i64> {
+        self.held.oldest
+    }
+
+    pub(crate) fn remaining(&self) -> usize {
+        self.order.len()
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<(Blob, Change)> {
+        let (_, index) = self.order.next()?;
+        let (key, change) = self.held.changes.get_index_mut(index)?;
+        Some((key.clone(), std::mem::take(change)))
     }
 }

@@ -31,6 +31,10 @@ pub(crate) struct Segments {
     reads: Reads,
     /// The highest time of all puts; −1 before the first.
     pub observed: i64,
+    /// Rows expire by this time instead if it is earlier: a slower upstream task may still send theirs.
+    pub(super) watermark: i64,
+    /// No segment is dropped by a later time, since it may have final results that are not sent.
+    pub(super) sent_until: i64,
     /// `None` for a store in memory. The files of expired segments are deleted with the next
     /// checkpoint.
     pub(super) folder: Option<Folder>,
@@ -55,6 +59,8 @@ impl Segments {
             interval_ms,
             reads,
             observed: -1,
+            watermark: i64::MAX,
+            sent_until: i64::MAX,
             folder: None,
             tables: BTreeMap::new(),
         }
@@ -62,7 +68,7 @@ impl Segments {
 
     /// The earliest window start, or session end, that can be read.
     pub(crate) fn earliest(&self) -> i64 {
-        let left_behind = self.observed.saturating_sub(self.retention_ms);
+        let left_behind = self.left_behind(self.observed);
         match self.reads {
             Reads::Kept => left_behind.saturating_add(1),
             Reads::Closed => left_behind,
@@ -79,13 +85,24 @@ impl Segments {
         }
     }
 
+    /// Returns the time up to which rows have expired, given the highest time of all.
+    fn left_behind(&self, observed: i64) -> i64 {
+        observed
+            .min(self.watermark)
+            .saturating_sub(self.retention_ms)
+    }
+
+    fn oldest_segment(&self, observed: i64) -> i64 {
+        self.segment(self.left_behind(observed.min(self.sent_until)))
+    }
+
     fn segment(&self, time: i64) -> i64 {
         time.max(0) / self.interval_ms
     }
 
     /// Returns whether a row of this time would push a segment out.
     pub(crate) fn forgets_at(&self, time: i64) -> bool {
-        let oldest = self.segment(self.observed.max(time).saturating_sub(self.retention_ms));
+        let oldest = self.oldest_segment(self.observed.max(time));
         self.tables
             .first_key_value()
             .is_some_and(|(segment, _)| *segment < oldest)
@@ -98,9 +115,9 @@ impl Segments {
         value: Option<&[u8]>,
     ) -> Result<Put, TableError> {
         self.observed = self.observed.max(time);
-        let left_behind = self.observed.saturating_sub(self.retention_ms);
+        let left_behind = self.left_behind(self.observed);
         let segment = self.segment(time);
-        let oldest = self.segment(left_behind);
+        let oldest = self.oldest_segment(self.observed);
         if self.forgets_at(time) {
             self.tables = self.tables.split_off(&oldest);
         }

@@ -9,7 +9,7 @@ use super::blob::Blob;
 use super::buffer::{ChangeBuffer, JoinBuffer};
 use super::builder::{StoreBuilder, StoreKind};
 use super::checkpoint::Home;
-use super::held_back::HeldBack;
+use super::held_back::{Change, Flush, HeldBack};
 use super::rows::{Put, Reads, Segments};
 use super::table::Table;
 use super::values::ValueFormat;
@@ -108,6 +108,9 @@ enum RowVersion {
 /// One store of one task.
 pub(crate) struct StoreSlot {
     pub spec: Arc<StoreBuilder>,
+    /// The name of its folder, and its name in committed metadata. It is an earlier version's if a
+    /// generated name has got another number.
+    pub stored_name: String,
     /// The topic to which changes are written; `None` if there is none.
     pub changelog: Option<Arc<str>>,
     /// The topic from which a lost store is read back: its changelog, or the topic that it mirrors.
@@ -116,6 +119,12 @@ pub(crate) struct StoreSlot {
     pub source: Option<Arc<dyn Reader>>,
     pub contents: RefCell<Contents>,
     held_back: RefCell<HeldBack>,
+    /// The rest of a flush that has paused. Its changes are older than those in `held_back`.
+    flushing: RefCell<Option<Flush>>,
+    /// Whether its changes reach an async operator.
+    pub feeds_calls: Cell<bool>,
+    /// Rows expire by this time at most, however new the newest one is.
+    watermark: Cell<i64>,
     version: Cell<RowVersion>,
     /// The bytes of changes that are held back before a flush; with 0, nothing is held back.
     cache_size_max: usize,
@@ -171,12 +180,16 @@ impl StoreSlot {
             cache_size_max,
             deletes_have_headers: spec.values == ValueFormat::Headers
                 || (spec.is_of_dsl && config.keeps_headers),
+            stored_name: spec.name.clone(),
             spec,
             restored_from: source_topic.or_else(|| changelog.clone()),
             changelog,
             source: None,
             contents: RefCell::new(contents),
             held_back: RefCell::default(),
+            flushing: RefCell::default(),
+            feeds_calls: Cell::new(false),
+            watermark: Cell::new(i64::MAX),
             version: Cell::new(RowVersion::Newest),
             listener: RefCell::default(),
             sequence: Cell::new(0),
@@ -207,6 +220,53 @@ impl StoreSlot {
     /// Whether changes are held back, and so reach the operators below later.
     pub(crate) fn holds_back(&self) -> bool {
         self.cache_size_max > 0
+    }
+
+    /// Returns whether changes wait for a flush.
+    pub(crate) fn has_changes(&self) -> bool {
+        self.changed_keys() > 0
+    }
+
+    /// Returns the number of changes that a flush would forward.
+    pub(crate) fn changed_keys(&self) -> usize {
+        let paused = self.flushing.borrow().as_ref().map_or(0, Flush::remaining);
+        paused + self.held_back.borrow().len()
+    }
+
+    /// Returns whether a flush has paused.
+    pub(crate) fn is_flushing(&self) -> bool {
+        self.flushing.borrow().is_some()
+    }
+
+    /// Returns the lowest timestamp of the changes that this operator has yet to forward.
+    pub(crate) fn oldest_held(&self, node: usize) -> Option<i64> {
+        if self.listener.borrow().as_ref()?.0 != node {
+            return None;
+        }
+        let paused = self.flushing.borrow().as_ref().and_then(Flush::oldest);
+        paused
+            .into_iter()
+            .chain(self.held_back.borrow().oldest)
+            .min()
+    }
+
+    pub(crate) fn watermark(&self) -> i64 {
+        self.watermark.get()
+    }
+
+    /// Lets windows and versions expire only as far as this time has come; `i64::MAX` sets no limit.
+    pub(crate) fn set_watermark(&self, time: i64) {
+        self.watermark.set(time);
+        if let Contents::Segments(segments) = &mut *self.contents.borrow_mut() {
+            segments.watermark = time;
+        }
+    }
+
+    /// Keeps the windows that close after this time, since their final results are not sent yet.
+    pub(crate) fn keep_unsent(&self, sent_until: Option<i64>) {
+        if let Contents::Segments(segments) = &mut *self.contents.borrow_mut() {
+            segments.sent_until = sent_until.unwrap_or(i64::MAX);
+        }
     }
 
     /// Makes [`StoreSlot::read`] give the rows that were last forwarded, until [`StoreSlot::read_newest`].
@@ -387,32 +447,53 @@ impl StoreSlot {
             .log(changelog, key, value, Some(timestamp), &headers);
     }
 
-    /// Flushes all held-back changes to the changelog and to the operators below.
+    /// Flushes the held-back changes to the changelog and to the operators below. It pauses while an
+    /// async operator is full, and the next flush goes on there.
     pub(crate) fn flush(&self, graph: &TaskGraph) -> ProcessResult {
-        for (key, mut change) in self.held_back.take().into_changes() {
-            let listener = self.listener.borrow().clone();
-            let (source, headers) = change.take_record();
-            let new = change.new;
-            // The operators below have never seen a key that was added and deleted since the last
-            // flush.
-            if listener.is_some() && new.is_none() && change.old.is_none() {
-                continue;
-            }
-
-            let in_process = graph.source.replace(source);
-            let node = listener.as_ref().map_or(0, |(node, _)| *node);
-            let context = graph.context(node, change.timestamp, &headers);
-            self.log_row(&context, &key, new.as_deref());
-            if let Some((_, listener)) = listener {
-                listener.flushed(&context, &key, new.as_deref(), change.old.as_deref())?;
-            }
-            graph.source.replace(in_process);
+        if let Some(paused) = self.flushing.take() {
+            self.forward_changes(graph, paused)?;
+        }
+        if !self.is_flushing() {
+            self.forward_changes(graph, self.held_back.take().into_flush())?;
         }
 
         match &mut *self.contents.borrow_mut() {
             Contents::Changes(buffer) => buffer.log_changes(graph, self.changelog.as_ref()),
             _ => Ok(()),
         }
+    }
+
+    fn forward_changes(&self, graph: &TaskGraph, mut flush: Flush) -> ProcessResult {
+        while !(self.feeds_calls.get() && graph.awaits_calls())
+            && let Some((key, change)) = flush.pop()
+        {
+            self.forward_change(graph, &key, change)?;
+        }
+
+        if flush.remaining() > 0 {
+            self.flushing.replace(Some(flush));
+        }
+        Ok(())
+    }
+
+    fn forward_change(&self, graph: &TaskGraph, key: &[u8], mut change: Change) -> ProcessResult {
+        let listener = self.listener.borrow().clone();
+        let (source, headers) = change.take_record();
+        let new = change.new;
+        // The operators below have never seen a key that was added and deleted since the last flush.
+        if listener.is_some() && new.is_none() && change.old.is_none() {
+            return Ok(());
+        }
+
+        let in_process = graph.source.replace(source);
+        let node = listener.as_ref().map_or(0, |(node, _)| *node);
+        let context = graph.context(node, change.timestamp, &headers);
+        self.log_row(&context, key, new.as_deref());
+        if let Some((_, listener)) = listener {
+            listener.flushed(&context, key, new.as_deref(), change.old.as_deref())?;
+        }
+        graph.source.replace(in_process);
+        Ok(())
     }
 
     /// Puts a changelog record into the store.

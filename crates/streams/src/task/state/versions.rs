@@ -86,7 +86,7 @@ pub(crate) fn put(
     retention_ms: i64,
 ) -> Result<i64, OperatorError> {
     let observed = observed(slot)?;
-    if timestamp < observed.saturating_sub(retention_ms) {
+    if timestamp < observed.min(slot.watermark()).saturating_sub(retention_ms) {
         return Ok(NOT_PUT);
     }
 
@@ -104,7 +104,7 @@ pub(crate) fn put(
     entries.insert(position, (timestamp, value.map(<[u8]>::to_vec)));
 
     let observed = observed.max(timestamp);
-    cut_off(&mut entries, observed, retention_ms);
+    cut_off(&mut entries, observed.min(slot.watermark()), retention_ms);
 
     let mut contents = slot.contents.borrow_mut();
     let Contents::Rows(table, _) = &mut *contents else {
@@ -154,7 +154,8 @@ pub(crate) fn as_of(
     let mut entries = entries(slot, key)?;
     let after = entries.partition_point(|(from, _)| *from <= time);
     let valid_to = entries.get(after).map(|(from, _)| *from);
-    let is_expired = time < observed(slot)?.saturating_sub(retention_ms) && valid_to.is_some();
+    let observed = observed(slot)?.min(slot.watermark());
+    let is_expired = time < observed.saturating_sub(retention_ms) && valid_to.is_some();
     if after == 0 || is_expired {
         return Ok(None);
     }

@@ -1,0 +1,204 @@
+//! Decides whether this version can go on with the state that earlier ones have left.
+//!
+//! It runs before an instance joins its group, so a version that is refused has changed nothing. It
+//! asks only for what every coordinator has: the group's topology, its offsets, and the topics.
+
+mod keys;
+mod names;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klamm_client::unstable::last_committed;
+use klamm_client::{Admin, Subtopology};
+
+use super::StreamsError;
+use super::application::Application;
+use crate::config::StreamsConfig;
+use crate::limits::DESCRIBED_INPUTS_MAX;
+use crate::task::state::StoreKind;
+use crate::task::{NameHash, Progress, StoreDescription};
+use crate::topology::{RecordFlow, StoreEntry, Topology};
+
+/// The descriptions of stores, by the names that they are stored under.
+pub(super) type Descriptions = BTreeMap<NameHash, StoreDescription>;
+
+/// What earlier versions have left.
+struct Earlier {
+    /// The partition count of each topic of the cluster.
+    topics: BTreeMap<String, i32>,
+    /// The topics of which some records are processed.
+    processed: BTreeSet<String>,
+    descriptions: Descriptions,
+}
+
+/// Gives the topology the names and key schemas of earlier versions, and returns its stores'
+/// descriptions. `known` is the group's topology.
+pub(super) async fn take_over(
+    application: &Application,
+    admin: &Admin,
+    known: &[Subtopology],
+) -> Result<Descriptions, StreamsError> {
+    let Application {
+        topology, config, ..
+    } = application;
+    let earlier = Earlier::read(admin, &config.application_id).await?;
+    topology
+        .former_names
+        .get_or_init(|| names::former(topology, config, known, &earlier));
+
+    let flow = topology.record_flow();
+    let prefixes = keys::keep_schemas(application, admin, &earlier).await?;
+    let mut descriptions = Descriptions::new();
+    for store in topology
+        .stores
+        .iter()
+        .filter(|store| !store.processors.is_empty())
+    {
+        let name = store.spec.name();
+        let description = StoreDescription {
+            source: source(topology, &flow, store),
+            key: prefixes.get(name).cloned(),
+            holds: holds(store.spec.kind),
+        };
+
+        let conflict = match earlier.description(topology, store) {
+            Some(before) => difference(before, &description),
+            None => earlier.missing_rows(topology, config, &flow, store),
+        };
+        if let Some(conflict) = conflict {
+            refuse(config, name, &conflict)?;
+        }
+        descriptions.insert(NameHash::of(topology.stored_name(name)), description);
+    }
+    Ok(descriptions)
+}
+
+/// Fails with the way forward, unless the application accepts the change of this store.
+fn refuse(config: &StreamsConfig, store: &str, conflict: &str) -> Result<(), StreamsError> {
+    if config
+        .allowed_store_changes
+        .iter()
+        .any(|name| name == store)
+    {
+        tracing::warn!(
+            store,
+            "going on as klamm.allow.changed.stores says: {conflict}"
+        );
+        return Ok(());
+    }
+
+    Err(StreamsError::IncompatibleStore {
+        store: store.to_owned(),
+        reason: format!(
+            "{conflict}. To compute all state again, stop all instances and run `klamm streams reset {} \
+             --execute`. To go on with the rows as they are, set klamm.allow.changed.stores={store}",
+            config.application_id
+        ),
+    })
+}
+
+impl Earlier {
+    async fn read(admin: &Admin, group: &str) -> Result<Self, StreamsError> {
+        let topics = admin.list_topics(false).await?.into_iter();
+        let topics = topics.map(|topic| (topic.name.to_string(), topic.partitions.len() as i32));
+        let mut earlier = Self {
+            topics: topics.collect(),
+            processed: BTreeSet::new(),
+            descriptions: Descriptions::new(),
+        };
+
+        for (partition, committed) in last_committed(admin, group, None).await? {
+            if committed.offset > 0 {
+                earlier.processed.insert(partition.topic.to_string());
+            }
+            let notes = Progress::decode(&committed.metadata).and_then(|progress| progress.notes);
+            let stores = notes.and_then(|notes| notes.stores);
+            earlier.descriptions.extend(stores.unwrap_or_default());
+        }
+        Ok(earlier)
+    }
+
+    fn description(&self, topology: &Topology, store: &StoreEntry) -> Option<&StoreDescription> {
+        // A store without a changelog has no rows from before.
+        let has_rows = store.spec.logged || store.source_topic.is_some();
+        let name = NameHash::of(topology.stored_name(store.spec.name()));
+        self.descriptions.get(&name).filter(|_| has_rows)
+    }
+
+    /// Returns what a new store would lack of a table whose records are already processed.
+    ///
+    /// The table's own store is filled from its topic. A store on a stream only begins later, which is
+    /// what a stream means. But one that is computed from a table would subtract rows that it never had.
+    fn missing_rows(
+        &self,
+        topology: &Topology,
+        config: &StreamsConfig,
+        flow: &RecordFlow,
+        store: &StoreEntry,
+    ) -> Option<String> {
+        let changelog = topology.changelog_topic(store.spec.name(), config);
+        let is_new = store.has_changelog() && !self.topics.contains_key(&changelog);
+        if !is_new || store.spec.kind == StoreKind::Changes || topology.table_of(store).is_some() {
+            return None;
+        }
+
+        let writer = *topology.users_of(store).first()?;
+        let mut tables = topology.tables_above(flow, writer).into_iter();
+        let table = tables.find(|topic| self.processed.contains(*topic))?;
+        Some(format!(
+            "it is new and computed from the table {table}, so it would lack the rows that were read before"
+        ))
+    }
+}
+
+/// Returns the change that keeps the stored rows from meaning what this version takes them for.
+fn difference(before: &StoreDescription, now: &StoreDescription) -> Option<String> {
+    if before.holds != now.holds {
+        return Some(format!(
+            "it holds {}, and now needs {}",
+            before.holds, now.holds
+        ));
+    }
+    if before.key.is_some() != now.key.is_some() {
+        return Some(
+            "its keys have changed between a format with schemas and one without".to_owned(),
+        );
+    }
+
+    let knows_sources = !before.source.is_empty() && !now.source.is_empty();
+    let shares_source = now.source.iter().any(|topic| before.source.contains(topic));
+    (knows_sources && !shares_source).then(|| {
+        "its generated name belongs to a store that was filled from other topics; give the stores that \
+         have moved their former names"
+            .to_owned()
+    })
+}
+
+fn holds(kind: StoreKind) -> String {
+    match kind {
+        StoreKind::Window(settings) if !settings.duplicates => {
+            format!("windows of {} ms", settings.size_ms)
+        }
+        StoreKind::Window(_) => "records by time".to_owned(),
+        // Their changelogs are alike.
+        StoreKind::KeyValue { .. } | StoreKind::Versioned { .. } => "rows".to_owned(),
+        StoreKind::Session { .. } => "sessions".to_owned(),
+        StoreKind::Changes => "suppressed updates".to_owned(),
+        StoreKind::Joins => "waiting records".to_owned(),
+    }
+}
+
+/// Returns the input topics of a store with a generated name. An application that has chosen a name may
+/// move that store to another input.
+fn source(topology: &Topology, flow: &RecordFlow, store: &StoreEntry) -> Vec<NameHash> {
+    let is_generated = names::generated_kind(store.spec.name()).is_some();
+    let Some(&writer) = topology.users_of(store).first().filter(|_| is_generated) else {
+        return Vec::new();
+    };
+
+    let inputs = topology.inputs_above(flow, writer);
+    if inputs.len() > DESCRIBED_INPUTS_MAX {
+        return Vec::new();
+    }
+    inputs.into_iter().map(NameHash::of).collect()
+}

@@ -1,0 +1,155 @@
+//! Finds the earlier names of stores and repartition topics that the application has not named.
+//!
+//! A generated name has the number of its operator, so a filter in front of it renames it. Such names
+//! keep their order though. If a version has as many of a kind as its predecessor, they are the same
+//! ones. The stores' descriptions are compared afterwards, in case they are not.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klamm_client::Subtopology;
+
+use super::Earlier;
+use crate::config::StreamsConfig;
+use crate::task::NameHash;
+use crate::topology::Topology;
+
+/// The digits of a generated name's number.
+const DIGITS: usize = 10;
+const CHANGELOG: &str = "-changelog";
+
+/// Returns the earlier name of each store and repartition topic whose number has shifted.
+pub(super) fn former(
+    topology: &Topology,
+    config: &StreamsConfig,
+    known: &[Subtopology],
+    earlier: &Earlier,
+) -> BTreeMap<String, String> {
+    let changelogs = topology.logged_stores();
+    let changelogs = changelogs.map(|store| format!("{}{CHANGELOG}", store.spec.name()));
+    let own = BTreeSet::from_iter(changelogs.chain(topology.internal_topics.keys().cloned()));
+
+    let of_group = known
+        .iter()
+        .flat_map(|part| part.changelogs.iter().chain(&part.repartition_sources));
+    let mut topics = Vec::from_iter(of_group.map(|topic| &topic.name));
+    if known.is_empty() {
+        // After a reset of its topology the group knows no names, but their topics are still there.
+        topics.extend(earlier.topics.keys());
+    }
+
+    // So are the changelogs that an earlier reset has abandoned, which no commit describes.
+    let is_abandoned = |topic: &str| {
+        let descriptions = &earlier.descriptions;
+        let store = topic.strip_suffix(CHANGELOG).map(NameHash::of);
+        known.is_empty()
+            && !descriptions.is_empty()
+            && store.is_some_and(|store| !descriptions.contains_key(&store))
+    };
+    let prefix = format!("{}-", config.application_id);
+    let earlier = topics
+        .iter()
+        .filter_map(|topic| topic.strip_prefix(&prefix));
+    let earlier = earlier.filter(|topic| !is_abandoned(topic));
+
+    let mut names = BTreeMap::new();
+    for (now, before) in pair_up(own.iter().map(String::as_str), earlier) {
+        tracing::info!(
+            "the generated name {now} has shifted; going on with topic {prefix}{before}"
+        );
+        let store = |topic: &str| topic.strip_suffix(CHANGELOG).unwrap_or(topic).to_owned();
+        names.insert(store(now), store(before));
+    }
+    names
+}
+
+/// Pairs the generated names that differ, for each kind of which both versions have as many.
+fn pair_up<'n>(
+    now: impl Iterator<Item = &'n str>,
+    before: impl Iterator<Item = &'n str>,
+) -> Vec<(&'n str, &'n str)> {
+    let before = by_kind(before);
+    let mut pairs = Vec::new();
+    for (kind, names) in by_kind(now) {
+        if let Some(former) = before
+            .get(&kind)
+            .filter(|former| former.len() == names.len())
+        {
+            let zipped = names.into_iter().zip(former.iter().copied());
+            pairs.extend(zipped.filter(|(name, former)| name != former));
+        }
+    }
+    pairs
+}
+
+/// Returns the generated names of each kind, in the order of their numbers.
+fn by_kind<'n>(names: impl Iterator<Item = &'n str>) -> BTreeMap<Vec<&'n str>, Vec<&'n str>> {
+    let mut kinds = BTreeMap::<_, Vec<_>>::new();
+    for name in names {
+        if let Some(kind) = generated_kind(name) {
+            kinds.entry(kind).or_default().push(name);
+        }
+    }
+    for names in kinds.values_mut() {
+        names.sort_by_key(|name| name.split('-').find(is_number));
+    }
+    kinds
+}
+
+/// Returns the words of a generated name without its number; `None` for a chosen name. A chosen one may
+/// have such a number too, but not behind one of the DSL's own words.
+pub(super) fn generated_kind(name: &str) -> Option<Vec<&str>> {
+    let (numbers, words): (Vec<_>, Vec<_>) = name.split('-').partition(is_number);
+    let is_of_dsl = ["KSTREAM-", "KTABLE-", "STATE-STORE-"]
+        .iter()
+        .any(|word| name.contains(word));
+    if !is_of_dsl || numbers.is_empty() {
+        return None;
+    }
+
+    // The repartition topic of a join is named after whatever operator stands before it.
+    let is_before_join = name.ends_with("-repartition") && !name.contains("STATE-STORE-");
+    let is_own = matches!(words[0], "KSTREAM" | "KTABLE");
+    Some(if is_before_join && is_own {
+        vec!["repartition"]
+    } else {
+        words
+    })
+}
+
+fn is_number(word: &&str) -> bool {
+    word.len() == DIGITS && word.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_generated_names_of_an_unchanged_count_are_paired_in_their_order() {
+        let now = [
+            "KSTREAM-AGGREGATE-STATE-STORE-0000000003",
+            "KSTREAM-AGGREGATE-STATE-STORE-0000000011",
+            "KSTREAM-REDUCE-STATE-STORE-0000000005",
+            "KSTREAM-REDUCE-STATE-STORE-0000000007",
+            "names-STATE-STORE-0000000000",
+            "counts-1700000002",
+            "KSTREAM-FILTER-0000000008-repartition",
+        ];
+        let before = [
+            "KSTREAM-AGGREGATE-STATE-STORE-0000000009",
+            "KSTREAM-AGGREGATE-STATE-STORE-0000000002",
+            "KSTREAM-REDUCE-STATE-STORE-0000000004",
+            "names-STATE-STORE-0000000000",
+            "counts-1700000001",
+            "KSTREAM-KEY-SELECT-0000000007-repartition",
+        ];
+        assert_eq!(
+            pair_up(now.into_iter(), before.into_iter()),
+            [
+                (now[0], before[1]),
+                (now[1], before[0]),
+                (now[6], before[5])
+            ]
+        );
+    }
+}

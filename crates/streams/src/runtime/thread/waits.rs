@@ -1,0 +1,122 @@
+//! The waits that a stream thread can see for itself, as the stalls of its report.
+
+use tokio::time::Instant;
+
+use super::StreamThread;
+use crate::limits::STALL_WARNING_INTERVAL;
+use crate::runtime::active::{Active, Wait};
+use crate::runtime::{Stall, StreamsError};
+
+/// The failures since the last commit that has moved anything.
+pub(super) struct Failures {
+    first_at: Instant,
+    last_at: Instant,
+    count: u32,
+    last_error: String,
+}
+
+impl StreamThread {
+    /// Notes an error after which the thread goes back to its last commit.
+    pub(super) fn note_failure(&mut self, error: &StreamsError) {
+        let now = Instant::now();
+        let before = self.failures.take().filter(Failures::is_recent);
+        self.failures = Some(Failures {
+            first_at: before.as_ref().map_or(now, |before| before.first_at),
+            last_at: now,
+            count: before.map_or(1, |before| before.count + 1),
+            last_error: error.to_string(),
+        });
+    }
+
+    pub(in crate::runtime) fn stalls(&self) -> Vec<Stall> {
+        let stall = |cause, since, reason: &dyn Fn() -> String| {
+            Stall::after_patience(&self.name, None, cause, since, reason)
+        };
+        let mut stalls = Vec::new();
+
+        // One failure is ordinary, and an idle thread has no commit that would end it.
+        if let Some(failures) = self
+            .failures
+            .as_ref()
+            .filter(|failures| failures.is_recent())
+            && failures.count > 1
+        {
+            stalls.extend(stall("failures", failures.first_at, &|| {
+                self.explain_failures(failures)
+            }));
+        }
+        if let Some(since) = self.unanswered_since {
+            stalls.extend(stall("brokers", since, &|| {
+                "the brokers have not told the tasks' topics and offsets; a former owner's open \
+                 transaction can delay that until it times out"
+                    .to_owned()
+            }));
+        }
+        if let Some((_, detail, since)) = &self.obstacle {
+            stalls.extend(stall("group", *since, &|| {
+                format!("the group assigns no tasks: {detail}")
+            }));
+        }
+
+        for holder in self
+            .watermarks
+            .holders
+            .values()
+            .filter(|holder| holder.behind_ms > 0)
+        {
+            stalls.extend(stall("watermark", holder.since, &|| {
+                format!(
+                    "partition {} holds time back, so no window behind a repartition topic closes; its task \
+                     is not running, or its records have no later timestamps",
+                    holder.partition
+                )
+            }));
+        }
+
+        if !self.is_paused() {
+            stalls.extend(
+                self.active
+                    .values()
+                    .filter_map(|active| self.stall_of(active)),
+            );
+        }
+        stalls
+    }
+
+    fn explain_failures(&self, failures: &Failures) -> String {
+        let Failures {
+            count, last_error, ..
+        } = failures;
+        let hint = if self.transaction_size.has_timed_out() {
+            "; a transaction has outlasted transaction.timeout.ms"
+        } else {
+            ""
+        };
+        format!(
+            "the thread has gone back to its last commit {count} times, last after: {last_error}{hint}"
+        )
+    }
+
+    fn stall_of(&self, active: &Active) -> Option<Stall> {
+        let (wait, since) = active.wait.as_ref()?;
+        let (cause, reason) = match wait {
+            Wait::Calls => ("calls", "its oldest async call has not ended".to_owned()),
+            Wait::Input(partition) => (
+                "input",
+                format!("it waits for records of {partition}, which has not reached its end"),
+            ),
+            Wait::Ahead(pipeline) => {
+                let holder = &self.watermarks.holders.get(pipeline)?.partition;
+                let reason = format!("it is klamm.max.records.ahead ahead of partition {holder}");
+                ("ahead", reason)
+            }
+        };
+        Stall::after_patience(&self.name, Some(active.task.id()), cause, *since, || reason)
+    }
+}
+
+impl Failures {
+    fn is_recent(&self) -> bool {
+        self.last_at.elapsed() < STALL_WARNING_INTERVAL
+    }
+}

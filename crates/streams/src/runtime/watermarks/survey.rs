@@ -1,0 +1,277 @@
+//! One look at the times of all tasks in a thread's pipelines. It runs in the background.
+//!
+//! The order matters. Times are taken first, and the ends of partitions second. So each end lies beyond
+//! every record that was written before those times.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use klamm_client::unstable::{last_committed, members_tags};
+use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
+use tokio::time::timeout;
+
+use super::InputClock;
+use crate::limits::STALL_PATIENCE;
+use crate::runtime::StreamsError;
+use crate::runtime::input::Input;
+use crate::runtime::plan::{PartitionCounts, Plan};
+use crate::task::{InputTime, Mark, NO_TIME, NameHash, Notes, Progress, Task, TaskId};
+
+/// The client tag that lists the repartition topics for which a member commits watermarks.
+pub(in crate::runtime) const TAG: &str = "klamm.watermarks";
+
+/// Returns the value of [`TAG`]; `None` if the topology needs no watermarks.
+pub(in crate::runtime) fn tag(plan: &Plan) -> Option<String> {
+    let sinks = plan.0.values().flat_map(|part| &part.timed_sinks);
+    let words = BTreeSet::from_iter(sinks.map(|sink| tag_word(&sink.topic)));
+    (!words.is_empty()).then(|| Vec::from_iter(words).join(","))
+}
+
+fn tag_word(topic: &str) -> String {
+    format!("{:x}", NameHash::of(topic).0)
+}
+
+#[derive(Default)]
+pub(in crate::runtime) struct Survey {
+    /// By pipeline.
+    pub fronts: BTreeMap<usize, Front>,
+    /// The new watermarks of the thread's repartition topics.
+    pub marks: BTreeMap<TopicPartition, Mark>,
+    /// The high watermarks of the thread's inputs that may be idle.
+    pub ends: BTreeMap<TopicPartition, i64>,
+    /// The pipelines for which a member commits no watermarks; `None` if that was not checked.
+    pub(super) unsupported: Option<BTreeSet<usize>>,
+}
+
+/// The times of all partitions of a pipeline's input topics.
+pub(in crate::runtime) struct Front {
+    /// The partition with the oldest time.
+    pub holder: TopicPartition,
+    pub oldest: i64,
+    /// The oldest time of those that are not idle.
+    pub slowest: i64,
+    pub latest: i64,
+    pub is_backdated: bool,
+}
+
+pub(super) struct Questions {
+    group: String,
+    plan: Arc<Plan>,
+    counts: Arc<PartitionCounts>,
+    checks_members: bool,
+    pipelines: BTreeSet<usize>,
+    /// The times of the thread's own inputs, which are newer than their commits.
+    own_times: BTreeMap<TopicPartition, InputTime>,
+    may_be_idle: Vec<TopicPartition>,
+    /// The thread's partitions of repartition topics, with their newest watermarks.
+    repartitions: BTreeMap<TopicPartition, i64>,
+}
+
+/// An input partition of any task in the thread's pipelines.
+struct Reading {
+    task: TaskId,
+    partition: TopicPartition,
+    pipeline: usize,
+    /// Empty if it has no commit, or one without notes.
+    notes: Notes,
+}
+
+impl Questions {
+    pub(super) fn new(
+        group: &str,
+        plan: Arc<Plan>,
+        counts: Arc<PartitionCounts>,
+        checks_members: bool,
+    ) -> Self {
+        Self {
+            group: group.to_owned(),
+            plan,
+            counts,
+            checks_members,
+            pipelines: BTreeSet::new(),
+            own_times: BTreeMap::new(),
+            may_be_idle: Vec::new(),
+            repartitions: BTreeMap::new(),
+        }
+    }
+
+    /// Adds one of the thread's inputs.
+    pub(super) fn add(&mut self, input: &Input, task: &Task) {
+        self.pipelines.extend(input.pipeline);
+        let partition = || input.partition.clone();
+        match &input.clock {
+            Some(InputClock::Source(clock)) => {
+                self.own_times.insert(partition(), clock.time());
+                if clock.may_be_idle() && input.is_at_end(task) {
+                    self.may_be_idle.push(partition());
+                }
+            }
+            Some(InputClock::Repartition(clock)) => {
+                self.repartitions.insert(partition(), clock.newest());
+            }
+            None => {}
+        }
+    }
+
+    /// Gives up after a while, since the plan may name a topic that has been deleted.
+    pub(super) async fn ask(self, admin: Admin) -> Result<Survey, StreamsError> {
+        let survey = timeout(STALL_PATIENCE, self.survey(&admin)).await;
+        survey.unwrap_or_else(|_| Ok(Survey::default()))
+    }
+
+    async fn survey(&self, admin: &Admin) -> Result<Survey, StreamsError> {
+        let mut survey = Survey::default();
+        if self.checks_members {
+            survey.unsupported = Some(self.unsupported(&members_tags(admin, &self.group).await?));
+        }
+
+        let readings = self.readings(admin).await?;
+        for &pipeline in &self.pipelines {
+            let front = self.front(pipeline, &readings);
+            survey.fronts.extend(front.map(|front| (pipeline, front)));
+        }
+
+        let topics = BTreeSet::from_iter(self.repartitions.keys().map(|own| &own.topic));
+        let watermarks = topics
+            .into_iter()
+            .map(|topic| (topic, self.watermark(topic, &readings)));
+        let watermarks = BTreeMap::from_iter(watermarks);
+        let has_moved = |(own, newest): (&TopicPartition, &i64)| {
+            (watermarks[&own.topic] > *newest).then(|| own.clone())
+        };
+        let moved = self.repartitions.iter().filter_map(has_moved);
+
+        for (partition, end) in ends(admin, moved.chain(self.may_be_idle.clone())).await? {
+            if let Some(&time) = watermarks.get(&partition.topic) {
+                survey.marks.insert(partition, Mark { offset: end, time });
+            } else {
+                survey.ends.insert(partition, end);
+            }
+        }
+        Ok(survey)
+    }
+
+    fn unsupported(&self, members: &[BTreeMap<String, String>]) -> BTreeSet<usize> {
+        let all_commit = |topic: &str| {
+            let word = tag_word(topic);
+            members.iter().all(|tags| {
+                tags.get(TAG)
+                    .is_some_and(|words| words.split(',').any(|given| given == word))
+            })
+        };
+        let sinks = self.plan.0.values().flat_map(|part| &part.timed_sinks);
+        let lacking = sinks.filter(|sink| !all_commit(&sink.topic));
+        lacking.map(|sink| sink.pipeline).collect()
+    }
+
+    async fn readings(&self, admin: &Admin) -> Result<Vec<Reading>, StreamsError> {
+        let mut readings = Vec::new();
+        for (&subtopology, part) in &self.plan.0 {
+            for topic in part.inputs.keys() {
+                let pipeline = part.pipelines.get(topic);
+                let Some(&pipeline) = pipeline.filter(|id| self.pipelines.contains(id)) else {
+                    continue;
+                };
+                let count = self.counts.get(&**topic).copied().unwrap_or(0);
+                readings.extend((0..count).map(|partition| Reading {
+                    task: TaskId {
+                        subtopology,
+                        partition,
+                    },
+                    partition: TopicPartition {
+                        topic: topic.clone(),
+                        partition,
+                    },
+                    pipeline,
+                    notes: Notes::default(),
+                }));
+            }
+        }
+
+        // The last readers of a pipeline tell nothing that anybody waits for.
+        readings.retain(|reading| {
+            let part = self.plan.part(reading.task);
+            !part.timed_sinks.is_empty() || !part.is_repartition(&reading.partition.topic)
+        });
+        let partitions = Vec::from_iter(readings.iter().map(|reading| reading.partition.clone()));
+        let committed = last_committed(admin, &self.group, Some(&partitions)).await?;
+        for reading in &mut readings {
+            let metadata = committed.get(&reading.partition).map(|at| &at.metadata);
+            let progress = metadata.and_then(|metadata| Progress::decode(metadata));
+            reading.notes = progress
+                .and_then(|progress| progress.notes)
+                .unwrap_or_default();
+        }
+        Ok(readings)
+    }
+
+    fn front(&self, pipeline: usize, readings: &[Reading]) -> Option<Front> {
+        let readings = || {
+            readings
+                .iter()
+                .filter(|reading| reading.pipeline == pipeline)
+        };
+        let is_source = |reading: &&Reading| {
+            let part = self.plan.part(reading.task);
+            !part.is_repartition(&reading.partition.topic)
+        };
+        let unknown = InputTime {
+            time: NO_TIME,
+            idle: false,
+        };
+        let times = Vec::from_iter(readings().filter(is_source).map(|reading| {
+            let own = self.own_times.get(&reading.partition).copied();
+            (
+                &reading.partition,
+                own.or(reading.notes.input).unwrap_or(unknown),
+            )
+        }));
+
+        let (holder, oldest) = times.iter().min_by_key(|(_, input)| input.time)?;
+        let latest = times.iter().map(|(_, input)| input.time).max()?;
+        let busy = times.iter().filter(|(_, input)| !input.idle);
+        Some(Front {
+            holder: (*holder).clone(),
+            oldest: oldest.time,
+            slowest: busy.map(|(_, input)| input.time).min().unwrap_or(latest),
+            latest,
+            is_backdated: readings().any(|reading| reading.notes.backdated),
+        })
+    }
+
+    /// Returns the committed watermark of the slowest task that writes to a repartition topic.
+    fn watermark(&self, topic: &str, readings: &[Reading]) -> i64 {
+        let name = NameHash::of(topic);
+        let mut writers = BTreeMap::new();
+        for reading in readings {
+            let mut sinks = self.plan.part(reading.task).timed_sinks.iter();
+            if sinks.any(|sink| *sink.topic == *topic && sink.pipeline == reading.pipeline) {
+                // A task need not commit all its inputs each time, so the newest notes count.
+                let time = reading.notes.sinks.get(&name).copied().unwrap_or(NO_TIME);
+                let known = writers.entry(reading.task).or_insert(time);
+                *known = time.max(*known);
+            }
+        }
+        writers.into_values().min().unwrap_or(NO_TIME)
+    }
+}
+
+/// Returns the high watermarks, which also cover transactions that are open. A partition whose leader
+/// does not answer is left out.
+async fn ends(
+    admin: &Admin,
+    partitions: impl Iterator<Item = TopicPartition>,
+) -> Result<BTreeMap<TopicPartition, i64>, StreamsError> {
+    let asked = BTreeMap::from_iter(partitions.map(|partition| (partition, OffsetSpec::Latest)));
+    if asked.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+
+    let listed = admin
+        .list_offsets(&asked, IsolationLevel::ReadUncommitted)
+        .await?;
+    let ends = listed
+        .into_iter()
+        .filter_map(|(partition, end)| Some((partition, end.ok()?.offset?)));
+    Ok(ends.collect())
+}

@@ -1,0 +1,192 @@
+//! The ways of records through a whole topology, also across its repartition topics.
+
+use std::collections::BTreeSet;
+
+use super::groups::Groups;
+use super::{NodeKind, StoreEntry, Topics, Topology};
+use crate::task::state::StoreKind;
+
+/// The edges between the nodes of all sub-topologies, by their indexes.
+pub(crate) struct RecordFlow {
+    /// For each node, those that send it records: its parents, or the sinks of its repartition topic.
+    senders: Vec<Vec<usize>>,
+    /// For each node, the others that write the windows or versions which it reads.
+    writers: Vec<Vec<usize>>,
+}
+
+/// Which operators need a watermark.
+pub(crate) struct Pipelines {
+    /// The pipeline of each node. A pipeline is a window, session, join or `suppress` behind a
+    /// repartition topic, with all nodes that lead to it. Those that share a node are one.
+    pub of_node: Vec<Option<usize>>,
+    /// The nodes whose records, or whose partners in a join, have passed a repartition topic.
+    pub behind_repartition: BTreeSet<usize>,
+}
+
+impl Topology {
+    pub(crate) fn record_flow(&self) -> RecordFlow {
+        let senders = |node: usize| match self.repartition_topic_of(node) {
+            Some(topic) => self.sinks_of(topic),
+            None => {
+                let parents = self.nodes[node].parents.iter();
+                parents.filter_map(|parent| self.index(parent)).collect()
+            }
+        };
+
+        let mut writers = vec![Vec::new(); self.nodes.len()];
+        for store in self
+            .stores
+            .iter()
+            .filter(|store| store.spec.kind.has_time())
+        {
+            // The operator that a store belongs to is added before all that look into it.
+            let users = self.users_of(store);
+            if let Some((writer, readers)) = users.split_first() {
+                for &reader in readers {
+                    writers[reader].push(*writer);
+                }
+            }
+        }
+
+        RecordFlow {
+            senders: (0..self.nodes.len()).map(senders).collect(),
+            writers,
+        }
+    }
+
+    /// Returns the nodes that are connected to a store, in their order.
+    pub(crate) fn users_of(&self, store: &StoreEntry) -> Vec<usize> {
+        let users = store.processors.iter().filter_map(|name| self.index(name));
+        Vec::from_iter(BTreeSet::from_iter(users))
+    }
+
+    /// Returns the topic that a store is the table of.
+    pub(crate) fn table_of(&self, store: &StoreEntry) -> Option<&str> {
+        let mut topics = store
+            .processors
+            .iter()
+            .filter_map(|name| self.table_sources.get(name));
+        topics.next().map(String::as_str)
+    }
+
+    /// Returns the repartition topic that a node reads, without the application's id.
+    pub(crate) fn repartition_topic_of(&self, node: usize) -> Option<&str> {
+        let NodeKind::Source {
+            topics: Topics::Names(names),
+            ..
+        } = &self.nodes[node].kind
+        else {
+            return None;
+        };
+        let topic = names
+            .iter()
+            .find(|name| self.internal_topics.contains_key(*name))?;
+        Some(topic)
+    }
+
+    fn sinks_of(&self, wanted: &str) -> Vec<usize> {
+        let writes_there = |&node: &usize| matches!(&self.nodes[node].kind, NodeKind::Sink { topic: Some(topic), .. } if topic == wanted);
+        (0..self.nodes.len()).filter(writes_there).collect()
+    }
+
+    pub(crate) fn pipelines(&self, flow: &RecordFlow) -> Pipelines {
+        let nodes = 0..self.nodes.len();
+        let sources = nodes
+            .clone()
+            .filter(|&node| self.repartition_topic_of(node).is_some());
+        let behind_repartition = reach(sources, |above| {
+            let depends = |&node: &usize| flow.bounds(node).any(|bound| bound == above);
+            nodes.clone().filter(depends).collect()
+        });
+
+        let timed = self
+            .stores
+            .iter()
+            .filter(|store| store.spec.kind.has_time());
+        let closing = timed
+            .flat_map(|store| self.users_of(store))
+            .filter(|node| behind_repartition.contains(node));
+        let members = reach(closing, |node| flow.bounds(node).collect());
+
+        let mut groups = Groups::new(self.nodes.len());
+        for &node in &members {
+            for bound in flow.bounds(node) {
+                groups.unite(bound, node);
+            }
+        }
+        let pipeline = |node: usize| members.contains(&node).then(|| groups.root(node));
+        Pipelines {
+            of_node: nodes.clone().map(pipeline).collect(),
+            behind_repartition,
+        }
+    }
+
+    /// Returns the input topics whose records reach a node. Patterns are left out.
+    pub(crate) fn inputs_above(&self, flow: &RecordFlow, node: usize) -> BTreeSet<&str> {
+        let mut inputs = BTreeSet::new();
+        for above in reach([node], |node| flow.senders[node].clone()) {
+            if let NodeKind::Source {
+                topics: Topics::Names(names),
+                ..
+            } = &self.nodes[above].kind
+                && self.repartition_topic_of(above).is_none()
+            {
+                inputs.extend(names.iter().map(String::as_str));
+            }
+        }
+        inputs
+    }
+
+    /// Returns the topics of the tables that a node's table is computed from. A stream in between ends
+    /// the search, since it is only the changes of its table.
+    pub(crate) fn tables_above(&self, flow: &RecordFlow, node: usize) -> Vec<&str> {
+        let above = reach([node], |node| {
+            let ends_table = self.table_ends.contains(&self.nodes[node].name);
+            if ends_table {
+                Vec::new()
+            } else {
+                flow.senders[node].clone()
+            }
+        });
+        let topics = above
+            .into_iter()
+            .filter_map(|node| self.table_sources.get(&self.nodes[node].name));
+        topics.map(String::as_str).collect()
+    }
+}
+
+impl RecordFlow {
+    /// Returns the nodes whose time bounds that of this one.
+    fn bounds(&self, node: usize) -> impl Iterator<Item = usize> {
+        self.senders[node]
+            .iter()
+            .chain(&self.writers[node])
+            .copied()
+    }
+
+    pub(super) fn writers(&self, node: usize) -> &[usize] {
+        &self.writers[node]
+    }
+}
+
+impl StoreKind {
+    /// Returns whether the store forgets or releases rows as stream time passes.
+    fn has_time(self) -> bool {
+        !matches!(self, Self::KeyValue { .. })
+    }
+}
+
+/// Returns the start nodes and all that can be reached from them.
+fn reach(
+    start: impl IntoIterator<Item = usize>,
+    next: impl Fn(usize) -> Vec<usize>,
+) -> BTreeSet<usize> {
+    let mut found = BTreeSet::new();
+    let mut open = Vec::from_iter(start);
+    while let Some(node) = open.pop() {
+        if found.insert(node) {
+            open.extend(next(node));
+        }
+    }
+    found
+}

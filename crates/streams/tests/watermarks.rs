@@ -1,0 +1,305 @@
+//! Idle, dead and fast inputs, late records, and members that commit no watermarks.
+
+use std::time::Duration;
+
+use klamm_harness::waiting::{becomes, until_async};
+use klamm_streams::{
+    EmitStrategy, JoinWindows, KStream, ProcessResult, Processor, ProcessorContext, Record,
+    Streams, StreamsBuilder, StreamsConfig, TestRecord, TimeWindows, Topology, TopologyTestDriver,
+};
+
+use crate::embedded::Outcome;
+use crate::mortal::Mortal;
+use crate::site::{Site, metric};
+
+const MINUTE_MS: i64 = 60_000;
+const MINUTE: Duration = Duration::from_millis(MINUTE_MS as u64);
+const NEVER_IDLE: (&str, &str) = ("klamm.input.idle.ms", "3600000");
+const AT_LEAST_ONCE: (&str, &str) = ("processing.guarantee", "at_least_once");
+
+/// Writes "PAGE MINUTE COUNT" for each closed minute, and "late PAGE" for each late click.
+fn count_pages(site: &Site, clicks: &KStream<String, String>) {
+    let start_ms = site.start_ms;
+    let out = site.topic("out");
+    clicks
+        .group_by(|_, page| page.clone())
+        .windowed_by(TimeWindows::of_size(MINUTE))
+        .emit_strategy(EmitStrategy::OnWindowClose)
+        .on_late(move |late| {
+            late.map_values(|page| format!("late {page}"))
+                .to(out.clone())
+        })
+        .count("counts")
+        .to_stream()
+        .map(move |key, count| {
+            let key = key.unwrap();
+            let minute = (key.window.start - start_ms) / MINUTE_MS;
+            (String::new(), format!("{} {minute} {count}", key.key))
+        })
+        .to(site.topic("out"));
+}
+
+fn counting(site: &Site) -> Topology {
+    let builder = StreamsBuilder::new();
+    count_pages(site, &builder.stream(site.topic("clicks")));
+    builder.build().unwrap()
+}
+
+async fn click(site: &Site, partition: i32, page: &str, minute: i64) -> Outcome {
+    site.send(
+        "clicks",
+        Some(partition),
+        ("user", page),
+        minute * MINUTE_MS,
+    )
+    .await
+}
+
+#[tokio::test]
+async fn an_idle_input_stops_holding_time_back_and_its_old_records_are_late() -> Outcome {
+    for guarantee in [None, Some(AT_LEAST_ONCE)] {
+        let site = Site::with(&[("clicks", 3)]).await?;
+        click(&site, 1, "home", 0).await?;
+        click(&site, 0, "home", 0).await?;
+        click(&site, 0, "other", 2).await?;
+        site.flush().await?;
+
+        let settings = Vec::from_iter(
+            guarantee
+                .into_iter()
+                .chain([("klamm.input.idle.ms", "300")]),
+        );
+        let streams = site.start(counting(&site), &settings).await?;
+        assert_eq!(site.results(1).await?, ["home 0 2"]);
+
+        click(&site, 2, "home", 0).await?;
+        assert_eq!(site.results(1).await?, ["late home"]);
+        streams.close().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_fast_input_waits_for_a_slow_one_which_is_named() -> Outcome {
+    let site = Site::with(&[("clicks", 2)]).await?;
+    click(&site, 1, "home", 0).await?;
+    for number in 0..20_000 {
+        click(&site, 0, "home", 1 + number / 1000).await?;
+    }
+    site.flush().await?;
+    let settings = [NEVER_IDLE, ("klamm.max.records.ahead", "1000")];
+    let streams = site.start(counting(&site), &settings).await?;
+
+    let slow = format!("{}-1", site.topic("clicks"));
+    for cause in ["watermark", "ahead"] {
+        until_async("a stall names the slow partition", async || {
+            let mut stalls = streams.stalls().into_iter();
+            stalls.any(|stall| stall.cause() == cause && stall.reason().contains(&slow))
+        })
+        .await;
+    }
+    let text = streams.prometheus_metrics();
+    let held_back = text
+        .lines()
+        .find(|line| line.starts_with("klamm_streams_time_held_back_ms"));
+    assert!(
+        held_back.is_some_and(|line| line.contains("partition=\"1\"")),
+        "{text}"
+    );
+    let processed = site.committed("clicks", 0).await.unwrap().offset;
+    assert!((1000..5000).contains(&processed), "{processed}");
+
+    // It was never late, however long it has taken.
+    click(&site, 1, "home", 0).await?;
+    for partition in [0, 1] {
+        click(&site, partition, "home", 30).await?;
+    }
+    let mut expected = Vec::from_iter((1..=20).map(|minute| format!("home {minute} 1000")));
+    expected.push("home 0 2".to_owned());
+    expected.sort();
+    assert_eq!(site.results(21).await?, expected);
+    becomes(0, async || streams.stalls().len()).await;
+    Ok(streams.close().await?)
+}
+
+#[tokio::test]
+async fn the_input_of_a_frozen_instance_is_never_idle() -> Outcome {
+    let site = Site::with(&[("clicks", 4)]).await?;
+    let settings = [("klamm.input.idle.ms", "100")];
+    let running = site.start(counting(&site), &settings).await?;
+    let mut frozen = Mortal::start(counting(&site), site.config("b", &settings)?).await?;
+    until_async("both instances read clicks", async || {
+        [&running, &frozen.streams].iter().all(|streams| {
+            streams
+                .tasks()
+                .iter()
+                .filter(|task| task.id.subtopology == 0)
+                .count()
+                == 2
+        })
+    })
+    .await;
+
+    // Each of its inputs gets records while it stands still. The other instance reads on.
+    frozen.freeze().await;
+    let pages = ["a", "b", "c", "d", "e", "f"];
+    for minute in [0, 5] {
+        for partition in 0..4 {
+            for page in pages {
+                click(&site, partition, page, minute).await?;
+            }
+        }
+    }
+    until_async("time is held back", async || {
+        metric(&running, "time-held-back-ms") > 0.0
+    })
+    .await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    frozen.thaw();
+
+    assert_eq!(
+        site.results(6).await?,
+        pages.map(|page| format!("{page} 0 4"))
+    );
+    frozen.streams.close().await?;
+    Ok(running.close().await?)
+}
+
+#[tokio::test]
+async fn an_idle_task_closes_its_own_windows_before_those_downstream_close() -> Outcome {
+    let site = Site::with(&[("clicks", 2)]).await?;
+    let builder = StreamsBuilder::new();
+    let visitors = builder
+        .stream::<String, String>(site.topic("clicks"))
+        .group_by_key()
+        .windowed_by(TimeWindows::of_size(MINUTE))
+        .emit_strategy(EmitStrategy::OnWindowClose)
+        .count("clicks")
+        .to_stream()
+        .map(|_, _| (String::new(), "visitors".to_owned()));
+    count_pages(&site, &visitors);
+
+    click(&site, 1, "home", 0).await?;
+    for minute in [0, 3] {
+        click(&site, 0, "home", minute).await?;
+    }
+    site.flush().await?;
+    let streams = site
+        .start(builder.build()?, &[("klamm.input.idle.ms", "300")])
+        .await?;
+    assert_eq!(site.results(1).await?, ["visitors 0 2"]);
+    Ok(streams.close().await?)
+}
+
+/// Gives each record the minute that its key names.
+struct Backdate(i64);
+
+impl Processor<String, String> for Backdate {
+    type Key = String;
+    type Value = String;
+
+    fn process(
+        &mut self,
+        record: Record<'_, String, String>,
+        context: &ProcessorContext<'_, String, String>,
+    ) -> ProcessResult {
+        let timestamp = self.0 + record.key.unwrap().parse::<i64>()? * MINUTE_MS;
+        context.forward(Record {
+            timestamp,
+            ..record
+        })
+    }
+}
+
+#[tokio::test]
+async fn records_that_a_processor_moves_into_the_past_are_not_late() -> Outcome {
+    let site = Site::with(&[("clicks", 1)]).await?;
+    let builder = StreamsBuilder::new();
+    let start_ms = site.start_ms;
+    let clicks = builder.stream::<String, String>(site.topic("clicks"));
+    count_pages(&site, &clicks.process(move || Backdate(start_ms)));
+    let streams = site.start(builder.build()?, &[]).await?;
+
+    for minute in 0..3 {
+        site.send(
+            "clicks",
+            None,
+            (&minute.to_string(), "home"),
+            200 * MINUTE_MS,
+        )
+        .await?;
+        if minute > 0 {
+            assert_eq!(site.results(1).await?, [format!("home {} 1", minute - 1)]);
+        }
+    }
+    Ok(streams.close().await?)
+}
+
+#[tokio::test]
+async fn beside_a_member_without_watermarks_windows_close_by_their_own_records() -> Outcome {
+    let site = Site::with(&[("clicks", 2)]).await?;
+    let streams = site.start(counting(&site), &[NEVER_IDLE]).await?;
+    for minute in [0, 1] {
+        click(&site, 0, "home", minute).await?;
+    }
+    until_async("the empty input holds time back", async || {
+        metric(&streams, "time-held-back-ms") > 0.0
+    })
+    .await;
+    assert_eq!(site.further_results().await?, [""; 0]);
+
+    // An earlier version has no such window, so it commits no watermark for it.
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, String>(site.topic("clicks"))
+        .for_each(|_, _| {});
+    let config = site.config("older", &[("klamm.allow.older.topology", "true")])?;
+    let older = Streams::start(builder.build()?, config).await?;
+    assert_eq!(site.results(1).await?, ["home 0 1"]);
+    older.close().await?;
+    Ok(streams.close().await?)
+}
+
+#[test]
+fn a_record_after_its_join_window_goes_to_the_late_stream_of_its_side() -> Outcome {
+    let builder = StreamsBuilder::new();
+    let orders = builder.stream::<String, String>("orders");
+    let payments = builder
+        .stream::<String, String>("payments")
+        .on_late(|late| late.to("late"));
+    let windows = JoinWindows::of_difference(MINUTE);
+    orders
+        .join(
+            &payments,
+            |order, payment| format!("{order} {payment}"),
+            windows,
+        )
+        .to("paid");
+    let mut driver = TopologyTestDriver::new(&builder.build()?, StreamsConfig::new("app", ""))?;
+
+    let record = |value: &str, minute| {
+        TestRecord::new("key".to_owned(), value.to_owned(), minute * MINUTE_MS)
+    };
+    driver.pipe("orders", record("tea", 5))?;
+    driver.pipe("payments", record("on time", 4))?;
+    driver.pipe("payments", record("too late", 3))?;
+    for (topic, value) in [("paid", "tea on time"), ("late", "too late")] {
+        let values = driver
+            .read::<String, String>(topic)?
+            .into_iter()
+            .map(|record| record.value);
+        assert_eq!(Vec::from_iter(values), [Some(value.to_owned())]);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_late_stream_before_an_operator_without_windows_is_refused() {
+    let builder = StreamsBuilder::new();
+    let orders = builder
+        .stream::<String, String>("orders")
+        .on_late(|late| late.to("late"));
+    orders.group_by_key().count("counts");
+    let error = builder.build().unwrap_err().to_string();
+    assert!(error.contains("on_late must stand right before"), "{error}");
+}
