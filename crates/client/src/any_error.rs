@@ -42,7 +42,7 @@ pub struct Error {
 pub enum ErrorKind {
     /// A setting is unknown, invalid or missing.
     Config,
-    /// The call does not fit the client's state, or an argument is invalid.
+    /// The call does not fit the client's state, an argument is invalid, or the application has given a record up.
     Usage,
     /// A login or a certificate was refused.
     Authentication,
@@ -74,8 +74,6 @@ pub enum ErrorKind {
     Closed,
     /// The broker refuses for another reason.
     Refused,
-    /// The handler of [`Consumer::run`](crate::Consumer::run) has failed for good. The source is its error.
-    Handler,
 }
 
 impl Error {

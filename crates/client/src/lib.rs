@@ -122,7 +122,7 @@ pub use self::producer::{
     Delivered, Delivery, DeliveryError, OwnedRecord, ProduceError, Producer, ProducerRecord,
     ProducerSink, SendError, TransactionError, crc32_partition_for_key, murmur2, partition_for_key,
 };
-pub use self::run::{HandlerError, Run};
+pub use self::run::{FailedRecord, HandlerError, Run};
 pub use self::topic_partition::TopicPartition;
 
 /// The types that [`Producer::with_network`] and similar constructors take, to dial through a proxy

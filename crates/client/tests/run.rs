@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use klamm_client::{
-    CloseError, Consumer, ConsumerRecord, Error, ErrorKind, HandlerError, Run, StartAt,
+    CloseError, Consumer, ConsumerRecord, Error, FailedRecord, HandlerError, Run, StartAt,
     TopicPartition,
 };
 use klamm_embedded::Broker;
@@ -240,7 +240,7 @@ async fn a_failure_without_a_dead_letter_ends_the_run_and_is_not_committed() {
 
         let error = soon(task).await.unwrap().unwrap_err();
         let text = error.to_string();
-        assert_eq!(error.kind(), ErrorKind::Handler);
+        assert_eq!(error.downcast_ref().map(FailedRecord::offset), Some(0));
         assert!(
             text.starts_with("t-0: offset 0 failed in attempt 1: declined"),
             "{text}"

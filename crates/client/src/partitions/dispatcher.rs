@@ -324,11 +324,11 @@ impl Dispatcher {
 
         if feed.turn.phase() == Phase::Reading {
             // The copy keeps no response in memory.
-            let (copy, left_from) = batch.copied(room_bytes);
-            if let Some(copy) = copy {
-                feed.turn.change(|window| window.push(copy));
+            let copied = batch.copied(room_bytes);
+            if let Some(records) = copied.records {
+                feed.turn.change(|window| window.push(records));
             }
-            if let Some(offset) = left_from {
+            if let Some(offset) = copied.left_from {
                 feed.rewind(&self.consumer, offset);
             }
         }

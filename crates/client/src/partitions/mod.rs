@@ -82,8 +82,9 @@ impl PartitionOptions {
     /// default is 64 MiB, or 16 times [`buffer_bytes`](Self::buffer_bytes) if that is more.
     ///
     /// Each partition gets an equal share. Records that do not fit are fetched again, so a limit
-    /// below two batches for each partition costs traffic. It is exceeded by the one batch that is
-    /// being decompressed, and by single records and batches above their share.
+    /// below four batches for each partition costs traffic. It is exceeded by the one batch that is
+    /// being decompressed, by a record above its partition's share, and by a batch above the share
+    /// of its broker's response.
     pub fn memory_bytes(self, bytes: usize) -> Self {
         Self {
             memory_bytes: Some(bytes),

@@ -55,9 +55,10 @@ impl fmt::Display for HandlerError {
     }
 }
 
-/// A record's latest failed attempt.
+/// The record that has ended a [`Run`](crate::Run), from [`Error::downcast_ref`]. Its source is the
+/// handler's last error.
 #[derive(Debug)]
-pub(super) struct Failure {
+pub struct FailedRecord {
     partition: TopicPartition,
     offset: i64,
     attempts: u32,
@@ -66,7 +67,17 @@ pub(super) struct Failure {
     pub(super) unwritten: Option<Error>,
 }
 
-impl Failure {
+impl FailedRecord {
+    /// Returns the record's partition.
+    pub fn partition(&self) -> &TopicPartition {
+        &self.partition
+    }
+
+    /// Returns the record's offset.
+    pub fn offset(&self) -> i64 {
+        self.offset
+    }
+
     pub(super) fn new(record: &ConsumerRecord, attempts: u32, error: HandlerError) -> Self {
         Self {
             partition: record.topic_partition().clone(),
@@ -78,7 +89,7 @@ impl Failure {
     }
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for FailedRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -92,7 +103,7 @@ impl fmt::Display for Failure {
     }
 }
 
-impl StdError for Failure {
+impl StdError for FailedRecord {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         Some(&*self.cause)
     }
@@ -110,7 +121,7 @@ impl DeadLetters {
     pub(super) async fn write(
         &self,
         record: &ConsumerRecord,
-        failure: &Failure,
+        failure: &FailedRecord,
     ) -> Result<(), Error> {
         let message = failure.cause.to_string();
         let message = String::from_iter(message.chars().take(MESSAGE_CHARS_MAX));

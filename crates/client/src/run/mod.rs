@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 use self::failure::DeadLetters;
-pub use self::failure::HandlerError;
+pub use self::failure::{FailedRecord, HandlerError};
 use self::worker::{Handler, Worker};
 use crate::backoff::Backoff;
 use crate::partitions::{MEMORY_BYTES, Order};
@@ -163,7 +163,8 @@ impl Run {
     /// leaves the group. Dropping the future cancels the handlers, and commits in the background.
     ///
     /// # Errors
-    /// - A record has failed for good and is no dead letter. The kind is [`ErrorKind::Handler`].
+    /// - A record has failed for good and is no dead letter. The kind is [`ErrorKind::Usage`], and
+    ///   the error holds a [`FailedRecord`].
     /// - The consumer cannot go on, as without a right or at a damaged batch.
     /// - The stop had to cancel handlers, or its commit failed.
     ///

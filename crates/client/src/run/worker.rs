@@ -9,7 +9,7 @@ use futures_core::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
-use super::failure::{DeadLetters, Failure, HandlerError};
+use super::failure::{DeadLetters, FailedRecord, HandlerError};
 use crate::backoff::Backoff;
 use crate::{Ack, ConsumerMonitor, ConsumerRecord, Error, ErrorKind, PartitionStream};
 
@@ -67,7 +67,7 @@ impl Worker {
             };
             attempts = attempts.saturating_add(1);
             let is_last = error.is_permanent() || attempts > self.retries;
-            let failure = Failure::new(&record, attempts, error);
+            let failure = FailedRecord::new(&record, attempts, error);
             if is_last {
                 // The box keeps the rare path out of every record's task.
                 return Box::pin(self.give_up(&record, ack, failure)).await;
@@ -97,7 +97,7 @@ impl Worker {
     }
 
     /// Acknowledges a failed record once its dead letter is in the log, or else ends the run.
-    async fn give_up(&self, record: &ConsumerRecord, ack: Ack, mut failure: Failure) {
+    async fn give_up(&self, record: &ConsumerRecord, ack: Ack, mut failure: FailedRecord) {
         if let Some(dead_letters) = &self.dead_letters {
             match dead_letters.write(record, &failure).await {
                 Ok(()) => {
@@ -110,7 +110,7 @@ impl Worker {
         }
 
         // The error comes before the end of the record, which a stop may be waiting for.
-        let error = Error::caused_by(ErrorKind::Handler, failure);
+        let error = Error::caused_by(ErrorKind::Usage, failure);
         if let Err(later) = self.failed.try_send(error) {
             tracing::warn!("{}", later.into_inner());
         }

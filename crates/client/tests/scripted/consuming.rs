@@ -9,7 +9,7 @@ use crate::scripted::fake_broker::{FakeCluster, Incoming, Reply, TOPIC, TOPIC_ID
 use crate::scripted::grouping::{COMMITTED_EPOCH, offset_fetch};
 use klamm_client::{
     CompactedLog, CompactedLogError, ConsumeError, Consumer, ConsumerConfig, ErrorCode, Event,
-    OffsetSpec, StartAt, TopicPartition,
+    OffsetSpec, PartitionOptions, StartAt, TopicPartition,
 };
 use klamm_protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, PartitionData,
@@ -700,4 +700,45 @@ async fn what_needs_a_group_says_so() {
         Err(ConsumeError::NotAssigned { .. })
     ));
     assert!(consumer.commit().await.is_err());
+}
+
+#[tokio::test]
+async fn a_truncation_begins_a_new_stream_with_the_unfinished_records_before_the_cut() {
+    let is_cut = Arc::new(AtomicBool::new(false));
+    let is_cut_by_now = Arc::clone(&is_cut);
+    let cluster = FakeCluster::start(1, 1, move |request| match request.key {
+        ApiKey::Metadata => Some(Reply::answer(metadata(&request.ports, 1, |_| (1, 6)))),
+        ApiKey::Fetch => Some(match asked_behind(request) {
+            (10, _) => answer(0, data_of(10, 5)),
+            (12, 5) if is_cut_by_now.swap(false, Ordering::Relaxed) => {
+                let diverging_epoch = EpochEndOffset {
+                    epoch: 5,
+                    end_offset: 11,
+                };
+                let data = PartitionData {
+                    diverging_epoch,
+                    ..PartitionData::default()
+                };
+                answer(0, data)
+            }
+            (11, _) => answer(0, data_of(11, 6)),
+            _ => answer(0, PartitionData::default()),
+        }),
+        _ => None,
+    })
+    .await;
+    let consumer = consumer(&cluster, &[]);
+    consumer
+        .assign([(partition(), StartAt::Offset(10))])
+        .expect("assigned");
+    let mut partitions = consumer.into_partitions(PartitionOptions::default());
+    let mut before = partitions.next().await.expect("a stream");
+    // Offset 10 is given up with its stream, and is still in the log.
+    let (_, unfinished) = before.recv().await.expect("a record");
+
+    is_cut.store(true, Ordering::Relaxed);
+    let mut stream = partitions.next().await.expect("another stream");
+    drop(unfinished);
+    let (record, _ack) = stream.recv().await.expect("a record");
+    assert_eq!(record.offset(), 10);
 }

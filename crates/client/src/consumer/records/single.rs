@@ -159,6 +159,13 @@ pub(crate) struct Unread {
     span_count: usize,
 }
 
+/// The first records of a batch, in bytes of their own.
+pub(crate) struct CopiedRecords {
+    pub(crate) records: Option<Unread>,
+    /// The offset of the first record that had no room.
+    pub(crate) left_from: Option<i64>,
+}
+
 impl Unread {
     /// Checks all records of a batch, and finds the wanted ones.
     pub(crate) fn new(batch: Records) -> Result<Self, RecordError> {
@@ -218,9 +225,8 @@ impl Unread {
         BATCH_OVERHEAD_BYTES + self.batch.body().len() + self.span_count * size_of::<Span>()
     }
 
-    /// Copies records until they take `bytes` of memory or more. Returns the copy, and the offset of
-    /// the first record that it lacks.
-    pub(crate) fn copied(&self, bytes: usize) -> (Option<Self>, Option<i64>) {
+    /// Copies records until they take `bytes` of memory or more.
+    pub(crate) fn copied(&self, bytes: usize) -> CopiedRecords {
         let all = self.spans.as_slice();
         let mut used = 0;
         let fits = |span: &&Span| {
@@ -230,7 +236,7 @@ impl Unread {
         };
         let (kept, left) = all.split_at(all.iter().take_while(fits).count());
 
-        let copy = kept.first().zip(kept.last()).map(|(first, last)| {
+        let records = kept.first().zip(kept.last()).map(|(first, last)| {
             let start = first.bytes.start;
             let spans = Vec::from_iter(kept.iter().map(|span| span.counted_from(start)));
             Self {
@@ -239,7 +245,10 @@ impl Unread {
                 spans: spans.into_iter(),
             }
         });
-        (copy, left.first().map(|span| span.offset))
+        CopiedRecords {
+            records,
+            left_from: left.first().map(|span| span.offset),
+        }
     }
 
     pub(crate) fn batch(&self) -> &Records {
