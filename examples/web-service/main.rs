@@ -9,9 +9,8 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use klamm_client::{
-    Ack, AutoOffsetReset, Consumer, ConsumerConfig, ConsumerMonitor, ConsumerRecord, Error,
-    ErrorKind, PartitionOptions, PartitionStream, Partitions, Producer, ProducerConfig,
-    ProducerRecord,
+    AutoOffsetReset, Consumer, ConsumerConfig, ConsumerMonitor, ConsumerRecord, Error, ErrorKind,
+    HandlerError, Producer, ProducerConfig, ProducerRecord,
 };
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -80,25 +79,24 @@ pub(crate) async fn serve(
             .into_future(),
     );
 
-    let mut partitions = consumer.into_partitions(
-        PartitionOptions::default()
-            .ordered_by_key()
-            .in_flight_max(64),
-    );
-    let billed = tokio::select! {
-        error = bill_partitions(&mut partitions, &producer) => Err(error),
-        () = stop => Ok(()),
+    let invoices = producer.clone();
+    let billing = consumer.run(move |order| bill(order, invoices.clone()));
+    let billing = billing.ordered_by_key().concurrency(64);
+    let stop_both = async {
+        stop.await;
+        drop(stop_http);
     };
+    let billed = billing
+        .stop_timeout(CONSUMER_PATIENCE)
+        .until(stop_both)
+        .await;
 
-    // The producer closes last, because the handlers and the workers still send.
-    drop(stop_http);
+    // The producer closes last, because the HTTP handlers still send.
     if tokio::time::timeout(HTTP_PATIENCE, http).await.is_err() {
         eprintln!("some HTTP requests have not ended");
     }
-    let committed = partitions.close_within(CONSUMER_PATIENCE).await;
     let flushed = producer.close_within(PRODUCER_PATIENCE).await;
     billed?;
-    committed?;
     flushed?;
     eprintln!("stopped cleanly");
     Ok(())
@@ -144,29 +142,8 @@ async fn health(State(clients): State<Clients>) -> (StatusCode, String) {
     }
 }
 
-/// Starts a task for each assigned partition. Returns the first error that needs a person or a restart.
-async fn bill_partitions(partitions: &mut Partitions, producer: &Producer) -> Error {
-    loop {
-        match partitions.next().await {
-            Ok(stream) => drop(tokio::spawn(bill_partition(stream, producer.clone()))),
-            Err(error)
-                if matches!(error.kind(), ErrorKind::Rebalanced | ErrorKind::Unavailable) =>
-            {
-                eprintln!("some orders may be billed twice: {error}");
-            }
-            Err(error) => return error,
-        }
-    }
-}
-
-/// Starts a task for each order. The stream holds an order back while its customer's previous one is open.
-async fn bill_partition(mut stream: PartitionStream, producer: Producer) {
-    while let Some((order, ack)) = stream.recv().await {
-        tokio::spawn(bill(order, ack, producer.clone()));
-    }
-}
-
-async fn bill(order: ConsumerRecord, ack: Ack, producer: Producer) {
+/// Bills one order. It is called again if it fails, and the customer's next order waits meanwhile.
+async fn bill(order: ConsumerRecord, producer: Producer) -> Result<(), HandlerError> {
     // This stands for the call of a payment provider.
     tokio::time::sleep(Duration::from_millis(20)).await;
     let invoice = ProducerRecord {
@@ -174,11 +151,7 @@ async fn bill(order: ConsumerRecord, ack: Ack, producer: Producer) {
         value: order.value(),
         ..ProducerRecord::new("invoices")
     };
-    match deliver(&producer, invoice).await {
-        Ok(()) => ack.done(),
-        // No commit passes an `Ack` that is dropped, and `Partitions::next` returns an error for it.
-        Err(error) => eprintln!("cannot bill {order:?}: {error}"),
-    }
+    Ok(deliver(&producer, invoice).await?)
 }
 
 async fn deliver(producer: &Producer, record: ProducerRecord<'_>) -> Result<(), Error> {
