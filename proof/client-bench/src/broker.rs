@@ -54,12 +54,16 @@ impl Broker {
     }
 
     pub async fn create_topic(&self) -> Result<Target> {
+        self.create_topic_with(PARTITIONS).await
+    }
+
+    pub async fn create_topic_with(&self, partitions: i32) -> Result<Target> {
         let name = format!(
             "load-{}",
             self.created_topics.fetch_add(1, Ordering::Relaxed)
         );
         let topic = NewTopic {
-            partitions: Some(PARTITIONS),
+            partitions: Some(partitions),
             ..NewTopic::new(name.clone())
         };
         self.admin()?

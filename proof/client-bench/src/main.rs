@@ -1,11 +1,12 @@
 //! Runs the same loads through `klamm-client` and the `rdkafka` crate, and prints a table that compares them.
 //!
-//! usage: klamm-client-bench KLAMM [cpu|latency]
+//! usage: klamm-client-bench KLAMM [cpu|latency|run]
 //!
 //! The clients take turns within each round, so a change in the machine's load hits both. The exit status is 1 if
 //! a load fails or an aim is missed. docs/client/README.md has the method and the figures.
 
 mod broker;
+mod handlers;
 mod klamm;
 mod load;
 mod rival;
@@ -73,10 +74,19 @@ impl Row {
 async fn main() -> Result {
     let mut arguments = std::env::args().skip(1);
     let (binary, part) = (arguments.next(), arguments.next());
-    let (Some(binary), None | Some("cpu" | "latency")) = (binary, part.as_deref()) else {
-        return Err("usage: klamm-client-bench KLAMM [cpu|latency]".into());
+    let (Some(binary), None | Some("cpu" | "latency" | "run")) = (binary, part.as_deref()) else {
+        return Err("usage: klamm-client-bench KLAMM [cpu|latency|run]".into());
     };
     let broker = Broker::start(&binary)?;
+
+    // This load comes first, since it reports the peak of the whole process's memory.
+    if matches!(part.as_deref(), None | Some("run")) && !handlers::measure(&broker).await? {
+        return Err("an aim of `run` is missed".into());
+    }
+    if part.as_deref() == Some("run") {
+        return Ok(());
+    }
+
     let mut rows = Vec::new();
     if part.as_deref() != Some("latency") {
         rows.extend(measure_cpu(&broker).await?);
