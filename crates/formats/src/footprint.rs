@@ -9,6 +9,7 @@ use serde_json::Value;
 pub const VALUE_BYTES: usize = 2 * size_of::<Value>();
 
 /// The bytes that are left for one decoded value.
+#[derive(Clone)]
 pub struct Allowance {
     bytes_max: usize,
     bytes: usize,
@@ -31,7 +32,13 @@ impl Allowance {
 
     /// Spends the bytes of a text as it is printed in JSON, where a control character takes six.
     pub fn spend_text(&mut self, text: &[u8]) -> Option<()> {
-        self.spend(text.len() + 5 * text.iter().filter(|byte| **byte < b' ').count())
+        self.spend(text.len())?;
+        self.spend_escapes(text)
+    }
+
+    /// Spends what a text grows by when it is printed in JSON.
+    pub(crate) fn spend_escapes(&mut self, text: &[u8]) -> Option<()> {
+        self.spend(5 * text.iter().filter(|byte| **byte < b' ').count())
     }
 
     /// Returns the reason for a refusal, if the allowance was exceeded.

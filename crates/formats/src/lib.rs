@@ -10,8 +10,14 @@
 
 pub mod avro;
 pub mod footprint;
+pub mod given;
 pub mod json;
 pub mod limits;
 #[cfg(feature = "parquet")]
 #[allow(missing_docs)]
 pub mod parquet;
+
+mod error;
+mod key;
+
+pub use self::error::ValueError;

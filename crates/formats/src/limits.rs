@@ -12,6 +12,8 @@ pub const NESTING_MAX: usize = 100;
 const RECURSION_MAX: usize = 250;
 /// Steps of one such walk. Nested unions could otherwise take exponential time.
 const STEPS_MAX: usize = 2_000_000;
+/// Bytes, names or branches that a walk may look through for one step.
+const SCANNED_PER_STEP: usize = 64;
 /// A block of an Avro file is ended when it has this size.
 pub(crate) const BLOCK_BYTES: usize = 64 << 10;
 /// A compressed block of an Avro file once it is inflated.
@@ -34,6 +36,11 @@ impl Budget {
             self.depth += 1;
         }
         !self.is_spent
+    }
+
+    /// Counts work that looks through this many bytes, names or branches.
+    pub(crate) fn scan(&mut self, count: usize) {
+        self.steps = self.steps.saturating_add(count / SCANNED_PER_STEP);
     }
 
     /// Takes a step back up.

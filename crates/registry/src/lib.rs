@@ -22,8 +22,8 @@ mod server;
 mod store;
 
 pub use klamm_serdes::{
-    Client, ConfigError, Deserializer, Error, Guid, KEY_HEADER, Metadata, Payload, Reference,
-    Registered, Schema, SchemaId, SchemaType, Serializer, VALUE_HEADER,
+    Client, ConfigError, Deserializer, Error, Guid, KEY_HEADER, Metadata, Payload, ReaderSchema,
+    Reference, Registered, Schema, SchemaId, SchemaType, Serializer, VALUE_HEADER,
 };
 
 pub use self::api::{Registry, Request, Response};

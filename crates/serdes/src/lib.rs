@@ -34,7 +34,7 @@ mod validation;
 mod wire;
 
 pub use self::client::{Client, Registered};
-pub use self::codec::{Deserializer, KEY_HEADER, Payload, Serializer, VALUE_HEADER};
+pub use self::codec::{Deserializer, KEY_HEADER, Payload, ReaderSchema, Serializer, VALUE_HEADER};
 pub use self::error::{ConfigError, Error};
 pub use self::schema::{Guid, Metadata, Reference, Schema, SchemaType};
 pub use self::wire::SchemaId;

@@ -1,10 +1,11 @@
 //! Parsed schemas and the parts of the wire format, for the registry and Connect's converters; and validation,
-//! for brokers; and the tags of fields, for the console. They may change in any release.
+//! for brokers; and the tags of fields, for the console; and earlier keys, for Streams. They may change in any release.
 
 pub use klamm_formats::json::compact as compact_json;
 
 pub use crate::client::MEDIA_TYPE;
 pub use crate::client::local::{LocalAnswer, LocalRequest};
+pub use crate::codec::EarlierKeys;
 pub use crate::java::{hash_order, hash_order_from};
 pub use crate::languages::json::addresses::Addresses;
 pub use crate::languages::protobuf::decode_message;

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use klamm_formats::avro::Form;
+use klamm_formats::avro::{Form, Reading};
 use klamm_formats::footprint::check_json;
 use klamm_formats::json::digits::{self, LongAs};
 use klamm_text::subject::SubjectStrategy;
@@ -189,7 +189,10 @@ fn check_known(message: &DynamicMessage) -> Result<(), String> {
 fn fits(parsed: &Parsed, bytes: &[u8]) -> Result<(), String> {
     let bytes_max = validated_bytes_max(bytes.len());
     match parsed {
-        Parsed::Avro(avro) => avro.decode(bytes, Form::Standard, bytes_max).map(drop),
+        Parsed::Avro(avro) => avro
+            .decode(bytes, Reading::new(Form::Standard, bytes_max))
+            .map(drop)
+            .map_err(|error| error.to_string()),
         Parsed::Json(json) => {
             check_json(bytes, bytes_max)?;
             json.check(

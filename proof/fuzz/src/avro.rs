@@ -1,6 +1,6 @@
 //! Input: a container file, or a line with a schema and then a value in Avro's binary encoding.
 
-use klamm_formats::avro::{Avro, Form, read_file};
+use klamm_formats::avro::{Avro, Form, Reading, read_file};
 
 /// The memory that a decoded value may take.
 const VALUE_BYTES_MAX: usize = 1 << 20;
@@ -28,23 +28,24 @@ pub fn run(input: &[u8]) -> bool {
     );
 
     let bytes = parts.next().unwrap_or_default();
+    let reading = |form| Reading::new(form, VALUE_BYTES_MAX);
     for form in [Form::ForPeople, Form::Logical, Form::Underlying] {
-        drop(avro.decode(bytes, form, VALUE_BYTES_MAX));
+        drop(avro.decode(bytes, reading(form)));
     }
-    // Only this form names the branches of unions, so only it can come back unchanged.
-    let Ok(value) = avro.decode(bytes, Form::Standard, VALUE_BYTES_MAX) else {
+    // Only this form refuses every value that is out of range, so only it must come back unchanged.
+    let Ok(value) = avro.decode(bytes, reading(Form::Standard)) else {
         return false;
     };
     let mut encoded = Vec::new();
-    match avro.encode(&value, true, &mut encoded) {
+    match avro.encode(&value.clone().into(), true, &mut encoded) {
         Ok(()) => assert_eq!(
-            avro.decode(&encoded, Form::Standard, VALUE_BYTES_MAX),
-            Ok(value),
+            avro.decode(&encoded, reading(Form::Standard)).ok(),
+            Some(value),
             "{printed}"
         ),
         // A reader takes a decimal with more digits than its type has, and a writer refuses it.
         Err(error) => assert!(
-            error.contains("digits of its type"),
+            error.to_string().contains("digits of its type"),
             "{value} of {printed}: {error}"
         ),
     }

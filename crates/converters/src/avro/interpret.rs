@@ -14,7 +14,7 @@ use serde_json::Value as Json;
 use super::read::Decoder;
 use super::{
     AvroFormat, DEFAULT_PRECISION, ENUM, ENUM_DEFAULT, ENUM_DOC, FIELD_DEFAULT, FIELD_DOC,
-    RECORD_DOC, UNION, UNNAMED, anything, is_map_entry, is_null, number_property, text_property,
+    RECORD_DOC, UNION, UNNAMED, anything, is_map_entry, number_property, text_property,
 };
 use crate::format::within;
 use crate::limits::Budget;
@@ -224,7 +224,7 @@ impl Interpreter<'_> {
                     "a union has two branches named {name}; set enhanced.avro.schema.support=true"
                 ));
             }
-            schema = if is_null(of) {
+            schema = if of.is_null() {
                 schema.optional()
             } else {
                 schema.field(name, self.any(branch, None)?.optional())
@@ -322,8 +322,8 @@ fn sole_branch(format: &AvroFormat, avro: &Avro, id: Id) -> Option<(Id, bool)> {
         return None;
     };
     match branches[..] {
-        [only] if format.flattens_singletons => Some((only, is_null(&avro.types[only]))),
-        [null, other] | [other, null] if is_null(&avro.types[null]) => Some((other, true)),
+        [only] if format.flattens_singletons => Some((only, avro.types[only].is_null())),
+        [null, other] | [other, null] if avro.types[null].is_null() => Some((other, true)),
         _ => None,
     }
 }

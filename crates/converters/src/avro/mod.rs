@@ -197,10 +197,6 @@ fn number_property(of: &Type, name: &str) -> Option<i64> {
     of.notes.properties.get(name)?.as_i64()
 }
 
-fn is_null(of: &Type) -> bool {
-    matches!(of.kind, Kind::Primitive("null"))
-}
-
 /// Whether an array of this type stands for a map whose keys are not strings.
 fn is_map_entry(of: &Type) -> bool {
     let is_marked =

@@ -6,7 +6,7 @@ use klamm_connect_api::data::{Map, Schema, Struct, Value};
 use klamm_formats::avro::take_long;
 use klamm_formats::avro::{Avro, Id, Kind};
 
-use super::{UNION, is_null};
+use super::UNION;
 use crate::format::within;
 use crate::limits::{Budget, VALUE_BYTES};
 use crate::values::{from_bytes, from_integer, inner, union_of};
@@ -101,7 +101,7 @@ impl<'a> Decoder<'a> {
         let index = self.count()?;
         let types = &self.avro.types;
         let branch = *branches.get(index).ok_or(DAMAGED)?;
-        if is_null(&types[branch]) {
+        if types[branch].is_null() {
             return Ok(Value::Null);
         }
         if schema.name() != Some(UNION) {
@@ -119,7 +119,7 @@ impl<'a> Decoder<'a> {
         // The union's struct has no field for the null branch.
         let member = branches[..index]
             .iter()
-            .filter(|earlier| !is_null(&types[**earlier]))
+            .filter(|earlier| !types[**earlier].is_null())
             .count();
         Ok(union_of(
             schema,

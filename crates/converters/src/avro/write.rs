@@ -9,9 +9,7 @@ use klamm_connect_api::data::{
 use klamm_formats::avro::Encode;
 use klamm_formats::avro::{Avro, Field, Id, Kind, Type};
 
-use super::{
-    AvroFormat, ENUM, UNION, anything, is_map_entry, is_null, number_property, text_property,
-};
+use super::{AvroFormat, ENUM, UNION, anything, is_map_entry, number_property, text_property};
 use crate::format::within;
 use crate::names::split;
 use crate::units;
@@ -237,7 +235,8 @@ impl Encoder<'_> {
                 (None, Some(default)) => self
                     .avro
                     .encode_default(field.of, default)
-                    .map(|encoded| self.out.extend(encoded)),
+                    .map(|encoded| self.out.extend(encoded))
+                    .map_err(|error| error.to_string()),
                 (None, None) => Err("the field is missing and has no default".to_owned()),
             };
             written.map_err(within(&field.name))?;
@@ -262,9 +261,9 @@ impl Encoder<'_> {
     ) -> Result<(), String> {
         let types = &self.avro.types;
         let sole = match branches {
-            _ if value.is_null() => branches.iter().position(|branch| is_null(&types[*branch])),
-            [null, _] if is_null(&types[*null]) => Some(1),
-            [_, null] if is_null(&types[*null]) => Some(0),
+            _ if value.is_null() => branches.iter().position(|branch| types[*branch].is_null()),
+            [null, _] if types[*null].is_null() => Some(1),
+            [_, null] if types[*null].is_null() => Some(0),
             _ => self.own_branch(branches, schema, value),
         };
         if let Some(index) = sole {

@@ -1,124 +1,302 @@
-//! From Avro's binary encoding to JSON. A union gives the value of its branch.
+//! Reads Avro's binary encoding into nodes that borrow from it, and resolves them against a reader's
+//! schema on the way. A node knows its type and its union, so nothing of its meaning is lost.
 
-use serde_json::Value;
+use std::borrow::Cow;
 
-use super::binary::take_item_count;
+use super::binary::{take_bytes, take_item_count};
 use super::logical::Logical;
-use super::{Avro, Id, Kind, take_long};
+use super::resolution::{Place, Resolved, field_index};
+use super::{Avro, Field, Id, Kind, Type, take_long};
+use crate::ValueError;
 use crate::footprint::{Allowance, VALUE_BYTES};
-use crate::json::digits;
+use crate::given::Given;
 use crate::limits::Budget;
 
-/// The form of values in JSON.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Form {
-    /// Logical types as readable text, and other bytes as a string of the characters 0 to 255.
-    ForPeople,
-    /// The same, but bytes as a list of numbers, which serde reads into a `Vec<u8>`.
-    Logical,
-    /// Bytes as such a list, and logical types as their underlying types.
-    Underlying,
-    /// Avro's own JSON encoding: a union names its branch, and logical types are their underlying ones. An
-    /// `int` or `boolean` out of range is refused.
-    Standard,
+/// A decoded value.
+pub(super) struct Node<'a> {
+    /// The type that the schema declares here, which may be a union. The schema is the reader's, or
+    /// the writer's if the types do not resolve.
+    pub declared: Place<'a>,
+    /// The value's own type, one of the branches of `declared`.
+    pub id: Id,
+    pub origin: Origin,
+    /// As it was written. A promoted number is converted only when it is used.
+    pub content: Content<'a>,
 }
 
-impl Avro {
-    /// Decodes one value, which may take `bytes_max` of memory.
-    pub fn decode(&self, input: &[u8], form: Form, bytes_max: usize) -> Result<Value, String> {
-        let allowance = Allowance::new(bytes_max);
-        let mut decoder = Decoder {
-            avro: self,
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Origin {
+    Plain,
+    /// It was written as another primitive type.
+    Promoted,
+    /// See [`Resolved::Foreign`].
+    Foreign,
+}
+
+pub(super) enum Content<'a> {
+    Null,
+    Boolean(bool),
+    Long(i64),
+    Float(f32),
+    Double(f64),
+    /// A `string`, or an enum's symbol.
+    Text(&'a str),
+    Bytes(Cow<'a, [u8]>),
+    Items(Vec<Node<'a>>),
+    /// A record's fields, or a map's entries.
+    Entries(Vec<Entry<'a>>),
+}
+
+pub(super) struct Entry<'a> {
+    /// The reader's name; `None` for a field that only the writer has.
+    pub name: Option<&'a str>,
+    /// The writer's name; `None` for a default.
+    pub written_name: Option<&'a str>,
+    pub node: Node<'a>,
+}
+
+impl<'a> Node<'a> {
+    pub(super) fn of(&self) -> &'a Type {
+        self.declared.to(self.id).of()
+    }
+}
+
+pub(super) struct Decoder<'a, 'l> {
+    rest: &'a [u8],
+    /// Whether it is for Avro's own JSON, which refuses an `int` or `boolean` out of range.
+    is_strict: bool,
+    budget: Budget,
+    allowance: &'l mut Allowance,
+    /// Why the reader's type cannot hold a value that is sound in itself.
+    refusal: Option<ValueError>,
+}
+
+impl<'a, 'l> Decoder<'a, 'l> {
+    pub(super) fn new(input: &'a [u8], is_strict: bool, allowance: &'l mut Allowance) -> Self {
+        Self {
             rest: input,
-            form,
+            is_strict,
             budget: Budget::default(),
             allowance,
+            refusal: None,
+        }
+    }
+
+    /// Reads all of the input as one value.
+    pub(super) fn whole(
+        mut self,
+        writer: &'a Avro,
+        reader: Option<&'a Avro>,
+    ) -> Result<Node<'a>, ValueError> {
+        let size = self.rest.len();
+        let root = |avro| Place {
+            avro,
+            id: avro.root,
         };
-        let value = if self.is_bare_bytes() {
-            decoder.bytes(self.root, input.len())
-        } else {
-            decoder.any(self.root)
+        let node = self.any(root(writer), reader.map(root), writer.is_bare_bytes());
+
+        self.allowance.check().map_err(ValueError::new)?;
+        match (node, self.refusal) {
+            (Some(node), _) if self.rest.is_empty() => Ok(node),
+            (_, Some(refusal)) => Err(refusal),
+            _ if self.budget.is_spent() => Err(ValueError::new(
+                "the value is too large or nested too deeply",
+            )),
+            _ => Err(ValueError::new(format!(
+                "it departs from its schema at byte {}",
+                size - self.rest.len()
+            ))),
+        }
+    }
+
+    /// With `is_bare`, the value is bytes without a length.
+    fn any(
+        &mut self,
+        writer: Place<'a>,
+        reader: Option<Place<'a>>,
+        is_bare: bool,
+    ) -> Option<Node<'a>> {
+        self.enter()?;
+        let written = match &writer.of().kind {
+            Kind::Union(branches) => {
+                let branch = *branches.get(self.count()?)?;
+                // Resolving and showing a branch look through the others. The strict form does neither.
+                self.budget
+                    .scan(if self.is_strict { 0 } else { branches.len() });
+                self.enter()?;
+                writer.to(branch)
+            }
+            _ => writer,
         };
 
-        decoder.allowance.check()?;
-        value.filter(|_| decoder.rest.is_empty()).ok_or_else(|| {
-            if decoder.budget.is_spent() {
-                "the value is too large or nested too deeply".to_owned()
-            } else {
-                format!(
-                    "it departs from its schema at byte {}",
-                    input.len() - decoder.rest.len()
-                )
+        let resolved = reader.map_or(Resolved::Unresolved, |reader| {
+            reader.resolve(writer, written.of())
+        });
+        let read = match resolved {
+            Resolved::As(id) => reader.map(|reader| reader.to(id)),
+            _ => None,
+        };
+        let content = if is_bare {
+            self.bytes(self.rest.len())?
+        } else {
+            self.content(written, read)?
+        };
+
+        let mut node = Node {
+            declared: writer,
+            id: written.id,
+            origin: Origin::Plain,
+            content,
+        };
+        match (resolved, reader) {
+            (Resolved::As(id), Some(reader)) => self.adopt(&mut node, reader, id)?,
+            (Resolved::Foreign, _) => node.origin = Origin::Foreign,
+            _ => {}
+        }
+
+        if written.id != writer.id {
+            self.budget.leave();
+        }
+        self.budget.leave();
+        Some(node)
+    }
+
+    fn content(&mut self, written: Place<'a>, read: Option<Place<'a>>) -> Option<Content<'a>> {
+        let inner = read.and_then(|read| match read.of().kind {
+            Kind::Array(id) | Kind::Map(id) => Some(read.to(id)),
+            _ => None,
+        });
+
+        Some(match &written.of().kind {
+            Kind::Primitive("boolean") => match self.array()? {
+                [2..=u8::MAX] if self.is_strict => return None,
+                [byte] => Content::Boolean(byte != 0),
+            },
+            Kind::Primitive("int") if self.is_strict => {
+                Content::Long(i32::try_from(take_long(&mut self.rest)?).ok()?.into())
+            }
+            Kind::Primitive("int" | "long") => Content::Long(take_long(&mut self.rest)?),
+            Kind::Primitive("float") => Content::Float(f32::from_le_bytes(self.array()?)),
+            Kind::Primitive("double") => Content::Double(f64::from_le_bytes(self.array()?)),
+            Kind::Primitive("string") => Content::Text(self.text()?),
+            Kind::Primitive("bytes") => self.count().and_then(|size| self.bytes(size))?,
+            Kind::Primitive(_) | Kind::Undefined | Kind::Union(_) => Content::Null,
+            Kind::Fixed(size) => self.bytes(*size)?,
+            Kind::Enum { symbols, .. } => {
+                let symbol = symbols.get(self.count()?)?;
+                Content::Text(self.counted(symbol)?)
+            }
+            Kind::Array(items) => Content::Items(
+                self.blocks(|decoder| decoder.any(written.to(*items), inner, false))?,
+            ),
+            Kind::Map(values) => Content::Entries(self.blocks(|decoder| {
+                let key = Some(decoder.text()?);
+                Some(Entry {
+                    name: key,
+                    written_name: key,
+                    node: decoder.any(written.to(*values), inner, false)?,
+                })
+            })?),
+            Kind::Record { .. } => {
+                Content::Entries(self.record(written, read.unwrap_or(written), read.is_some())?)
             }
         })
     }
-}
 
-struct Decoder<'a> {
-    avro: &'a Avro,
-    rest: &'a [u8],
-    form: Form,
-    budget: Budget,
-    allowance: Allowance,
-}
+    /// Returns the reader's fields in their order, and then those that only the writer has. A field
+    /// with neither a value nor a default is left out.
+    fn record(
+        &mut self,
+        written: Place<'a>,
+        read: Place<'a>,
+        is_resolved: bool,
+    ) -> Option<Vec<Entry<'a>>> {
+        let written_fields = written.of().fields();
+        let read_fields = read.of().fields();
+        let mut entries: Vec<Option<Entry<'a>>> = read_fields.iter().map(|_| None).collect();
 
-impl<'a> Decoder<'a> {
-    fn any(&mut self, id: Id) -> Option<Value> {
-        if !self.budget.enter() {
-            return None;
+        for (index, field) in written_fields.iter().enumerate() {
+            let target = field_index(read_fields, written_fields, index)
+                .filter(|target| entries[*target].is_none());
+            let own = target.map(|target| &read_fields[target]);
+            let reader = own.filter(|_| is_resolved).map(|own| read.to(own.of));
+            let entry = Some(Entry {
+                name: own.map(|own| own.name.as_str()),
+                written_name: Some(self.counted(&field.name)?),
+                node: self.any(written.to(field.of), reader, false)?,
+            });
+            match target {
+                Some(target) => entries[target] = entry,
+                None => entries.push(entry),
+            }
         }
-        self.allowance.spend(VALUE_BYTES)?;
 
-        let value = match &self.avro.types[id].kind {
-            Kind::Primitive("boolean") if self.form == Form::Standard => [false, true]
-                .get(usize::from(self.take(1)?[0]))
-                .copied()?
-                .into(),
-            Kind::Primitive("int") if self.form == Form::Standard => {
-                i32::try_from(take_long(&mut self.rest)?).ok()?.into()
+        for (entry, field) in entries.iter_mut().zip(read_fields) {
+            if entry.is_none()
+                && let Some(default) = encoded_default(read.avro, field)
+            {
+                let rest = std::mem::replace(&mut self.rest, default);
+                let node = self.any(read.to(field.of), None, false);
+                self.rest = rest;
+                *entry = Some(Entry {
+                    name: Some(self.counted(&field.name)?),
+                    written_name: None,
+                    node: node?,
+                });
             }
-            Kind::Primitive("boolean") => (self.take(1)? != [0]).into(),
-            Kind::Primitive("int" | "long") => self.number(id)?,
-            Kind::Primitive("float") => {
-                digits::float(f32::from_le_bytes(self.take(4)?.try_into().ok()?))
-            }
-            Kind::Primitive("double") => {
-                digits::double(f64::from_le_bytes(self.take(8)?.try_into().ok()?))
-            }
-            Kind::Primitive("string") => self.text()?.into(),
-            Kind::Primitive("bytes") => self.count().and_then(|size| self.bytes(id, size))?,
-            Kind::Primitive(_) | Kind::Undefined => Value::Null,
-            Kind::Fixed(size) => self.bytes(id, *size)?,
-            Kind::Enum { symbols, .. } => {
-                let symbol = symbols.get(self.count()?)?;
-                self.copied(symbol)?.into()
-            }
-            Kind::Union(branches) => self
-                .count()
-                .and_then(|index| self.branch(*branches.get(index)?))?,
-            Kind::Array(of) => self.blocks(|decoder| decoder.any(*of))?.into(),
-            Kind::Map(of) => {
-                Value::from_iter(self.blocks(|decoder| Some((decoder.text()?, decoder.any(*of)?)))?)
-            }
-            Kind::Record { fields, .. } => fields
-                .iter()
-                .map(|field| Some((self.copied(&field.name)?, self.any(field.of)?)))
-                .collect::<Option<_>>()?,
-        };
-
-        self.budget.leave();
-        Some(value)
+        }
+        Some(entries.into_iter().flatten().collect())
     }
 
-    fn branch(&mut self, id: Id) -> Option<Value> {
-        let value = self.any(id)?;
-        let label = self.avro.types[id].label();
-        if self.form != Form::Standard || label == "null" {
-            return Some(value);
+    /// Gives a node the reader's type `id`, a branch of `reader`, unless that would change its meaning.
+    fn adopt(&mut self, node: &mut Node<'a>, reader: Place<'a>, id: Id) -> Option<()> {
+        let written = node.of();
+        let read = reader.to(id).of();
+        match (&read.kind, &node.content) {
+            (Kind::Enum { symbols, default }, Content::Text(symbol))
+                if !symbols.iter().any(|known| known == symbol) =>
+            {
+                let Some(default) = default else {
+                    return Some(());
+                };
+                node.content = Content::Text(default);
+            }
+            (Kind::Primitive("string"), Content::Bytes(Cow::Borrowed(bytes))) => {
+                // The bytes of a decimal are not its text.
+                let (Ok(text), None) = (str::from_utf8(bytes), Logical::of(written)) else {
+                    return Some(());
+                };
+                node.content = Content::Text(text);
+            }
+            (Kind::Primitive("bytes"), Content::Text(_)) if Logical::of(read).is_some() => {
+                return Some(());
+            }
+            _ => {}
         }
 
-        self.allowance.spend(VALUE_BYTES)?;
-        Some(Value::from_iter([(self.copied(label)?, value)]))
+        if let (Some(from), Some(to)) = (Logical::of(written), Logical::of(read))
+            && !from.has_unit_of(to)
+        {
+            match converted(&node.content, from, to) {
+                Ok(content) => node.content = content,
+                Err(error) => {
+                    self.refusal = Some(error.within("the reader has another logical type"));
+                    return None;
+                }
+            }
+        }
+
+        if written.keyword() != read.keyword() {
+            node.origin = Origin::Promoted;
+        }
+        node.declared = reader;
+        node.id = id;
+        Some(())
+    }
+
+    fn enter(&mut self) -> Option<()> {
+        self.budget.enter().then_some(())?;
+        self.allowance.spend(VALUE_BYTES)
     }
 
     fn blocks<T>(&mut self, item: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
@@ -135,59 +313,55 @@ impl<'a> Decoder<'a> {
         take_long(&mut self.rest)?.try_into().ok()
     }
 
-    fn take(&mut self, size: usize) -> Option<&'a [u8]> {
-        self.rest.split_off(..size)
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.rest.split_off(..N)?.try_into().ok()
+    }
+
+    fn bytes(&mut self, size: usize) -> Option<Content<'a>> {
+        let bytes = self.rest.split_off(..size)?;
+        self.allowance.spend(size)?;
+        Some(Content::Bytes(bytes.into()))
     }
 
     fn text(&mut self) -> Option<&'a str> {
-        let size = self.count()?;
-        let text = str::from_utf8(self.take(size)?).ok()?;
-        self.copied(text)
+        let text = str::from_utf8(take_bytes(&mut self.rest)?).ok()?;
+        self.counted(text)
     }
 
-    /// Counts a text that goes into the value.
-    fn copied<'t>(&mut self, text: &'t str) -> Option<&'t str> {
+    /// Counts a text that the final value will copy.
+    fn counted(&mut self, text: &'a str) -> Option<&'a str> {
         self.allowance.spend_text(text.as_bytes()).map(|()| text)
     }
+}
 
-    fn logical(&self, id: Id) -> Option<Logical> {
-        Logical::of(&self.avro.types[id])
-            .filter(|_| !matches!(self.form, Form::Underlying | Form::Standard))
+/// `None` if the field has no default, or one that its type refuses.
+fn encoded_default<'a>(avro: &Avro, field: &'a Field) -> Option<&'a [u8]> {
+    let encode = || avro.encode_default(field.of, field.default.as_ref()?).ok();
+    field.encoded_default.get_or_init(encode).as_deref()
+}
+
+/// Converts a time to another unit, or a decimal to another scale, if that is exact.
+fn converted(
+    content: &Content<'_>,
+    from: Logical,
+    to: Logical,
+) -> Result<Content<'static>, ValueError> {
+    let meaning = content.meaning(from).map(Given::from);
+    let underlying = meaning.map(|meaning| to.underlying(&meaning)).transpose()?;
+    match underlying.flatten() {
+        Some(Given::Integer(count)) => Ok(Content::Long(count as i64)),
+        Some(Given::Bytes(bytes)) => Ok(Content::Bytes(bytes)),
+        _ => Err(ValueError::new("the value cannot be converted")),
     }
+}
 
-    fn number(&mut self, id: Id) -> Option<Value> {
-        let number = take_long(&mut self.rest)?;
-        Some(
-            self.logical(id)
-                .and_then(|logical| logical.show_number(number))
-                .unwrap_or(number.into()),
-        )
-    }
-
-    fn bytes(&mut self, id: Id, size: usize) -> Option<Value> {
-        let bytes = self.take(size)?;
-        let logical = self.logical(id);
-        if let Some(shown) = logical.and_then(|logical| logical.show_bytes(bytes)) {
-            self.allowance
-                .spend(shown.as_str().map_or(3 * VALUE_BYTES, str::len))?;
-            return Some(shown);
+impl Content<'_> {
+    /// Returns the value as people write its logical type; `None` if it has no such form.
+    pub(super) fn meaning(&self, logical: Logical) -> Option<serde_json::Value> {
+        match self {
+            Self::Long(number) => logical.show_number(*number),
+            Self::Bytes(bytes) => logical.show_bytes(bytes),
+            _ => None,
         }
-
-        // A string in place of a decimal would be mistaken for its digits.
-        if matches!(self.form, Form::ForPeople | Form::Standard) && logical.is_none() {
-            self.allowance.spend_text(bytes)?;
-            return Some(
-                bytes
-                    .iter()
-                    .copied()
-                    .map(char::from)
-                    .collect::<String>()
-                    .into(),
-            );
-        }
-
-        self.allowance
-            .spend(size.saturating_mul(size_of::<Value>()))?;
-        Some(bytes.into())
     }
 }

@@ -1,14 +1,16 @@
-//! From JSON to Avro's binary encoding.
+//! Writes values in Avro's binary encoding.
 //!
-//! A union takes the first branch that fits, or the one that the value names as in Avro's JSON encoding:
-//! `{"string": "a"}`. A number goes to the branch that holds it best. Only a fraction is ever rounded, and
-//! only to a `float` or a `double`.
+//! A value is written exactly or refused. Only a fraction is ever rounded, and only to a `float` or a
+//! `double`. `branches.rs` says which branch of a union a value takes.
 
 use serde_json::{Map, Value};
 
+use super::branches::{Candidate, Choice, is_named};
 use super::logical::Logical;
 use super::{Avro, Encode, Field, Id, Kind, Type};
-use crate::json::digits;
+use crate::ValueError;
+use crate::given::{Given, Member};
+use crate::json::words;
 use crate::limits::Budget;
 
 impl Avro {
@@ -17,66 +19,92 @@ impl Avro {
     /// branch is that branch.
     pub fn encode(
         &self,
-        value: &Value,
+        value: &Given<'_>,
         is_standard: bool,
         out: &mut Vec<u8>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ValueError> {
         if self.is_bare_bytes() {
             let underlying = underlying(&self.types[self.root], value, is_standard)?;
-            out.extend(bytes(underlying.as_ref().unwrap_or(value)).ok_or("expected bytes")?);
+            let bytes = underlying.as_ref().unwrap_or(value).bytes();
+            out.extend_from_slice(&bytes.ok_or_else(|| value.mismatch("bytes"))?);
             return Ok(());
         }
 
-        Encoder {
-            avro: self,
-            out,
-            budget: Budget::default(),
-            is_default: false,
-            is_standard,
-        }
-        .any(self.root, value)
+        let choice = if is_standard {
+            Choice::Standard
+        } else {
+            Choice::Best
+        };
+        Encoder::new(self, out, &mut Budget::default(), choice).any(self.root, value)
     }
 
     /// Encodes a default, which a schema has in Avro's JSON encoding.
-    pub fn encode_default(&self, of: Id, value: &Value) -> Result<Vec<u8>, String> {
+    pub fn encode_default(&self, of: Id, value: &Value) -> Result<Vec<u8>, ValueError> {
         let mut out = Vec::new();
-        Encoder {
-            avro: self,
-            out: &mut out,
-            budget: Budget::default(),
-            is_default: true,
-            is_standard: false,
-        }
-        .any(of, value)
-        .map(|()| out)
+        Encoder::new(self, &mut out, &mut Budget::default(), Choice::Default)
+            .any(of, &value.clone().into())?;
+        Ok(out)
+    }
+
+    /// Returns whether a type accepts a value. It does not once the budget is spent.
+    pub(super) fn accepts(&self, of: Id, value: &Given<'_>, budget: &mut Budget) -> bool {
+        let mut out = Vec::new();
+        let mut encoder = Encoder::new(self, &mut out, budget, Choice::Best);
+        encoder.is_trial = true;
+        encoder.any(of, value).is_ok()
     }
 }
 
 struct Encoder<'a> {
     avro: &'a Avro,
     out: &'a mut Vec<u8>,
-    budget: Budget,
-    /// Whether the value is a schema's default, in which a logical type has the form of its underlying one.
-    is_default: bool,
-    is_standard: bool,
+    budget: &'a mut Budget,
+    choice: Choice,
+    /// Whether a reader only tries the value. The value and its schema may then be hostile, so all work counts.
+    is_trial: bool,
 }
 
-impl Encoder<'_> {
-    fn any(&mut self, id: Id, value: &Value) -> Result<(), String> {
+impl<'a> Encoder<'a> {
+    fn new(avro: &'a Avro, out: &'a mut Vec<u8>, budget: &'a mut Budget, choice: Choice) -> Self {
+        Self {
+            avro,
+            out,
+            budget,
+            choice,
+            is_trial: false,
+        }
+    }
+
+    fn any(&mut self, id: Id, value: &Given<'_>) -> Result<(), ValueError> {
+        let of = &self.avro.types[id];
+        if self.is_trial {
+            self.budget.scan(scanned(of, value));
+        }
         if !self.budget.enter() {
-            return Err("the value is too large or nested too deeply".to_owned());
+            return Err(ValueError::new(
+                "the value is too large or nested too deeply",
+            ));
         }
 
-        let of = &self.avro.types[id];
-        let result = match (&of.kind, value) {
-            (Kind::Union(branches), _) => self.union(branches, value),
-            (_, Value::Object(_)) if digits::of(value).is_some() => self.leaf(of, value),
-            (Kind::Record { fields, .. }, Value::Object(given)) => self.record(fields, given),
-            (Kind::Array(of), Value::Array(items)) => {
-                self.block(*of, &mut items.iter().map(|item| (None, item)))
+        let result = match (&of.kind, value, value.members()) {
+            (Kind::Union(branches), ..) => self.union(branches, value),
+            (Kind::Record { fields, .. }, Given::Variant(variant), _)
+                if is_named(of, &variant.name)
+                    && fields.iter().all(|field| field.name != variant.name) =>
+            {
+                self.any(id, &variant.value)
             }
-            (Kind::Map(of), Value::Object(items)) => {
-                self.block(*of, &mut items.iter().map(|(key, item)| (Some(key), item)))
+            (Kind::Record { fields, .. }, Given::Symbol(name), _)
+                if fields.is_empty() && is_named(of, name) =>
+            {
+                Ok(())
+            }
+            (Kind::Record { fields, .. }, _, Some(given)) => self.record(fields, given),
+            (Kind::Map(values), _, Some(entries)) => self.map(*values, entries),
+            (Kind::Array(of), Given::List(items), _) => self.array(*of, items),
+            (Kind::Array(of), Given::Bytes(bytes), _) => {
+                let numbers = bytes.iter().map(|byte| Given::Integer((*byte).into()));
+                self.array(*of, &numbers.collect::<Vec<_>>())
             }
             _ => self.leaf(of, value),
         };
@@ -84,117 +112,132 @@ impl Encoder<'_> {
         result
     }
 
-    fn leaf(&mut self, of: &Type, value: &Value) -> Result<(), String> {
-        let underlying = if self.is_default {
-            None
-        } else {
-            underlying(of, value, self.is_standard)?
+    fn leaf(&mut self, of: &Type, value: &Given<'_>) -> Result<(), ValueError> {
+        // In a default, a logical type has the form of its underlying one.
+        let underlying = match self.choice {
+            Choice::Default => None,
+            choice => underlying(of, value, choice == Choice::Standard)?,
         };
         self.scalar(&of.kind, underlying.as_ref().unwrap_or(value))
-            .ok_or_else(|| mismatch(of.label(), value))
+            .ok_or_else(|| value.mismatch(of.label()))
     }
 
-    fn scalar(&mut self, kind: &Kind, value: &Value) -> Option<()> {
-        match kind {
-            Kind::Primitive("null") => value.as_null()?,
-            Kind::Primitive("boolean") => self.out.put_boolean(value.as_bool()?),
-            Kind::Primitive("int") => self
-                .out
-                .put_long(i32::try_from(value.as_i64()?).ok()?.into()),
-            Kind::Primitive("long") => self.out.put_long(value.as_i64()?),
-            Kind::Primitive("float") => {
+    fn scalar(&mut self, kind: &Kind, value: &Given<'_>) -> Option<()> {
+        match (kind, value) {
+            (Kind::Primitive("null"), Given::Null) => {}
+            (Kind::Primitive("boolean"), Given::Boolean(truth)) => self.out.put_boolean(*truth),
+            (Kind::Primitive("int"), _) => self.out.put_long(value.integer::<i32>()?.into()),
+            (Kind::Primitive("long"), _) => self.out.put_long(value.integer()?),
+            (Kind::Primitive("float"), _) => {
                 let number = fraction(value)
                     .filter(|wide| wide.is_finite() == (*wide as f32).is_finite())?;
                 self.keeps_integer(value, (number as f32).into())?;
                 self.out.put_float(number as f32);
             }
-            Kind::Primitive("double") => {
+            (Kind::Primitive("double"), _) => {
                 let number = fraction(value)?;
                 self.keeps_integer(value, number)?;
                 self.out.put_double(number);
             }
-            Kind::Primitive("string") => self.out.put_bytes(value.as_str()?.as_bytes()),
-            Kind::Primitive("bytes") => self.out.put_bytes(&bytes(value)?),
-            Kind::Fixed(size) => self
-                .out
-                .extend(bytes(value).filter(|bytes| bytes.len() == *size)?),
-            Kind::Enum { symbols, .. } => self
-                .out
-                .put_long(symbols.iter().position(|symbol| value == symbol)? as i64),
+            (Kind::Primitive("string"), _) => self.out.put_bytes(value.text()?.as_bytes()),
+            (Kind::Primitive("bytes"), _) => self.out.put_bytes(&value.bytes()?),
+            (Kind::Fixed(size), _) => {
+                let bytes = value.bytes().filter(|bytes| bytes.len() == *size)?;
+                self.out.extend_from_slice(&bytes);
+            }
+            (Kind::Enum { symbols, .. }, _) => {
+                let given = value.text()?;
+                let index = symbols.iter().position(|symbol| symbol == given)?;
+                self.out.put_long(index as i64);
+            }
             _ => return None,
         }
         Some(())
     }
 
     /// `None` if the value is an integer that `number` differs from. An id must not be rounded.
-    fn keeps_integer(&self, value: &Value, number: f64) -> Option<()> {
-        let integer =
-            digits::of(value).filter(|text| !self.is_default && !text.contains(['.', 'e', 'E']));
+    fn keeps_integer(&self, value: &Given<'_>, number: f64) -> Option<()> {
+        if self.choice == Choice::Default || matches!(value, Given::Double(_)) {
+            return Some(());
+        }
+        let integer = value
+            .digits()
+            .filter(|text| !text.contains(['.', 'e', 'E']));
         integer
             .is_none_or(|text| text == format!("{number:.0}") || text == number.to_string())
             .then_some(())
     }
 
-    fn block(
-        &mut self,
-        of: Id,
-        items: &mut dyn ExactSizeIterator<Item = (Option<&String>, &Value)>,
-    ) -> Result<(), String> {
+    fn array(&mut self, of: Id, items: &[Given<'_>]) -> Result<(), ValueError> {
         self.out.begin_items(items.len());
-        for (index, (key, item)) in items.enumerate() {
-            if let Some(key) = key {
-                self.out.put_bytes(key.as_bytes());
-            }
+        for (index, item) in items.iter().enumerate() {
             self.any(of, item)
-                .map_err(|error| format!("{}: {error}", key.unwrap_or(&format!("item {index}"))))?;
+                .map_err(|error| error.within(format_args!("item {index}")))?;
+        }
+        self.out.end_items();
+        Ok(())
+    }
+
+    /// Entries have the order of this program's JSON objects, which are sorted unless it turns on
+    /// `preserve_order`. The bytes of a key decide its partition, so that order must never change.
+    fn map(&mut self, of: Id, entries: &[Member<'_>]) -> Result<(), ValueError> {
+        let positions: Map<String, Value> = entries
+            .iter()
+            .enumerate()
+            .map(|(position, entry)| (entry.name.to_string(), position.into()))
+            .collect();
+
+        self.out.begin_items(positions.len());
+        for position in positions.values().filter_map(Value::as_u64) {
+            let Member { name, value } = &entries[position as usize];
+            self.out.put_bytes(name.as_bytes());
+            self.any(of, value).map_err(|error| error.within(name))?;
         }
         self.out.end_items();
         Ok(())
     }
 
     /// An unknown field is refused, since dropping it would lose data to a typing error.
-    fn record(&mut self, fields: &[Field], given: &Map<String, Value>) -> Result<(), String> {
-        if let Some(unknown) = given
-            .keys()
-            .find(|name| fields.iter().all(|field| field.name != **name))
-        {
-            return Err(format!("the schema has no field {unknown}"));
+    fn record(&mut self, fields: &[Field], given: &[Member<'_>]) -> Result<(), ValueError> {
+        let names = given.iter().map(|member| &*member.name);
+        let is_in_order = names.clone().eq(fields.iter().map(|field| &*field.name));
+        let is_unknown = |name: &&str| fields.iter().all(|field| field.name != *name);
+        if !is_in_order && let Some(unknown) = names.clone().find(is_unknown) {
+            return Err(ValueError::new(format!(
+                "the schema has no field {unknown}"
+            )));
         }
 
-        for Field {
-            name, of, default, ..
-        } in fields
-        {
-            let value = given.get(name).or(default.as_ref());
-            let value =
-                value.ok_or_else(|| format!("the field {name} is missing and has no default"))?;
+        for (index, field) in fields.iter().enumerate() {
+            let name = &field.name;
+            let member = if is_in_order {
+                given.get(index)
+            } else {
+                given.iter().rfind(|member| member.name == *name)
+            };
 
-            let outer = self.is_default;
-            self.is_default |= !given.contains_key(name);
-            let written = self.any(*of, value);
-            self.is_default = outer;
-            written.map_err(|error| format!("{name}: {error}"))?;
+            let written = match (member, &field.default) {
+                (Some(member), _) => self.any(field.of, &member.value),
+                (None, Some(default)) => {
+                    Encoder::new(self.avro, self.out, self.budget, Choice::Default)
+                        .any(field.of, &default.clone().into())
+                }
+                (None, None) => {
+                    return Err(ValueError::new(format!(
+                        "the field {name} is missing and has no default"
+                    )));
+                }
+            };
+            written.map_err(|error| error.within(name))?;
         }
         Ok(())
     }
 
-    fn union(&mut self, branches: &[Id], value: &Value) -> Result<(), String> {
+    fn union(&mut self, branches: &[Id], value: &Given<'_>) -> Result<(), ValueError> {
         let types = &self.avro.types;
-        let wrapper = value.as_object().filter(|members| members.len() == 1);
-        let named = (0..branches.len())
-            .filter_map(|index| Some((index, wrapper?.get(types[branches[index]].label())?)));
-
-        let mut order: Vec<_> = (0..branches.len()).collect();
-        if !self.is_default && digits::of(value).is_some() {
-            order.sort_by_key(|index| loss(&types[branches[*index]], value));
-        }
-        if self.is_standard && named.clone().next().is_some() {
-            order.clear();
-        }
-
         let start = self.out.len();
         let mut nested_error = None;
-        for (index, value) in order.into_iter().map(|index| (index, value)).chain(named) {
+        for Candidate { index, value } in self.avro.candidates(branches, value, self.choice) {
             self.out.put_long(index as i64);
             let Err(error) = self.any(branches[index], value) else {
                 return Ok(());
@@ -212,69 +255,50 @@ impl Encoder<'_> {
             .iter()
             .map(|branch| types[*branch].label())
             .collect();
-        Err(nested_error.unwrap_or_else(|| mismatch(&labels.join(" or "), value)))
+        Err(nested_error.unwrap_or_else(|| value.mismatch(&labels.join(" or "))))
     }
 }
 
-/// Ranks the branches of a union for a number. Integers and decimals hold it exactly or refuse it.
-fn loss(of: &Type, value: &Value) -> u8 {
-    match of.kind {
-        Kind::Primitive("float")
-            if value
-                .as_f64()
-                .is_some_and(|wide| f64::from(wide as f32) == wide) =>
-        {
-            1
-        }
-        Kind::Primitive("double") => 1,
-        Kind::Primitive("float") => 2,
-        _ => 0,
+/// Returns about how many bytes or names one step of the encoder looks through.
+fn scanned(of: &Type, value: &Given<'_>) -> usize {
+    let names = match &of.kind {
+        Kind::Enum { symbols, .. } => symbols.len(),
+        Kind::Union(branches) => branches.len(),
+        _ => of.fields().len(),
+    };
+    match value {
+        Given::Members { members, .. } => members.len().saturating_mul(names + 1),
+        Given::List(items) => names + items.len(),
+        Given::Bytes(bytes) => names + bytes.len(),
+        _ => names + value.text().map_or(0, str::len),
     }
 }
 
-fn underlying(of: &Type, value: &Value, is_standard: bool) -> Result<Option<Value>, String> {
+fn underlying(
+    of: &Type,
+    value: &Given<'_>,
+    is_standard: bool,
+) -> Result<Option<Given<'static>>, ValueError> {
     let Some(logical) = Logical::of(of) else {
         return Ok(None);
     };
     if is_standard
-        && value.is_string()
+        && value.text().is_some()
         && matches!(of.kind, Kind::Primitive("bytes") | Kind::Fixed(_))
     {
         // Digits that were meant as a decimal mostly exceed its precision, which is checked here.
-        let list = Value::from(bytes(value).ok_or("expected bytes")?);
-        return logical.underlying(&list).map(|_| Some(list));
+        let bytes = value.bytes().ok_or_else(|| value.mismatch("bytes"))?;
+        let bytes = Given::Bytes(bytes.into_owned().into());
+        return logical.underlying(&bytes).map(|_| Some(bytes));
     }
     logical.underlying(value)
 }
 
-pub(super) fn mismatch(wanted: &str, value: &Value) -> String {
-    if let Some(number) = digits::of(value) {
-        return format!("expected {wanted}, found {number:.40}");
-    }
+fn fraction(value: &Given<'_>) -> Option<f64> {
     match value {
-        Value::Object(_) => format!("expected {wanted}, found an object"),
-        Value::Array(_) => format!("expected {wanted}, found an array"),
-        Value::String(text) => format!("expected {wanted}, found \"{text:.40}\""),
-        _ => format!("expected {wanted}, found {value}"),
-    }
-}
-
-fn fraction(value: &Value) -> Option<f64> {
-    match value.as_str() {
-        Some(word @ ("NaN" | "Infinity" | "-Infinity")) => word.parse().ok(),
-        _ => value.as_f64().or_else(|| digits::of(value)?.parse().ok()),
-    }
-}
-
-/// Bytes are a string of the characters 0 to 255, as in Avro's JSON, or a list of numbers, as serde gives
-/// them.
-pub(super) fn bytes(value: &Value) -> Option<Vec<u8>> {
-    match value {
-        Value::String(text) => text.chars().map(|c| u8::try_from(c).ok()).collect(),
-        _ => value
-            .as_array()?
-            .iter()
-            .map(|item| u8::try_from(item.as_u64()?).ok())
-            .collect(),
+        Given::Double(number) => Some(*number),
+        Given::Integer(number) => Some(*number as f64),
+        Given::Digits(digits) => digits.parse().ok(),
+        _ => words::number(value.text()?),
     }
 }

@@ -2,17 +2,18 @@
 
 use jiff::{SignedDuration, Timestamp, civil};
 use num_bigint::BigInt;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{Encode, Kind, Type, take_long};
-use crate::json::digits;
+use crate::ValueError;
+use crate::given::Given;
 use crate::limits::DECIMAL_DIGITS_MAX;
 
 const EPOCH: civil::DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 const DAY_NS: i128 = 86_400_000_000_000;
 const DURATION_PARTS: [&str; 3] = ["months", "days", "milliseconds"];
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(super) enum Logical {
     /// `size` is that of a `fixed`.
     Decimal {
@@ -116,58 +117,77 @@ impl Logical {
         })
     }
 
+    pub(super) fn is_decimal(self) -> bool {
+        matches!(self, Self::Decimal { .. } | Self::BigDecimal)
+    }
+
+    /// Returns whether an underlying value of the other type is one of this type too.
+    pub(super) fn has_unit_of(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Decimal { scale, .. }, Self::Decimal { scale: other, .. }) => scale == other,
+            (Self::Instant(own) | Self::Local(own), Self::Instant(other) | Self::Local(other)) => {
+                own == other
+            }
+            _ => self == other,
+        }
+    }
+
     /// Returns the underlying number or bytes of a value; `None` if it has that form already.
-    pub(super) fn underlying(self, value: &Value) -> Result<Option<Value>, String> {
-        let number = value.as_str().map(Into::into).or_else(|| digits::of(value));
-        let (converted, wanted) = match (self, value, number) {
-            (Self::Decimal { .. } | Self::BigDecimal, _, Some(text)) => {
-                return self.decimal(&text).map(|bytes| Some(bytes.into()));
-            }
-            (Self::Decimal { precision, .. }, Value::Array(_), _) => {
-                let text = super::encode::bytes(value)
-                    .and_then(|bytes| decimal_text(&bytes, 0))
-                    .ok_or("expected a decimal")?;
-                return check_precision(text.trim_start_matches('-'), precision).map(|()| None);
-            }
-            (Self::Uuid, Value::String(text), _) => {
-                (uuid_bytes(text).map(|bytes| bytes[..].into()), "a UUID")
-            }
-            (Self::Duration, Value::Object(given), _) => {
-                let parts = DURATION_PARTS.map(|name| {
-                    Some(
-                        u32::try_from(given.get(name)?.as_u64()?)
-                            .ok()?
-                            .to_le_bytes(),
-                    )
-                });
-                let parts = parts
-                    .into_iter()
-                    .collect::<Option<Vec<_>>>()
-                    .filter(|_| given.len() == 3);
+    pub(super) fn underlying(
+        self,
+        value: &Given<'_>,
+    ) -> Result<Option<Given<'static>>, ValueError> {
+        if self.is_decimal() {
+            return self.underlying_decimal(value);
+        }
+
+        let owned = |bytes: &[u8]| Given::Bytes(bytes.to_vec().into());
+        let (converted, wanted) = match (self, value.text(), value.members()) {
+            (Self::Uuid, Some(text), _) => (uuid_bytes(text).map(|bytes| owned(&bytes)), "a UUID"),
+            (Self::Duration, _, Some(given)) => {
+                let part = |name| {
+                    let member = given.iter().find(|member| member.name == name)?;
+                    member.value.integer().map(u32::to_le_bytes)
+                };
+                let parts: Option<Vec<_>> = DURATION_PARTS.into_iter().map(part).collect();
+                let parts = parts.filter(|parts| parts.len() == given.len());
                 (
-                    parts.map(|parts| json!(parts.concat())),
+                    parts.map(|parts| owned(parts.as_flattened())),
                     "months, days and milliseconds",
                 )
             }
-            (Self::Date, Value::String(text), _) => (self.count(text), "a date such as 2030-01-02"),
-            (Self::Time(_), Value::String(text), _) => (
+            (Self::Date, Some(text), _) => (self.count(text), "a date such as 2030-01-02"),
+            (Self::Time(_), Some(text), _) => (
                 self.count(text),
                 "a time such as 03:04:05.678, no finer than its type",
             ),
-            (Self::Instant(_), Value::String(text), _) => (
+            (Self::Instant(_), Some(text), _) => (
                 self.count(text),
                 "a time such as 2030-01-02T03:04:05.678Z, no finer than its type",
             ),
-            (Self::Local(_), Value::String(text), _) => (
+            (Self::Local(_), Some(text), _) => (
                 self.count(text),
                 "a time without a zone such as 2030-01-02T03:04:05.678, no finer than its type",
             ),
             _ => return Ok(None),
         };
 
-        converted
-            .map(Some)
-            .ok_or_else(|| super::encode::mismatch(wanted, value))
+        converted.map(Some).ok_or_else(|| value.mismatch(wanted))
+    }
+
+    fn underlying_decimal(self, value: &Given<'_>) -> Result<Option<Given<'static>>, ValueError> {
+        if let Some(text) = value.text().map(Into::into).or_else(|| value.digits()) {
+            let bytes = self.decimal(&text).map_err(ValueError::new)?;
+            return Ok(Some(Given::Bytes(bytes.into())));
+        }
+
+        if let (Self::Decimal { precision, .. }, Given::List(_) | Given::Bytes(_)) = (self, value) {
+            let unscaled = value.bytes().and_then(|bytes| decimal_text(&bytes, 0));
+            let unscaled = unscaled.ok_or_else(|| value.mismatch("a decimal"))?;
+            check_precision(unscaled.trim_start_matches('-'), precision)
+                .map_err(ValueError::new)?;
+        }
+        Ok(None)
     }
 
     fn unit_ns(self) -> Option<i128> {
@@ -182,7 +202,7 @@ impl Logical {
 
     /// Returns the count of this type's units in a date or time. The parsers would drop a zone, a
     /// date or a leap second that the type cannot hold, so such a text is refused.
-    fn count(self, text: &str) -> Option<Value> {
+    fn count(self, text: &str) -> Option<Given<'static>> {
         let has_zone = text
             .get(10..)
             .is_some_and(|clock| clock.contains(['+', '-', '[']));
@@ -199,7 +219,7 @@ impl Logical {
         i64::try_from(nanoseconds / unit)
             .ok()
             .filter(|_| nanoseconds % unit == 0)
-            .map(Value::from)
+            .map(|count| Given::Integer(count.into()))
     }
 
     fn decimal(self, text: &str) -> Result<Vec<u8>, String> {

@@ -1,25 +1,36 @@
-//! Avro: its schemas, its binary encoding, its container files, and its values as JSON.
+//! Avro: its schemas, its binary encoding, its container files, and its values as serde types and
+//! as JSON.
 //!
 //! A schema is a graph of types. A named type is one node, however often it is used.
 
 mod binary;
+mod branches;
 mod datum;
 mod decode;
+mod deserializer;
 mod encode;
 mod file;
 mod logical;
 mod parse;
 mod print;
+mod resolution;
+mod sameness;
+mod show;
 mod tags;
 mod validate;
+
+use std::sync::OnceLock;
 
 use serde_json::{Map, Value};
 
 pub use self::binary::{Encode, take_long};
+pub use self::branches::BRANCH_MARK;
 pub use self::datum::Datum;
-pub use self::decode::Form;
 pub use self::file::{Codec, FileWriter, read_file};
+use self::logical::Logical;
 pub use self::logical::uuid_text;
+pub use self::resolution::is_promoted;
+pub use self::show::{Form, Reading};
 
 /// The text of a referenced schema, under the name that the referring one uses. In a list, a schema follows
 /// those that it uses.
@@ -80,6 +91,8 @@ pub struct Field {
     pub name: String,
     pub of: Id,
     pub default: Option<Value>,
+    /// The default in the binary encoding, once a reader has needed it.
+    encoded_default: OnceLock<Option<Vec<u8>>>,
     /// `None` for ascending.
     order: Option<String>,
     pub notes: Notes,
@@ -136,6 +149,24 @@ impl Type {
             self.keyword()
         } else {
             &self.name
+        }
+    }
+
+    /// Returns whether this is the type `null`.
+    pub fn is_null(&self) -> bool {
+        matches!(self.kind, Kind::Primitive("null"))
+    }
+
+    /// Returns whether this is a record.
+    pub fn is_record(&self) -> bool {
+        matches!(self.kind, Kind::Record { .. })
+    }
+
+    /// Returns whether the logical types of two types give equal numbers and bytes the same meaning.
+    pub fn has_meaning_of(&self, other: &Self) -> bool {
+        match (Logical::of(self), Logical::of(other)) {
+            (Some(own), Some(other)) => own.has_unit_of(other),
+            (own, other) => own.is_none() && other.is_none(),
         }
     }
 

@@ -2,6 +2,7 @@
 //! definition.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::OnceLock;
 
 use serde_json::{Map, Value};
 
@@ -241,6 +242,7 @@ impl Parser {
             name,
             of,
             default,
+            encoded_default: OnceLock::new(),
             order,
             notes: notes(json, FIELD_ATTRIBUTES)?,
         })

@@ -41,9 +41,18 @@ pub fn of(value: &Value) -> Option<Cow<'_, str>> {
     }
 }
 
-/// Returns a float as the double with the same shortest text, so that 0.1 does not become 0.10000000149.
+/// Returns a float as JSON, with its shortest text.
 pub fn float(number: f32) -> Value {
-    double(number.to_string().parse().unwrap_or(f64::NAN))
+    double(widened(number))
+}
+
+/// Returns a float as the double with the same shortest text, so that 0.1 does not become 0.10000000149.
+pub(crate) fn widened(number: f32) -> f64 {
+    // For a few floats that double lies nearer to their neighbour.
+    let same_text = number.to_string().parse::<f64>().ok();
+    same_text
+        .filter(|wide| *wide as f32 == number)
+        .unwrap_or(number.into())
 }
 
 /// Returns a double as JSON. JSON has no numbers that are not finite, so those become words.

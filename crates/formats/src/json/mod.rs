@@ -16,8 +16,13 @@ mod raw;
 mod scanner;
 mod tape;
 mod tree;
+pub mod words;
 
 pub use self::raw::{Level, Raw};
 pub use self::scanner::{Error, Token, compact, string_length, tokens};
 pub use self::tape::{Children, Kind, Node, Tape};
 pub use self::tree::Json;
+
+/// Begins the names under which `serde_json` passes JSON text through serde, for its `RawValue` and for
+/// its numbers of arbitrary precision.
+pub(crate) const PRIVATE_TYPES: &str = "$serde_json::private::";

@@ -72,6 +72,34 @@ fn records_are_encoded_and_still_decoded_after_a_crash() {
 }
 
 #[test]
+fn an_ambiguous_branch_is_named_in_both_directions() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("event.avsc");
+    let schema = r#"["string",
+        {"type": "record", "name": "Deposit", "fields": [{"name": "cents", "type": "long"}]},
+        {"type": "record", "name": "Withdrawal", "fields": [{"name": "cents", "type": "long"}]}]"#;
+    std::fs::write(&file, schema).unwrap();
+    let (broker, url) = with_registry(&folder.path().join("data"));
+
+    let lines = "{\"Withdrawal\":{\"cents\":5}}\n{\"Deposit\":{\"cents\":5}}\n\"plain\"\n";
+    let file = file.to_str().unwrap();
+    let produce = [
+        "produce",
+        "events",
+        "--create",
+        "--registry",
+        &url,
+        "--schema",
+        file,
+    ];
+    broker.klamm_with_input(&produce, lines.as_bytes());
+    assert_eq!(
+        broker.out(&["consume", "events", "-e", "--schema", "--registry", &url]),
+        lines
+    );
+}
+
+#[test]
 fn a_topic_that_validates_takes_only_records_that_fit_a_schema_of_its_subject() {
     let folder = tempfile::tempdir().unwrap();
     let (file, (broker, url)) = (

@@ -1,7 +1,7 @@
 //! The registry against recordings of Confluent's; `data/README.md` has their format, and `GOLDEN_DIR` names
 //! another folder of them.
 //!
-//! `bad_input`, `meanings` and `values` test what no recording covers.
+//! `bad_input`, `meanings`, `values` and `versions` test what no recording covers.
 
 mod bad_input;
 mod decisions;
@@ -11,6 +11,7 @@ mod memory;
 mod node;
 mod rest;
 mod values;
+mod versions;
 
 use std::path::{Path, PathBuf};
 

@@ -2,18 +2,19 @@
 
 use std::collections::HashMap;
 
-use klamm_formats::avro::Form;
+use klamm_formats::avro::{Form, Reading};
 use klamm_formats::footprint;
 use klamm_formats::json::digits::{self, LongAs};
+use klamm_formats::json::words::Words;
 use klamm_formats::json::{Raw, compact};
 use klamm_records::Record;
 use prost_reflect::prost::Message;
-use prost_reflect::{FileDescriptor, SerializeOptions};
+use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage, SerializeOptions};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Codec, KEY_HEADER, VALUE_HEADER};
-use crate::languages::protobuf::{decode_message, to_json};
+use super::{Codec, KEY_HEADER, ReaderSchema, VALUE_HEADER};
+use crate::languages::protobuf::{counterpart, decode_message, to_json};
 use crate::limits::{CACHED_SCHEMAS_MAX, REFERENCE_BYTES, decoded_bytes_max};
 use crate::wire::{take_indexes, take_message};
 use crate::{Client, Error, SchemaId};
@@ -27,7 +28,7 @@ pub struct Deserializer {
     /// An estimate of the memory of `codecs`.
     cached_bytes: usize,
     bytes_max: Option<usize>,
-    /// The form in which serde types get Avro's values.
+    /// The form of Avro's values for serde types that ask for none.
     form: Form,
 }
 
@@ -122,8 +123,9 @@ impl Deserializer {
         self.client = client;
     }
 
-    /// Gives serde types Avro's logical types as [`to_json`](Self::to_json) shows them: decimals, dates, times
-    /// and UUIDs as strings. Without this call they get the underlying numbers and bytes.
+    /// Gives Avro's decimals, dates, times and UUIDs as strings to types that take anything, such as
+    /// `serde_json::Value`. Without this call those get the underlying numbers and bytes. Other types
+    /// always get the form that they ask for.
     #[must_use]
     pub fn with_logical_types(self) -> Self {
         Self {
@@ -132,23 +134,38 @@ impl Deserializer {
         }
     }
 
-    /// Decodes a value with its writer's schema into a serde type. Give fields that older schemas lack
-    /// `#[serde(default)]`.
+    /// Decodes a value with its writer's schema into a serde type. To read other versions of the schema
+    /// too, use [`deserialize_with`](Self::deserialize_with).
     pub async fn deserialize<T: DeserializeOwned>(
         &mut self,
-        payload: Payload<'_>,
+        mut payload: Payload<'_>,
     ) -> Result<T, Error> {
-        let (id, decoded) = self.decode(payload, self.form).await?;
-        let value = match decoded {
-            Decoded::Tree(value) => T::deserialize(value),
-            // Unlike a tree, the text has all digits.
-            Decoded::Text(text) => serde_json::from_str(text),
-        };
-        value.map_err(|error| Error::Value(id, error.to_string()))
+        let id = self.load(&mut payload).await?;
+        self.typed(id, payload, None)
+    }
+
+    /// Decodes a value into a serde type that has the reader's schema.
+    ///
+    /// | Language | The reader's schema gives |
+    /// |---|---|
+    /// | Avro | defaults, aliases, promotions, enums' defaults and the branches of unions |
+    /// | Protobuf | the new names of fields and symbols, and the defaults of added fields |
+    /// | JSON Schema | the defaults of added properties |
+    ///
+    /// A part that does not resolve is offered as it was written, and the type accepts or refuses it.
+    pub async fn deserialize_with<T: DeserializeOwned>(
+        &mut self,
+        mut payload: Payload<'_>,
+        reader: &ReaderSchema,
+    ) -> Result<T, Error> {
+        let id = self.load(&mut payload).await?;
+        self.typed(id, payload, Some(&reader.0))
     }
 
     /// Decodes a value for people to read. Avro's bytes become a string, and its logical types what they
-    /// mean. A number of a JSON record that the tree cannot hold becomes a string too. Fields stand in
+    /// mean. A union's branch is named, as `{"NAME": value}`, where the value alone would be ambiguous.
+    ///
+    /// A number of a JSON record that the tree cannot hold becomes a string too. Fields stand in
     /// the schema's order if the program turns on `preserve_order` of `serde_json`, and are sorted otherwise.
     pub async fn to_json(&mut self, payload: Payload<'_>) -> Result<Value, Error> {
         match self.decode(payload, Form::ForPeople).await? {
@@ -226,48 +243,107 @@ impl Deserializer {
         Ok(id)
     }
 
+    fn bytes_max(&self, payload: Payload<'_>) -> usize {
+        self.bytes_max
+            .unwrap_or(decoded_bytes_max(payload.bytes.len()))
+    }
+
+    /// A reader's schema of another language than the writer's has no effect.
+    fn typed<T: DeserializeOwned>(
+        &self,
+        id: SchemaId,
+        payload: Payload<'_>,
+        reader: Option<&Codec<FileDescriptor>>,
+    ) -> Result<T, Error> {
+        let bytes_max = self.bytes_max(payload);
+        match &self.codecs[&id] {
+            Codec::Avro(writer) => {
+                let mut reading = Reading::new(self.form, bytes_max);
+                if let Some(Codec::Avro(reader)) = reader {
+                    reading = reading.with_reader(reader);
+                }
+                let read = writer.deserialize(payload.bytes, reading);
+                read.map_err(|error| unfit(id, error))
+            }
+            Codec::Json(writer) => {
+                // Unlike a tree, the text has all digits.
+                let text = json_text(id, payload, bytes_max)?;
+                let filled = match reader {
+                    Some(Codec::Json(reader)) => reader.with_defaults(writer, text),
+                    _ => Ok(None),
+                };
+
+                // A type may refuse a default, as when `#[serde(alias)]` gives it that field already.
+                let filled = filled.map_err(|error| unfit(id, error))?;
+                let read = filled.and_then(|filled| serde_json::from_str(&filled).ok());
+                read.map_or_else(|| serde_json::from_str(text), Ok)
+                    .map_err(|error| unfit(id, error))
+            }
+            Codec::Protobuf(file) => {
+                let message = protobuf_message(id, file, payload, bytes_max)?;
+                let reader = match reader {
+                    Some(Codec::Protobuf(file)) => counterpart(file, &message.descriptor()),
+                    _ => None,
+                };
+
+                let json = to_json(&message, reader.as_ref());
+                T::deserialize(&json)
+                    .or_else(|_| T::deserialize(Words::new(&json)))
+                    .map_err(|error| unfit(id, error))
+            }
+        }
+    }
+
     async fn decode<'p>(
         &mut self,
         mut payload: Payload<'p>,
         form: Form,
     ) -> Result<(SchemaId, Decoded<'p>), Error> {
         let id = self.load(&mut payload).await?;
-        let bytes_max = self
-            .bytes_max
-            .unwrap_or(decoded_bytes_max(payload.bytes.len()));
+        let bytes_max = self.bytes_max(payload);
 
-        let value = match &self.codecs[&id] {
-            Codec::Avro(avro) => avro
-                .decode(payload.bytes, form, bytes_max)
-                .map(Decoded::Tree),
-            Codec::Json(_) => footprint::check_json(payload.bytes, bytes_max).and_then(|()| {
-                str::from_utf8(payload.bytes)
-                    .map(Decoded::Text)
-                    .map_err(|error| error.to_string())
-            }),
+        let decoded = match &self.codecs[&id] {
+            Codec::Avro(avro) => {
+                let tree = avro.decode(payload.bytes, Reading::new(form, bytes_max));
+                Decoded::Tree(tree.map_err(|error| unfit(id, error))?)
+            }
+            Codec::Json(_) => Decoded::Text(json_text(id, payload, bytes_max)?),
             Codec::Protobuf(file) => {
-                decode_protobuf(file, payload, form, bytes_max).map(Decoded::Tree)
+                let message = protobuf_message(id, file, payload, bytes_max)?;
+                Decoded::Tree(protobuf_json(&message, form))
             }
         };
-        Ok((id, value.map_err(|problem| Error::Value(id, problem))?))
+        Ok((id, decoded))
     }
 }
 
-fn decode_protobuf(
+fn unfit(id: SchemaId, problem: impl ToString) -> Error {
+    Error::Value(id, problem.to_string())
+}
+
+fn json_text(id: SchemaId, payload: Payload<'_>, bytes_max: usize) -> Result<&str, Error> {
+    footprint::check_json(payload.bytes, bytes_max).map_err(|error| unfit(id, error))?;
+    str::from_utf8(payload.bytes).map_err(|error| unfit(id, error))
+}
+
+fn protobuf_message(
+    id: SchemaId,
     file: &FileDescriptor,
     mut payload: Payload<'_>,
-    form: Form,
     bytes_max: usize,
-) -> Result<Value, String> {
-    let of = take_message(file, payload.prefix()).ok_or(NO_MESSAGE)?;
-    let message = decode_message(of, payload.bytes, bytes_max)?;
+) -> Result<DynamicMessage, Error> {
+    let of = take_message(file, payload.prefix()).ok_or_else(|| unfit(id, NO_MESSAGE))?;
+    decode_message(of, payload.bytes, bytes_max).map_err(|error| unfit(id, error))
+}
+
+fn protobuf_json(message: &DynamicMessage, form: Form) -> Value {
     let options = SerializeOptions::new().skip_default_fields(false);
     let standard = (form == Form::Standard)
         .then(|| message.serialize_with_options(serde_json::value::Serializer, &options));
     // The standard has no form for an `Any` of an unknown type, or a time beyond the calendar.
-    Ok(standard
+    standard
         .and_then(Result::ok)
-        .unwrap_or_else(|| to_json(&message)))
+        .unwrap_or_else(|| to_json(message, None))
 }
 
 fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {

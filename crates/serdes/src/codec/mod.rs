@@ -1,12 +1,16 @@
-//! Serializers and deserializers in Confluent's wire format. A value is any serde type; it passes through
-//! JSON text, in which numbers keep their digits.
+//! Serializers and deserializers in Confluent's wire format. A value is any serde type, or JSON text
+//! whose numbers keep their digits.
 
 mod deserializer;
+mod earlier_keys;
+mod reader_schema;
 mod serializer;
 
 use prost_reflect::FileDescriptor;
 
 pub use self::deserializer::{Deserializer, Payload};
+pub use self::earlier_keys::EarlierKeys;
+pub use self::reader_schema::ReaderSchema;
 pub use self::serializer::Serializer;
 use crate::languages::Parsed;
 use crate::languages::json::JsonSchema;

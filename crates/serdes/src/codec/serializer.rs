@@ -1,10 +1,12 @@
 //! Writes values with one schema. The registry is asked once, when the serializer is made.
 
+use klamm_formats::given::Given;
 use klamm_formats::json::digits::{self, LongAs};
 use klamm_formats::json::{Raw, compact};
 use prost_reflect::prost::Message;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 use serde::Serialize;
+use serde_json::Value;
 
 use super::Codec;
 use crate::languages::protobuf::check_required;
@@ -15,7 +17,7 @@ use crate::{Client, Error, Guid, Registered, Schema, SchemaId};
 pub struct Serializer {
     id: i32,
     guid: Guid,
-    codec: Codec<MessageDescriptor>,
+    pub(super) codec: Codec<MessageDescriptor>,
     is_standard: bool,
 }
 
@@ -71,33 +73,36 @@ impl Serializer {
 
     /// Returns the schema's id, followed by the encoded value.
     pub fn serialize<T: Serialize + ?Sized>(&self, value: &T) -> Result<Vec<u8>, Error> {
-        self.encode(&self.text_of(value)?, self.prefix(SchemaId::Id(self.id)))
+        self.encode(value, self.id_prefix())
     }
 
     /// Serializes a value that is given as JSON text. Its numbers keep all their digits.
     pub fn serialize_json(&self, json: &str) -> Result<Vec<u8>, Error> {
-        let checked = Raw::whole(json.as_bytes()).map_err(|error| self.unfit(error.to_string()))?;
-        self.encode(
-            &compact(checked.as_str()),
-            self.prefix(SchemaId::Id(self.id)),
-        )
+        let checked = Raw::whole(json.as_bytes()).map_err(|error| self.unfit(error))?;
+        self.encode_text(&compact(checked.as_str()), self.id_prefix())
     }
 
     /// Serializes a type that prost generated from this schema. The message is not checked against
     /// the schema.
     pub fn serialize_message(&self, message: &impl Message) -> Result<Vec<u8>, Error> {
         self.message()
-            .map(|_| [self.prefix(SchemaId::Id(self.id)), message.encode_to_vec()].concat())
+            .map(|_| [self.id_prefix(), message.encode_to_vec()].concat())
     }
 
     /// Returns the encoded value alone, for a record that carries [`Serializer::header`].
     pub fn serialize_bare<T: Serialize + ?Sized>(&self, value: &T) -> Result<Vec<u8>, Error> {
-        self.encode(&self.text_of(value)?, Vec::new())
+        self.encode(value, Vec::new())
     }
 
     /// Returns the content of [`VALUE_HEADER`](crate::VALUE_HEADER) or [`KEY_HEADER`](crate::KEY_HEADER).
     pub fn header(&self) -> Vec<u8> {
         self.prefix(SchemaId::Guid(self.guid))
+    }
+
+    /// Returns the bytes that [`Serializer::serialize`] writes in front of every value.
+    #[doc(hidden)]
+    pub fn id_prefix(&self) -> Vec<u8> {
+        self.prefix(SchemaId::Id(self.id))
     }
 
     fn message(&self) -> Result<&MessageDescriptor, Error> {
@@ -117,34 +122,55 @@ impl Serializer {
         prefix
     }
 
-    fn unfit(&self, problem: String) -> Error {
-        Error::Value(SchemaId::Id(self.id), problem)
+    fn unfit(&self, problem: impl ToString) -> Error {
+        Error::Value(SchemaId::Id(self.id), problem.to_string())
     }
 
-    fn text_of<T: Serialize + ?Sized>(&self, value: &T) -> Result<String, Error> {
-        serde_json::to_string(value).map_err(|error| self.unfit(error.to_string()))
-    }
-
-    fn encode(&self, text: &str, mut out: Vec<u8>) -> Result<Vec<u8>, Error> {
-        let unfit = |problem| self.unfit(problem);
-        let parse =
-            |form| digits::parse(text.as_bytes(), form).map_err(|error| unfit(error.to_string()));
-
+    fn encode<T: Serialize + ?Sized>(&self, value: &T, mut out: Vec<u8>) -> Result<Vec<u8>, Error> {
+        let given = || Given::of(value).map_err(|error| self.unfit(error));
         match &self.codec {
-            Codec::Avro(avro) => avro
-                .encode(&parse(LongAs::Marked)?, self.is_standard, &mut out)
-                .map_err(unfit)?,
-            Codec::Json(json) => {
-                json.check(&parse(LongAs::Rounded)?).map_err(unfit)?;
-                out.extend(text.as_bytes());
+            Codec::Avro(avro) => {
+                let written = avro.encode(&given()?, self.is_standard, &mut out);
+                written.map(|()| out).map_err(|error| self.unfit(error))
             }
-            Codec::Protobuf(of) => {
-                let message = DynamicMessage::deserialize(of.clone(), parse(LongAs::Text)?)
-                    .map_err(|error| unfit(error.to_string()))?;
-                check_required(&message).map_err(unfit)?;
-                out.extend(message.encode_to_vec());
+            Codec::Protobuf(of) => self.encode_protobuf(of, given()?.into_json(), out),
+            Codec::Json(_) => {
+                let text = serde_json::to_string(value).map_err(|error| self.unfit(error))?;
+                // A null may stand for a float that JSON cannot hold.
+                if text.contains("null") {
+                    given()?.check_finite().map_err(|error| self.unfit(error))?;
+                }
+                self.encode_text(&text, out)
             }
         }
+    }
+
+    fn encode_text(&self, text: &str, mut out: Vec<u8>) -> Result<Vec<u8>, Error> {
+        let parse = |form| digits::parse(text.as_bytes(), form).map_err(|error| self.unfit(error));
+        match &self.codec {
+            Codec::Avro(avro) => avro
+                .encode(&parse(LongAs::Marked)?.into(), self.is_standard, &mut out)
+                .map_err(|error| self.unfit(error))?,
+            Codec::Json(json) => {
+                let checked = json.check(&parse(LongAs::Rounded)?);
+                checked.map_err(|error| self.unfit(error))?;
+                out.extend(text.as_bytes());
+            }
+            Codec::Protobuf(of) => return self.encode_protobuf(of, parse(LongAs::Text)?, out),
+        }
+        Ok(out)
+    }
+
+    fn encode_protobuf(
+        &self,
+        of: &MessageDescriptor,
+        json: Value,
+        mut out: Vec<u8>,
+    ) -> Result<Vec<u8>, Error> {
+        let message =
+            DynamicMessage::deserialize(of.clone(), json).map_err(|error| self.unfit(error))?;
+        check_required(&message).map_err(|error| self.unfit(error))?;
+        out.extend(message.encode_to_vec());
         Ok(out)
     }
 }

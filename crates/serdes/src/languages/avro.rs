@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use klamm_formats::avro::{Avro, Field, Id, Kind, Type, split};
+use klamm_formats::avro::{Avro, Field, Id, Kind, Type, is_promoted, split};
 use klamm_formats::json::java;
 
 use crate::languages::Check;
@@ -186,17 +186,6 @@ fn own_faults(reader: &Type, writer: &Type, path: &str) -> Vec<Fault> {
         _ => {}
     }
     faults
-}
-
-fn is_promoted(written: &str, read: &str) -> bool {
-    matches!(
-        (written, read),
-        ("int", "long")
-            | ("int" | "long", "float")
-            | ("int" | "long" | "float", "double")
-            | ("string", "bytes")
-            | ("bytes", "string")
-    )
 }
 
 fn upper(of: &Type) -> String {

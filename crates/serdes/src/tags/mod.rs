@@ -9,6 +9,7 @@ mod protobuf;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use klamm_formats::avro::BRANCH_MARK;
 use prost_reflect::FileDescriptor;
 use serde_json::Value;
 
@@ -126,6 +127,16 @@ impl FieldTags {
     /// Returns the position of a member of the object at `position`.
     pub fn member(&self, position: &Position, name: &str) -> Position {
         self.position(self.fields(position, name).map(|field| field.of))
+    }
+
+    /// Returns the position of a record, if `name` is not a field but names that record as the branch of a
+    /// union. Avro's JSON has such a level where the branch would be ambiguous.
+    pub fn branch(&self, position: &Position, name: &str) -> Option<Position> {
+        let record = name.strip_prefix(BRANCH_MARK).unwrap_or(name);
+        let is_named = |id: &&Id| !record.is_empty() && self.types[**id].full_name == record;
+        let id = position.0.iter().find(is_named)?;
+        let is_field = self.fields(position, name).next().is_some();
+        (!is_field).then(|| Position(vec![*id]))
     }
 
     /// Returns whether a member surely has a tag: its own field has it, in every branch of a union.
@@ -358,6 +369,20 @@ mod tests {
         let fields = FieldTags::new(&Schema::new(SchemaType::Json, text), &[]).unwrap();
         assert_eq!(Vec::from_iter(fields.holders_of("A").names), ["far", "id"]);
         assert!(!fields.member_has(&fields.root(Payload::new(&[])), "id", "A"));
+    }
+
+    #[test]
+    fn a_named_branch_has_the_tags_of_its_own_record() {
+        let text = r#"[
+            {"type": "record", "name": "a.In", "fields": [{"name": "n", "type": "int", "confluent:tags": ["A"]}]},
+            {"type": "record", "name": "a.Out", "fields": [{"name": "n", "type": "int"}]}]"#;
+        let fields = FieldTags::new(&Schema::new(SchemaType::Avro, text), &[]).unwrap();
+        let root = fields.root(Payload::new(&[]));
+        let has_tag = |name| Some(fields.member_has(&fields.branch(&root, name)?, "n", "A"));
+        assert_eq!(
+            ["a.In", "a.Out", "n"].map(has_tag),
+            [Some(true), Some(false), None]
+        );
     }
 
     #[test]

@@ -230,7 +230,7 @@ impl Comparison<'_> {
             let lacks_default = reader
                 .properties
                 .get(name)
-                .is_some_and(|id| !self.reader.nodes[*id].has_default);
+                .is_some_and(|id| self.reader.nodes[*id].default.is_none());
             if lacks_default && reader.required.contains(name) && !writer.required.contains(name) {
                 self.fault(
                     "REQUIRED_ATTRIBUTE_ADDED",
@@ -253,7 +253,7 @@ impl Comparison<'_> {
                     let model = writer.model_for(name, self.budget);
                     let what = match (
                         reader.required.contains(name),
-                        self.reader.nodes[*read].has_default,
+                        self.reader.nodes[*read].default.is_some(),
                     ) {
                         (true, false) => "REQUIRED_PROPERTY",
                         (true, true) => "REQUIRED_PROPERTY_WITH_DEFAULT",

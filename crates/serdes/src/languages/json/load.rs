@@ -135,7 +135,7 @@ impl<'a> Loader<'a> {
             parts.pop().unwrap_or_default()
         };
         Ok(Node {
-            has_default: json.get("default").is_some(),
+            default: json.get("default").map(Value::to_string),
             is_connect_bytes: json["connect.type"] == "bytes",
             ..node
         })

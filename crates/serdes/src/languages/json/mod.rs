@@ -6,9 +6,11 @@
 pub(crate) mod addresses;
 mod annotations;
 mod compatibility;
+mod defaults;
 mod faults;
 mod load;
 mod matching;
+mod sameness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
@@ -19,6 +21,7 @@ use serde_json::Value;
 
 use self::annotations::Annotations;
 pub(crate) use self::compatibility::compare;
+pub(crate) use self::sameness::{difference, documents};
 use crate::languages::Import;
 use klamm_formats::json::java;
 
@@ -48,7 +51,8 @@ struct Node {
     bounds: BTreeMap<&'static str, f64>,
     /// Whether `type` names the shape. Otherwise values of other types pass.
     is_typed: bool,
-    has_default: bool,
+    /// As JSON text.
+    default: Option<String>,
     /// Kafka Connect writes bytes as a string or as a number, and marks both.
     is_connect_bytes: bool,
 }

@@ -17,6 +17,7 @@ mod required;
 mod scanner;
 mod show;
 mod to_descriptor;
+mod versions;
 mod well_known;
 
 use std::collections::HashSet;
@@ -26,6 +27,7 @@ pub(crate) use self::compatibility::compare;
 pub use self::decode::decode_message;
 pub(crate) use self::required::check_required;
 pub(crate) use self::show::to_json;
+pub(crate) use self::versions::{counterpart, difference};
 use crate::languages::Import;
 
 /// The highest field number, written `max` in ranges.

@@ -2,15 +2,20 @@
 //!
 //! A well-known type whose value has no JSON form is shown as its fields, and an `Any` of an unknown type as
 //! its bytes. So every valid record can be shown.
+//!
+//! With a reader's version of the message, renamed fields and symbols have the reader's names, and the
+//! fields that the writer lacks have their defaults.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use klamm_formats::json::digits;
 use prost_reflect::{
-    DynamicMessage, Kind, MapKey, ReflectMessage, SerializeOptions, Value as Proto,
+    DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage, SerializeOptions,
+    Value as Proto,
 };
 use serde_json::{Map, Value, json};
 
 use super::decode::{packed_type, regrouped_message};
+use super::versions::{same_field, same_symbol};
 
 /// The well-known types with a form of their own, besides `Any` and the wrappers.
 const SPECIAL: [&str; 6] = [
@@ -22,8 +27,8 @@ const SPECIAL: [&str; 6] = [
     "ListValue",
 ];
 
-pub(crate) fn to_json(message: &DynamicMessage) -> Value {
-    special(message).unwrap_or_else(|| fields(message).into())
+pub(crate) fn to_json(message: &DynamicMessage, reader: Option<&MessageDescriptor>) -> Value {
+    special(message).unwrap_or_else(|| fields(message, reader).into())
 }
 
 fn special(message: &DynamicMessage) -> Option<Value> {
@@ -34,7 +39,7 @@ fn special(message: &DynamicMessage) -> Option<Value> {
             .serialize_with_options(serde_json::value::Serializer, &SerializeOptions::new())
             .ok(),
         name if name.ends_with("Value") && of.fields().len() == 1 => {
-            fields(message).remove("value")
+            fields(message, None).remove("value")
         }
         _ => None,
     }
@@ -54,33 +59,66 @@ fn any(message: &DynamicMessage) -> Option<Value> {
             Some(Ok(value)) => json!({"@type": url, "value": value}),
             Some(Err(packed)) => [("@type".to_owned(), url.into())]
                 .into_iter()
-                .chain(fields(packed))
+                .chain(fields(packed, None))
                 .collect(),
         },
     )
 }
 
-fn fields(message: &DynamicMessage) -> Map<String, Value> {
+fn fields(message: &DynamicMessage, reader: Option<&MessageDescriptor>) -> Map<String, Value> {
     let of = message.descriptor();
-    let shown = of
-        .fields()
-        .filter(|field| !field.supports_presence() || message.has_field(field));
-    let own = shown.map(|field| {
-        (
-            field.name().to_owned(),
-            value(&field.kind(), &message.get_field(&field)),
-        )
-    });
-    own.chain(message.extensions().map(|(extension, given)| {
+    let mut members = Map::new();
+    for field in of.fields() {
+        if !field.supports_presence() || message.has_field(&field) {
+            let read = reader.and_then(|reader| same_field(reader, &field));
+            let read_kind = read.as_ref().map(|read| read.kind());
+            members.insert(
+                read.as_ref().unwrap_or(&field).name().to_owned(),
+                value(
+                    &field.kind(),
+                    read_kind.as_ref(),
+                    &message.get_field(&field),
+                ),
+            );
+        }
+    }
+
+    for field in reader.iter().flat_map(|reader| reader.fields()) {
+        let is_new =
+            of.get_field(field.number()).is_none() && of.get_field_by_name(field.name()).is_none();
+        if is_new && !field.supports_presence() {
+            let default = Proto::default_value_for_field(&field);
+            members.insert(
+                field.name().to_owned(),
+                value(&field.kind(), None, &default),
+            );
+        }
+    }
+
+    members.extend(message.extensions().map(|(extension, given)| {
         (
             format!("[{}]", extension.full_name()),
-            value(&extension.kind(), given),
+            value(&extension.kind(), None, given),
         )
-    }))
-    .collect()
+    }));
+    members
 }
 
-fn value(kind: &Kind, given: &Proto) -> Value {
+/// A number that neither version has a name for stays a number.
+fn symbol(kind: &Kind, read: Option<&Kind>, number: i32) -> Value {
+    let written = kind.as_enum().and_then(|symbols| symbols.get_value(number));
+    let own = read
+        .and_then(Kind::as_enum)
+        .and_then(|reader| match &written {
+            Some(written) => same_symbol(reader, written),
+            None => reader.get_value(number),
+        });
+    own.or(written)
+        .map_or(number.into(), |symbol| symbol.name().into())
+}
+
+/// `read` is the reader's type in the place of `kind`.
+fn value(kind: &Kind, read: Option<&Kind>, given: &Proto) -> Value {
     match given {
         Proto::Bool(truth) => (*truth).into(),
         Proto::I32(number) => (*number).into(),
@@ -93,19 +131,21 @@ fn value(kind: &Kind, given: &Proto) -> Value {
         Proto::Bytes(bytes) => BASE64_STANDARD.encode(bytes).into(),
         Proto::EnumNumber(number) => match kind.as_enum() {
             Some(symbols) if symbols.full_name() == "google.protobuf.NullValue" => Value::Null,
-            symbols => symbols
-                .and_then(|symbols| symbols.get_value(*number))
-                .map_or((*number).into(), |symbol| symbol.name().into()),
+            _ => symbol(kind, read, *number),
         },
-        Proto::Message(message) => to_json(message),
-        Proto::List(items) => items.iter().map(|item| value(kind, item)).collect(),
+        Proto::Message(message) => to_json(message, read.and_then(Kind::as_message)),
+        Proto::List(items) => items.iter().map(|item| value(kind, read, item)).collect(),
         Proto::Map(map) => {
             let of = kind
                 .as_message()
                 .map_or(Kind::Bytes, |entry| entry.map_entry_value_field().kind());
+            let read = read
+                .and_then(Kind::as_message)
+                .filter(|entry| entry.is_map_entry())
+                .map(|entry| entry.map_entry_value_field().kind());
             let name = |key: &MapKey| {
                 key.as_str().map_or_else(
-                    || value(kind, &key.clone().into()).to_string(),
+                    || value(kind, None, &key.clone().into()).to_string(),
                     str::to_owned,
                 )
             };
@@ -113,7 +153,7 @@ fn value(kind: &Kind, given: &Proto) -> Value {
             pairs.sort_by_key(|(key, _)| *key);
             pairs
                 .into_iter()
-                .map(|(key, item)| (name(key), value(&of, item)))
+                .map(|(key, item)| (name(key), value(&of, read.as_ref(), item)))
                 .collect()
         }
     }

@@ -1,0 +1,1 @@
+"""Schemas and their values, judged by other libraries."""
