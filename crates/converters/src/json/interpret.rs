@@ -3,17 +3,24 @@
 //! JSON Schema can say much that Connect cannot: any value, any properties, tuples, recursion. Records of
 //! such a schema are read without one, so nothing of them is lost.
 
+use std::collections::HashMap;
+
 use klamm_connect_api::data::{DATE, DECIMAL, Schema, TIME, TIMESTAMP, Type};
 use klamm_formats::json::Raw;
 use klamm_serdes::unstable::{Addresses, hash_order};
 use serde_json::Value as Json;
 
+use super::discriminators::Discriminators;
 use super::{ENUM, JsonFormat, NULL_SYMBOL, UNION, read};
 use crate::format::Source;
 use crate::limits::Budget;
 
 /// Returns the Connect schema of a JSON Schema; `None` if Connect's schemas cannot express it.
-pub(super) fn schema(format: &JsonFormat, source: &Source) -> Result<Option<Schema>, String> {
+pub(super) fn schema(
+    format: &JsonFormat,
+    source: &Source,
+    discriminators: &mut Discriminators,
+) -> Result<Option<Schema>, String> {
     let parse = |text: &str| text.parse::<Json>().map_err(|error| error.to_string());
     let imports = source
         .imports
@@ -25,7 +32,9 @@ pub(super) fn schema(format: &JsonFormat, source: &Source) -> Result<Option<Sche
     let mut interpreter = Interpreter {
         format,
         addresses: Addresses::new(&root, &imports),
+        discriminators,
         budget: Budget::for_schema(),
+        noting_budget: Budget::for_schema(),
     };
     Ok(interpreter
         .any(&root)
@@ -38,8 +47,10 @@ pub(super) fn schema(format: &JsonFormat, source: &Source) -> Result<Option<Sche
 struct Interpreter<'a> {
     format: &'a JsonFormat,
     addresses: Addresses<'a>,
+    discriminators: &'a mut Discriminators,
     /// Its bound on depth also ends recursion.
     budget: Budget,
+    noting_budget: Budget,
 }
 
 /// A property with its schema, and whether it is required.
@@ -65,7 +76,13 @@ impl<'a> Interpreter<'a> {
                     .iter()
                     .map(|branch| self.any(branch))
                     .collect::<Option<_>>()?;
-                self.union(members, others.len() < branches.len(), json)?
+                let union = self.union(members, others.len() < branches.len(), json)?;
+                if others.len() > 1 {
+                    for (member, branch) in union.fields().iter().zip(others) {
+                        self.note_discriminators(&member.schema, branch);
+                    }
+                }
+                union
             }
             (Some(branches), _)
                 if branches
@@ -106,6 +123,36 @@ impl<'a> Interpreter<'a> {
         Some(())
     }
 
+    /// It has a budget of its own, so that it never decides whether a record is read with a schema.
+    fn note_discriminators(&mut self, member: &Schema, branch: &'a Json) {
+        let mut properties = Vec::new();
+        std::mem::swap(&mut self.budget, &mut self.noting_budget);
+        self.collect(branch, &mut properties);
+
+        let mut allowed = HashMap::new();
+        for (name, json, _) in properties {
+            let listed = symbols(json).or_else(|| symbols(self.addresses.target(json)?));
+            let is_plain = |value: &Json| {
+                value.is_string() || value.is_boolean() || value.is_i64() || value.is_null()
+            };
+            if let Some(listed) = listed.filter(|listed| listed.iter().all(is_plain))
+                && self
+                    .budget
+                    .spend(
+                        listed
+                            .iter()
+                            .map(|value| 1 + value.as_str().map_or(0, str::len) / 256)
+                            .sum(),
+                    )
+                    .is_ok()
+            {
+                allowed.insert(name.to_owned(), listed.to_vec());
+            }
+        }
+        std::mem::swap(&mut self.budget, &mut self.noting_budget);
+        self.discriminators.insert(member, allowed);
+    }
+
     fn union(&mut self, mut members: Vec<Schema>, has_null: bool, json: &Json) -> Option<Schema> {
         if members.len() == 1 && (has_null || self.format.flattens_singletons) {
             return members
@@ -121,16 +168,12 @@ impl<'a> Interpreter<'a> {
     }
 
     fn typed(&mut self, json: &'a Json, properties: &[Property<'a>]) -> Option<Schema> {
-        let symbols = json["enum"]
-            .as_array()
-            .map(Vec::as_slice)
-            .or(json.get("const").map(std::slice::from_ref));
         let mut names: Vec<&str> = match &json["type"] {
             Json::String(name) => vec![name],
             Json::Array(names) => names.iter().filter_map(Json::as_str).collect(),
             _ if !properties.is_empty() => vec!["object"],
             _ if json.get("items").is_some() => vec!["array"],
-            _ => symbols?.iter().map(type_name).collect(),
+            _ => symbols(json)?.iter().map(type_name).collect(),
         };
 
         names.sort_unstable();
@@ -250,7 +293,13 @@ impl<'a> Interpreter<'a> {
             .filter(|default| !default.is_null())
             .map(Json::to_string);
         let default = default.and_then(|text| {
-            read::whole(self.format, &schema, Raw::whole(text.as_bytes()).ok()?).ok()
+            read::whole(
+                self.format,
+                self.discriminators,
+                &schema,
+                Raw::whole(text.as_bytes()).ok()?,
+            )
+            .ok()
         });
         Some(if let Some(value) = default {
             schema.with_default(value)
@@ -258,6 +307,12 @@ impl<'a> Interpreter<'a> {
             schema
         })
     }
+}
+
+/// Returns the values that `enum` or `const` allows.
+fn symbols(json: &Json) -> Option<&[Json]> {
+    let listed = json["enum"].as_array().map(Vec::as_slice);
+    listed.or(json.get("const").map(std::slice::from_ref))
 }
 
 fn enumeration(values: &[Json]) -> Schema {

@@ -2,6 +2,7 @@
 //! for.
 
 mod describe;
+mod discriminators;
 mod interpret;
 mod read;
 mod write;
@@ -14,6 +15,7 @@ use klamm_serdes::SchemaType;
 use klamm_serdes::unstable::Parsed;
 use serde_json::Value as Json;
 
+use self::discriminators::Discriminators;
 use self::write::Encoder;
 use crate::format::{Described, Format, OTHER_TYPE, Source};
 use crate::settings::{all, chosen, flag, only, word};
@@ -39,6 +41,7 @@ pub(crate) struct Known {
     parsed: Parsed,
     /// `None` if Connect's schemas cannot express it. For a writer also if it is the data's own.
     schema: Option<Schema>,
+    discriminators: Discriminators,
 }
 
 impl Format for JsonFormat {
@@ -127,13 +130,15 @@ impl Format for JsonFormat {
 
     fn writer(&self, own: &Described, target: Source) -> Result<Known, String> {
         let is_own = own.text.parse::<Json>().ok() == target.text.parse().ok();
+        let mut discriminators = Discriminators::default();
         let schema = if is_own {
             None
         } else {
-            interpret::schema(self, &target)?
+            interpret::schema(self, &target, &mut discriminators)?
         };
         Ok(Known {
             parsed: target.parsed,
+            discriminators,
             schema,
         })
     }
@@ -150,15 +155,17 @@ impl Format for JsonFormat {
     }
 
     fn reader(&self, written: Source, latest: Option<Source>) -> Result<Known, String> {
-        let own = interpret::schema(self, &written)?;
+        let mut discriminators = Discriminators::default();
+        let own = interpret::schema(self, &written, &mut discriminators)?;
         let Some(latest) = latest else {
             return Ok(Known {
                 schema: own,
                 parsed: written.parsed,
+                discriminators,
             });
         };
 
-        let schema = interpret::schema(self, &latest)?;
+        let schema = interpret::schema(self, &latest, &mut discriminators)?;
         if own
             .as_ref()
             .zip(schema.as_ref())
@@ -169,6 +176,7 @@ impl Format for JsonFormat {
         Ok(Known {
             schema,
             parsed: latest.parsed,
+            discriminators,
         })
     }
 
@@ -181,10 +189,12 @@ impl Format for JsonFormat {
         };
 
         let text = Raw::whole(bytes).map_err(|error| format!("it is not JSON: {error}"))?;
-        Ok(match read::whole(self, schema, text)? {
-            Value::Null => SchemaAndValue::null(),
-            value => SchemaAndValue::new(schema.clone(), value),
-        })
+        Ok(
+            match read::whole(self, &known.discriminators, schema, text)? {
+                Value::Null => SchemaAndValue::null(),
+                value => SchemaAndValue::new(schema.clone(), value),
+            },
+        )
     }
 }
 

@@ -6,6 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use klamm_connect_api::data::{DECIMAL, Decimal, Digits, Map, Schema, Struct, Type, Value};
 use klamm_formats::json::{Level, Raw};
 
+use super::discriminators::Discriminators;
 use super::{JsonFormat, UNION};
 use crate::format::within;
 use crate::limits::{Budget, VALUE_BYTES};
@@ -13,9 +14,15 @@ use crate::values::{self, from_bytes, from_integer, inner, union_of};
 
 type Members<'j> = [(Cow<'j, str>, Raw<'j>)];
 
-pub(super) fn whole(format: &JsonFormat, schema: &Schema, text: Raw<'_>) -> Result<Value, String> {
+pub(super) fn whole(
+    format: &JsonFormat,
+    discriminators: &Discriminators,
+    schema: &Schema,
+    text: Raw<'_>,
+) -> Result<Value, String> {
     Decoder {
         format,
+        discriminators,
         budget: Budget::for_value(text.as_str().len()),
     }
     .any(schema, text)
@@ -23,6 +30,7 @@ pub(super) fn whole(format: &JsonFormat, schema: &Schema, text: Raw<'_>) -> Resu
 
 struct Decoder<'a> {
     format: &'a JsonFormat,
+    discriminators: &'a Discriminators,
     /// The schema bounds the depth, so this counts only memory and repeated work.
     budget: Budget,
 }
@@ -178,7 +186,7 @@ impl Decoder<'_> {
     }
 
     /// Takes the first member that holds the value. Among structs, the one that has most of the
-    /// value's properties is tried first.
+    /// value's properties is tried first, and one whose `const` or `enum` contradicts the value last.
     fn union(&mut self, schema: &Schema, text: Raw<'_>, node: &Level<'_>) -> Result<Value, String> {
         let members: &Members<'_> = if let Level::Object(members) = node {
             members
@@ -199,6 +207,7 @@ impl Decoder<'_> {
             .enumerate()
             .collect();
         order.sort_by_cached_key(|(_, of)| match of.kind() {
+            Type::Struct if self.contradicts(of, members) => members.len() + 1 + unknown(of),
             Type::Struct => unknown(of),
             // The string "NaN" is a number only if it can be nothing else.
             Type::Float32 | Type::Float64 => usize::from(matches!(node, Level::String(_))),
@@ -212,6 +221,23 @@ impl Decoder<'_> {
             }
         }
         Err("it fits none of the alternatives".to_owned())
+    }
+
+    fn contradicts(&self, alternative: &Schema, members: &Members<'_>) -> bool {
+        members.iter().any(|(name, text)| {
+            let allowed = self.discriminators.allowed(alternative, name);
+            allowed.is_some_and(|allowed| {
+                let given = match text.open() {
+                    Ok(Level::String(text)) => text.into(),
+                    Ok(Level::Boolean(truth)) => truth.into(),
+                    Ok(Level::Number(digits)) => integer(digits).into(),
+                    // Null stands for a default, so it tells nothing.
+                    Ok(Level::Null) => return false,
+                    _ => return true,
+                };
+                !allowed.contains(&given)
+            })
+        })
     }
 }
 

@@ -4,7 +4,7 @@ use klamm_connect_api::data::{Decimal, Schema, SchemaAndValue, Struct, Value};
 
 use super::{Node, assert_has};
 
-const LATEST: [(&str, &str); 3] = [
+pub(super) const LATEST: [(&str, &str); 3] = [
     ("auto.register.schemas", "false"),
     ("use.latest.version", "true"),
     ("latest.compatibility.strict", "false"),

@@ -1,6 +1,7 @@
 //! A registry in this process, and converters that are driven as the worker drives them.
 
 mod bad_input;
+mod copies;
 mod exact;
 mod recorded;
 mod registry;
