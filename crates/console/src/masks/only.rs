@@ -13,7 +13,7 @@ use crate::limits::EMBEDDED_JSON_DEPTH_MAX;
 struct Ways<'r> {
     /// The rest of each path that leads here. An empty one has arrived.
     paths: Vec<&'r [String]>,
-    /// The schema and the place in it, while it declares fields that could have a listed tag.
+    /// The schema and the place in it, while it declares fields.
     schema: Option<(&'r FieldTags, Position)>,
     /// The number of strings with JSON around this place.
     depth: usize,
@@ -22,7 +22,7 @@ struct Ways<'r> {
 impl Only {
     pub(super) fn restrict(&self, json: &mut Json<'_>, described: Option<&Described>) {
         let schema = described.map(|described| (&described.marks.schema, described.root.clone()));
-        let schema = schema.filter(|(_, root)| !self.tags.is_empty() && root.has_fields());
+        let schema = schema.filter(|(_, root)| root.has_fields());
         self.keep(
             json,
             &Ways {
@@ -54,11 +54,13 @@ impl Only {
             return;
         }
 
-        let leads_on = !ways.paths.is_empty() || ways.schema.is_some();
+        let leads_on = !ways.paths.is_empty() || ways.schema.is_some() && !self.tags.is_empty();
         match json {
             Json::Object(members) if leads_on => {
                 for (name, member) in members {
-                    if !self.is_tagged(ways, name) {
+                    if let Some(within) = ways.within_branch(name) {
+                        self.keep(member, &within);
+                    } else if !self.is_tagged(ways, name) {
                         self.keep(member, &ways.below(name));
                     }
                 }
@@ -98,6 +100,16 @@ impl Only {
 }
 
 impl Ways<'_> {
+    /// `None` unless the member names the branch of an Avro union. That level is no step of a path.
+    fn within_branch(&self, member: &str) -> Option<Self> {
+        let (schema, position) = self.schema.as_ref()?;
+        Some(Self {
+            paths: self.paths.clone(),
+            schema: Some((*schema, schema.branch(position, member)?)),
+            depth: self.depth,
+        })
+    }
+
     /// A flattened record has several names in one, with dots between them.
     fn below(&self, member: &str) -> Self {
         let mut paths = self.paths.clone();

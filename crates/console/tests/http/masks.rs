@@ -325,6 +325,41 @@ async fn tags_hide_and_show_fields_also_in_records_from_before_the_tag() {
 }
 
 #[tokio::test]
+async fn masks_look_through_the_named_branch_of_a_union() {
+    let rules = b"a.topics=hiding\na.fields=event.iban\nb.topics=showing\nb.only=event.city";
+    let company = Company::new(Masks::parse(rules).unwrap()).await;
+    company.allow("TOPIC", "*", &["READ"]).await;
+    let fields = r#"[{"name": "city", "type": "string"}, {"name": "iban", "type": "string"}]"#;
+    let text = format!(
+        r#"{{"type": "record", "name": "Entry", "fields": [{{"name": "event", "type": [
+        {{"type": "record", "name": "Deposit", "fields": {fields}}},
+        {{"type": "record", "name": "Withdrawal", "fields": {fields}}}]}}]}}"#
+    );
+    let schema = Schema::new(SchemaType::Avro, text);
+    let avro = Serializer::register(&company.registry, "entry", &schema)
+        .await
+        .unwrap()
+        .serialize_json(r#"{"event":{"Withdrawal":{"city":"Ulm","iban":"SECRET"}}}"#)
+        .unwrap();
+
+    for topic in ["hiding", "showing"] {
+        company
+            .admin
+            .post("/new-topic", &[("name", topic), ("partitions", "1")])
+            .await
+            .is(303);
+        company.send(topic, "k", &avro, &[]).await;
+        company
+            .ann
+            .get(&format!("/topics/{topic}"))
+            .await
+            .has("Withdrawal")
+            .has("Ulm")
+            .lacks("SECRET");
+    }
+}
+
+#[tokio::test]
 async fn masks_follow_records_into_retries_dead_letters_and_inboxes() {
     let company = company().await;
     let (ann, admin) = (&company.ann, &company.admin);
