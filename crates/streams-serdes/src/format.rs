@@ -1,6 +1,8 @@
 //! The two ways in which a Rust type meets its schema: through serde, or as code that prost has generated.
 
-use klamm_serdes::{Deserializer, Error, Payload, Serializer};
+use std::sync::OnceLock;
+
+use klamm_serdes::{Deserializer, Error, Payload, ReaderSchema, Schema, Serializer};
 use klamm_streams::SerdeError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,19 +21,55 @@ pub(crate) trait Format<T>: Send + Sync + 'static {
 
     fn write(&self, serializer: &Serializer, value: &T) -> Result<Vec<u8>, Error>;
 
-    fn read(&self, access: &Access, payload: Payload<'_>) -> Result<T, SerdeError>;
+    fn read(&self, access: &Access, own: &Schema, payload: Payload<'_>) -> Result<T, SerdeError>;
 }
 
-/// For types of the crate `serde`, which are read with their writer's schema.
-pub(crate) struct Reflected;
+/// For types of the crate `serde`, which are read with their writer's schema and resolved against their own.
+#[derive(Default)]
+pub(crate) struct Reflected {
+    /// Set at the first read; to `None` if the serde's own schema cannot be used.
+    reader: OnceLock<Option<ReaderSchema>>,
+}
+
+impl Reflected {
+    /// A serde that only reads has never needed a valid schema, so one without it goes on reading.
+    fn reader(&self, access: &Access, own: &Schema) -> Result<Option<&ReaderSchema>, SerdeError> {
+        if let Some(reader) = self.reader.get() {
+            return Ok(reader.as_ref());
+        }
+
+        let parsed =
+            calls::wait_out(
+                async || match ReaderSchema::new(&access.client, own).await {
+                    Err(error) if !is_schemas_fault(&error) => Err(calls::outage(
+                        &error,
+                        "cannot fetch the references of a serde's schema",
+                    )),
+                    parsed => Ok(parsed),
+                },
+            )?;
+        if let Err(error) = &parsed {
+            tracing::warn!(
+                %error,
+                "a serde's own schema cannot be used, so records are read without its defaults and \
+                 aliases; correct the schema"
+            );
+        }
+        Ok(self.reader.get_or_init(|| parsed.ok()).as_ref())
+    }
+}
 
 impl<T: Serialize + DeserializeOwned> Format<T> for Reflected {
     fn write(&self, serializer: &Serializer, value: &T) -> Result<Vec<u8>, Error> {
         serializer.serialize(value)
     }
 
-    fn read(&self, access: &Access, payload: Payload<'_>) -> Result<T, SerdeError> {
-        read_with(access, async |reader| reader.deserialize(payload).await)
+    fn read(&self, access: &Access, own: &Schema, payload: Payload<'_>) -> Result<T, SerdeError> {
+        let own = self.reader(access, own)?;
+        read_with(access, async |reader| match own {
+            Some(own) => reader.deserialize_with(payload, own).await,
+            None => reader.deserialize(payload).await,
+        })
     }
 }
 
@@ -49,7 +87,7 @@ impl<M: prost::Message + Default> Format<M> for Generated {
         serializer.serialize_message(message)
     }
 
-    fn read(&self, access: &Access, payload: Payload<'_>) -> Result<M, SerdeError> {
+    fn read(&self, access: &Access, _: &Schema, payload: Payload<'_>) -> Result<M, SerdeError> {
         if access.reads_any_message {
             return payload
                 .to_message()
@@ -67,7 +105,7 @@ fn read_with<T>(
 ) -> Result<T, SerdeError> {
     // A thread that waits for a schema holds no lock, so the others go on.
     let idle = access.idle_readers.lock().pop();
-    let mut reader = idle.unwrap_or_else(|| Deserializer::new(access.client.clone()));
+    let mut reader = idle.unwrap_or_else(|| access.new_reader());
     let read = calls::wait_out(async || match read(&mut reader).await {
         Err(error) if !is_records_fault(&error) => {
             Err(calls::outage(&error, "cannot fetch a record's schema"))
@@ -80,13 +118,25 @@ fn read_with<T>(
 
 /// Returns whether the record is at fault. Treating any other refusal as such, such as that of a
 /// login, would make every record look bad.
-fn is_records_fault(error: &Error) -> bool {
+pub(crate) fn is_records_fault(error: &Error) -> bool {
     matches!(
         error,
         Error::NoSchemaId
             | Error::Value(..)
             | Error::Refused {
                 code: SCHEMA_NOT_FOUND,
+                ..
+            }
+    )
+}
+
+/// Returns whether a schema is not valid, or has a reference that this login cannot fetch.
+fn is_schemas_fault(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Schema(_)
+            | Error::Refused {
+                code: 40300..40500,
                 ..
             }
     )

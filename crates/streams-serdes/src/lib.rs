@@ -25,6 +25,7 @@
 mod access;
 mod calls;
 mod format;
+mod kept_prefix;
 mod registry;
 mod serde;
 

@@ -13,8 +13,12 @@ use crate::serde::RegistrySerde;
 
 /// A schema registry for the serdes of a topology. Clones share connections and fetched schemas.
 ///
-/// A serde reads each record with the schema that the record names, in its first bytes or in a header. It writes
-/// with its own schema, which it registers as `TOPIC-key` or `TOPIC-value` when it first writes to a topic.
+/// A serde reads each record with the schema that the record names, in its first bytes or in a header, and
+/// [resolves](klamm_serdes::Deserializer::deserialize_with) it against its own schema. It writes with its own
+/// schema, which it registers as `TOPIC-key` or `TOPIC-value` when it first writes to a topic.
+///
+/// In stores and repartition topics, a key keeps the schema id with which the application first stored it.
+/// The handle and its clones remember that id, so give each application its own `Registry`.
 ///
 /// The registry is asked only for schemas that are new to the process. While it does not answer, the stream thread
 /// waits and warns. If it refuses a login or a schema, the thread fails. No error handler is asked in either case.
@@ -53,6 +57,17 @@ impl Registry {
     pub fn with_any_message(&self) -> Self {
         Self(Access {
             reads_any_message: true,
+            ..self.0.clone()
+        })
+    }
+
+    /// Returns a handle whose serdes give Avro's decimals, dates, times and UUIDs as strings to types that take
+    /// anything, such as `serde_json::Value`. Other types always get the form that they ask for.
+    #[must_use]
+    pub fn with_logical_types(&self) -> Self {
+        Self(Access {
+            has_logical_types: true,
+            idle_readers: Arc::default(),
             ..self.0.clone()
         })
     }
@@ -100,7 +115,7 @@ impl Registry {
         &self,
         schema: Schema,
     ) -> SharedSerde<T> {
-        self.shared(schema, Reflected)
+        self.shared(schema, Reflected::default())
     }
 
     fn shared<T>(&self, schema: Schema, format: impl Format<T>) -> SharedSerde<T> {
@@ -113,6 +128,8 @@ impl From<Client> for Registry {
         Self(Access {
             client,
             idle_readers: Arc::default(),
+            has_logical_types: false,
+            kept_prefixes: Arc::default(),
             subject: None,
             registers: true,
             reads_any_message: false,

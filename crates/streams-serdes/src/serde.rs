@@ -10,6 +10,7 @@ use parking_lot::RwLock;
 use crate::access::Access;
 use crate::calls;
 use crate::format::Format;
+use crate::kept_prefix::KeptPrefix;
 
 pub(crate) struct RegistrySerde<F> {
     access: Access,
@@ -19,7 +20,31 @@ pub(crate) struct RegistrySerde<F> {
     /// version. The id in the bytes is the same under every subject.
     store_subject: String,
     /// By subject.
-    writers: RwLock<BTreeMap<String, Arc<Serializer>>>,
+    writers: RwLock<BTreeMap<String, Arc<Writer>>>,
+}
+
+/// The serde's schema as one subject has it.
+struct Writer {
+    serializer: Serializer,
+    own_prefix: Vec<u8>,
+    kept_prefix: Arc<KeptPrefix>,
+}
+
+/// Who reads the bytes.
+#[derive(Clone, Copy)]
+enum Readers {
+    /// They go to a store or a repartition topic.
+    Application,
+    Anybody,
+}
+
+impl Writer {
+    fn prefix(&self, readers: Readers) -> &[u8] {
+        match readers {
+            Readers::Application => self.kept_prefix.get().unwrap_or(&self.own_prefix),
+            Readers::Anybody => &self.own_prefix,
+        }
+    }
 }
 
 impl<F> RegistrySerde<F> {
@@ -34,30 +59,41 @@ impl<F> RegistrySerde<F> {
         }
     }
 
-    fn write<T>(&self, subject: &str, value: &T, bytes: &mut Vec<u8>) -> Result<(), SerdeError>
+    fn write<T>(
+        &self,
+        subject: &str,
+        readers: Readers,
+        value: &T,
+        bytes: &mut Vec<u8>,
+    ) -> Result<(), SerdeError>
     where
         F: Format<T>,
     {
-        let writer = self.writer(self.access.subject.as_deref().unwrap_or(subject))?;
-        let written = self.format.write(&writer, value).map_err(|error| {
-            SerdeError::Unwritable(format!(
-                "cannot write {}: {error}",
-                std::any::type_name::<T>()
-            ))
-        })?;
-        bytes.extend_from_slice(&written);
+        let writer = self.writer(subject)?;
+        let written = self
+            .format
+            .write(&writer.serializer, value)
+            .map_err(|error| {
+                SerdeError::Unwritable(format!(
+                    "cannot write {}: {error}",
+                    std::any::type_name::<T>()
+                ))
+            })?;
+        bytes.extend_from_slice(writer.prefix(readers));
+        bytes.extend_from_slice(&written[writer.own_prefix.len()..]);
         Ok(())
     }
 
-    fn writer<T>(&self, subject: &str) -> Result<Arc<Serializer>, SerdeError>
+    fn writer<T>(&self, subject: &str) -> Result<Arc<Writer>, SerdeError>
     where
         F: Format<T>,
     {
+        let subject = self.access.subject.as_deref().unwrap_or(subject);
         if let Some(writer) = self.writers.read().get(subject) {
             return Ok(Arc::clone(writer));
         }
 
-        let writer = Arc::new(calls::wait_out(async || {
+        let serializer = calls::wait_out(async || {
             let writer = self
                 .resolve(subject)
                 .await
@@ -68,7 +104,12 @@ impl<F> RegistrySerde<F> {
                     &format!("cannot use the schema for subject {subject}"),
                 )
             })
-        })?);
+        })?;
+        let writer = Arc::new(Writer {
+            own_prefix: serializer.id_prefix(),
+            kept_prefix: self.access.kept_prefixes.of(&serializer),
+            serializer,
+        });
 
         self.writers
             .write()
@@ -87,7 +128,7 @@ impl<F> RegistrySerde<F> {
 
 impl<T, F: Format<T>> Serde<T> for RegistrySerde<F> {
     fn serialize(&self, value: &T, bytes: &mut Vec<u8>) -> Result<(), SerdeError> {
-        self.write(&self.store_subject, value, bytes)
+        self.write(&self.store_subject, Readers::Application, value, bytes)
     }
 
     fn serialize_in(
@@ -102,16 +143,28 @@ impl<T, F: Format<T>> Serde<T> for RegistrySerde<F> {
             context.headers_mut().remove(header);
         }
         let part = if context.is_key() { "key" } else { "value" };
-        self.write(&format!("{}-{part}", context.topic()), value, bytes)
+        let readers = if context.is_internal() {
+            Readers::Application
+        } else {
+            Readers::Anybody
+        };
+        self.write(
+            &format!("{}-{part}", context.topic()),
+            readers,
+            value,
+            bytes,
+        )
     }
 
     fn deserialize(&self, bytes: &[u8]) -> Result<T, SerdeError> {
-        self.format.read(&self.access, Payload::new(bytes))
+        self.format
+            .read(&self.access, &self.schema, Payload::new(bytes))
     }
 
     fn deserialize_in(&self, context: &SerdeContext<'_>, bytes: &[u8]) -> Result<T, SerdeError> {
         self.format.read(
             &self.access,
+            &self.schema,
             Payload {
                 bytes,
                 header: header(context),
@@ -126,6 +179,21 @@ impl<T, F: Format<T>> Serde<T> for RegistrySerde<F> {
         };
         let length = payload.schema_prefix()?.len();
         bytes.get(..length)
+    }
+
+    fn stored_prefix(&self) -> Result<Option<Vec<u8>>, SerdeError> {
+        let writer = self.writer(&self.store_subject)?;
+        Ok(Some(writer.prefix(Readers::Application).to_vec()))
+    }
+
+    fn keep_prefix(&self, earlier: &[u8]) -> Result<(), SerdeError> {
+        let writer = self.writer(&self.store_subject)?;
+        writer.kept_prefix.keep(
+            &self.access.client,
+            &writer.serializer,
+            &self.schema,
+            earlier,
+        )
     }
 }
 

@@ -1,5 +1,7 @@
 //! The serdes in running applications, with an embedded broker and registry.
 
+mod versions;
+
 use std::net::SocketAddr;
 
 use klamm_client::{

@@ -1,0 +1,74 @@
+//! The earlier schema ids that keys keep in stores and repartition topics.
+//!
+//! A key is found by its bytes, which begin with its schema's id. So all serdes of one schema must write the
+//! same prefix there, also those that are made later.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+use klamm_serdes::unstable::EarlierKeys;
+use klamm_serdes::{Client, Schema, Serializer};
+use klamm_streams::SerdeError;
+use parking_lot::Mutex;
+
+use crate::calls;
+use crate::format::is_records_fault;
+
+/// By the guid of the serde's own schema with its message indexes. Two texts that differ in their white
+/// space have one guid in the registry.
+#[derive(Default)]
+pub(crate) struct KeptPrefixes(Mutex<HashMap<Vec<u8>, Arc<KeptPrefix>>>);
+
+/// The prefix of one schema. It never changes once it is set.
+#[derive(Default)]
+pub(crate) struct KeptPrefix(OnceLock<Vec<u8>>);
+
+impl KeptPrefixes {
+    pub(crate) fn of(&self, serializer: &Serializer) -> Arc<KeptPrefix> {
+        Arc::clone(self.0.lock().entry(serializer.header()).or_default())
+    }
+}
+
+impl KeptPrefix {
+    pub(crate) fn get(&self) -> Option<&[u8]> {
+        self.0.get().map(Vec::as_slice)
+    }
+
+    /// Takes the prefix of an earlier key, if its schema gives equal keys the bytes that `own` gives them.
+    pub(crate) fn keep(
+        &self,
+        client: &Client,
+        serializer: &Serializer,
+        own: &Schema,
+        earlier: &[u8],
+    ) -> Result<(), SerdeError> {
+        let compared = calls::wait_out(async || {
+            match EarlierKeys::compare(client, serializer, own, earlier).await {
+                Err(error) if !is_records_fault(&error) => Err(calls::outage(
+                    &error,
+                    "cannot fetch the schema of the stored keys",
+                )),
+                compared => Ok(compared),
+            }
+        })?;
+        let keys = compared.map_err(|error| {
+            SerdeError::Unwritable(format!(
+                "a stored key has no schema in the registry: {error}"
+            ))
+        })?;
+
+        if let Some(difference) = keys.difference {
+            return Err(SerdeError::Unwritable(format!(
+                "the key's schema differs from that of the stored keys: {difference}"
+            )));
+        }
+        if *self.0.get_or_init(|| keys.prefix.clone()) != keys.prefix {
+            return Err(SerdeError::Unwritable(
+                "keys of this schema were stored under two schema ids, and one Registry keeps only one of \
+                 them; give each application its own Registry"
+                    .to_owned(),
+            ));
+        }
+        Ok(())
+    }
+}
