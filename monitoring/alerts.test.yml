@@ -173,6 +173,24 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'klamm_share_dead_letters_total{group="busy", outcome="written"}', values: 0x80 1x40}
+      - {series: 'klamm_share_acknowledgements_total{group="busy", type="accept"}', values: 0+5x120}
+      - {series: 'klamm_share_lag_seconds{group="busy"}', values: 0+60x120}
+      - {series: 'klamm_share_lag_seconds{group="waiting"}', values: 0+60x120}
+      - {series: 'klamm_share_lag_records{group="waiting"}', values: 1x120}
+      - {series: 'klamm_share_backing_off_records{group="waiting"}', values: 1x120}
+      - {series: 'klamm_share_lag_seconds{group="left"}', values: 0x30 0+60x90}
+      - {series: 'klamm_share_lag_records{group="left"}', values: 0x30 5x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - eval_time: 90m
+        expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="KlammJobsAreGivenUp", group="busy"}', value: 1}
+          - {labels: '{alertname="KlammQueueStands", group="left"}', value: 1}
+
+  - interval: 1m
+    input_series:
       - {series: 'klamm_relay_failures_total{request="put"}', values: 0+1x30 60+30x90}
     promql_expr_test:
       - {eval_time: 30m, expr: ALERTS, exp_samples: []}

@@ -239,7 +239,26 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The share group {{ $labels.group }} cannot write to its dead-letter topic"
-          description: The log of the partition's leader says why.
+          description: Run klamm doctor.
+
+      - alert: KlammJobsAreGivenUp
+        expr: sum by (job, group, outcome) (increase(klamm_share_dead_letters_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The share group {{ $labels.group }} gives records up; their dead letters are {{ $labels.outcome }}"
+          description: Read the group's dead-letter topic.
+
+      # A record that waits for its retry is old too, so only a queue in which nothing is acknowledged counts.
+      - alert: KlammQueueStands
+        expr: >-
+          max by (job, group) (klamm_share_lag_seconds) > 900
+          unless sum by (job, group) (increase(klamm_share_acknowledgements_total[15m])) > 0
+          unless sum by (job, group) (klamm_share_backing_off_records) >= sum by (job, group) (klamm_share_lag_records)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No member of the share group {{ $labels.group }} takes its records"
+          description: Run klamm group describe.
 
       - alert: KlammBackupFails
         expr: max by (job, location) (klamm_backup_state{state=~"failing|overdue"}) > 0

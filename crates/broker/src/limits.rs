@@ -319,6 +319,9 @@ pub(crate) const DEAD_LETTER_COPY_BYTES_MAX: usize = 32 << 20;
 /// How often a share partition says that its dead letters cannot be written.
 pub(crate) const DEAD_LETTER_WARNING_INTERVAL_MS: i64 = 60_000;
 
+/// Share groups whose counters are kept while they have no member here.
+pub(crate) const SHARE_COUNTED_GROUPS_MAX: usize = 1000;
+
 /// The waits of back-off that are remembered for share groups without members, at 24 bytes each.
 pub(crate) const SHARE_KEPT_WAITS_MAX: usize = 100_000;
 

@@ -18,6 +18,7 @@ snapshot! {
         keeps_dead_letters: bool = "klamm.share.dead.letters.lossless",
         share_retry_backoff_ms: i64 = "klamm.share.retry.backoff.ms",
         share_retry_backoff_max_ms: i64 = "klamm.share.retry.backoff.max.ms",
+        share_retry_backoff_jitter_percent: i32 = "klamm.share.retry.backoff.jitter.percent",
         streams_short_session_timeout_ms: i32 = "klamm.streams.session.timeout.ms",
         share_assignment_interval_ms: Option<i32> = "share.assignment.interval.ms",
         share_auto_offset_reset: OffsetReset = "share.auto.offset.reset",

@@ -55,9 +55,9 @@ pub use settings::{
 };
 pub use shard::{Rebalance, Shard};
 pub use share_state::{
-    ShareStateAnswer, ShareStateBatch, ShareStateChange, ShareStateKey, ShareStateRecord,
-    ShareStateReply, ShareStateResult, ShareStateSettings, ShareStateShard, ShareStateStep,
-    ShareStateWrite,
+    ShareProgress, ShareStateAnswer, ShareStateBatch, ShareStateChange, ShareStateKey,
+    ShareStateRecord, ShareStateReply, ShareStateResult, ShareStateSettings, ShareStateShard,
+    ShareStateStep, ShareStateWrite,
 };
 pub use step::{Step, Write};
 pub use transactions::{

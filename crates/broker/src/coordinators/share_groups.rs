@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use klamm_coordinator::assignor::Partitions;
 use klamm_coordinator::{
-    RequestContext, Response, Shard, ShareStateEnd, ShareStateKey, ShareStateStart, Step,
+    RequestContext, Response, Shard, ShareStateBatch, ShareStateChange, ShareStateEnd,
+    ShareStateKey, ShareStateStart, Step,
 };
 use klamm_protocol::{ErrorCode, Uuid};
 
@@ -18,12 +19,32 @@ use crate::coordinators::Coordinators;
 /// Why the states of some partitions are not as they should be.
 pub(crate) type StateErrors = BTreeMap<(Uuid, i32), ErrorCode>;
 
+/// The records behind their start offset with which partitions begin, by topic and partition.
+pub(crate) type StartingRanges = BTreeMap<(Uuid, i32), Ranges>;
+
+/// Records that were delivered elsewhere.
+pub(crate) struct Ranges {
+    pub(crate) batches: Vec<ShareStateBatch>,
+    /// How many of them are finished.
+    pub(crate) finished_count: i32,
+}
+
 impl Coordinators {
     /// Initialises states and tells the group's coordinator. What could not be initialised is tried again
     /// with a later heartbeat.
     pub(crate) async fn start_share_states(
         self: &Arc<Self>,
         start: &ShareStateStart,
+    ) -> StateErrors {
+        self.start_share_states_with(start, &StartingRanges::new())
+            .await
+    }
+
+    /// The same, with ranges. The group's coordinator is told last, so it assigns no new partition without them.
+    pub(crate) async fn start_share_states_with(
+        self: &Arc<Self>,
+        start: &ShareStateStart,
+        ranges: &StartingRanges,
     ) -> StateErrors {
         let mut errors = StateErrors::new();
         let mut done = Partitions::new();
@@ -41,7 +62,22 @@ impl Coordinators {
                 start_offset,
             };
 
-            let outcome = match self.ask_share_coordinator(&key, request).await {
+            let mut stored = self.ask_share_coordinator(&key, request).await;
+            if let Some(ranges) = ranges.get(&(key.topic_id, key.partition))
+                && stored.is_ok()
+            {
+                let change = ShareStateChange {
+                    state_epoch,
+                    leader_epoch: self.leader_epoch_of(&key),
+                    start_offset,
+                    delivery_complete_count: ranges.finished_count,
+                    batches: ranges.batches.clone(),
+                };
+                let write = ShareStateRequest::Write(change);
+                stored = self.ask_share_coordinator(&key, write).await;
+            }
+
+            let outcome = match stored {
                 Ok(_) => &mut done,
                 Err(error) => {
                     errors.insert((key.topic_id, key.partition), error);
@@ -63,6 +99,14 @@ impl Coordinators {
             }
         }
         errors
+    }
+
+    /// Returns the partition's leader epoch. The share coordinator takes writes only under the newest one.
+    fn leader_epoch_of(&self, key: &ShareStateKey) -> i32 {
+        let image = self.node().image();
+        let topic = image.topics.by_id(key.topic_id);
+        let state = topic.and_then(|topic| topic.partition(key.partition));
+        state.map_or(0, |state| state.leader_epoch)
     }
 
     /// Deletes states and tells the group's coordinator of the topics that have none any more.

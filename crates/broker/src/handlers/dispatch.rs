@@ -580,6 +580,21 @@ const SERVED: &[Served] = &[
         handlers::undelete_topic::handle,
         handlers::undelete_topic::refuse,
     ),
+    served(
+        ApiKey::DescribeShareState,
+        On::Broker,
+        handlers::describe_share_state::handle,
+    ),
+    served(
+        ApiKey::AlterShareState,
+        On::Broker,
+        handlers::alter_share_state::handle,
+    ),
+    served(
+        ApiKey::EndShareWaits,
+        On::Broker,
+        handlers::end_share_waits::handle,
+    ),
 ];
 
 /// The requests with which a follower gets the last records of a leader whose workers hang.

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use klamm_coordinator::TransactionState;
 use klamm_protocol::messages::ListGroupsRequest;
 
-use super::exposition::{Kind, Page, shortened};
+use super::exposition::{Kind, Page};
 use crate::metrics::Metrics;
 
 /// The gauge of each protocol whose coordinator assigns, with its states.
@@ -37,29 +37,6 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
         "Share sessions.",
         sessions,
     );
-    write_share_backlogs(page, metrics);
-}
-
-fn write_share_backlogs(page: &mut Page, metrics: &Metrics) {
-    let backlogs = metrics.shared_partitions.backlogs();
-    let help = "Records of a share group that wait for their next delivery.";
-    let mut family = page.family("klamm_share_backing_off_records", Kind::Gauge, help);
-    for (group, backlog) in backlogs
-        .iter()
-        .filter(|(_, backlog)| backlog.backing_off > 0)
-    {
-        family.sample(&[("group", shortened(group))], backlog.backing_off);
-    }
-
-    let help =
-        "Records that a share group has given up and that are not in its dead-letter topic yet.";
-    let mut family = page.family("klamm_share_unwritten_dead_letters", Kind::Gauge, help);
-    for (group, backlog) in backlogs
-        .iter()
-        .filter(|(_, backlog)| backlog.dead_letters_due > 0)
-    {
-        family.sample(&[("group", shortened(group))], backlog.dead_letters_due);
-    }
 }
 
 fn write_groups(page: &mut Page, metrics: &Metrics) {

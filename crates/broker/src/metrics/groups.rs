@@ -26,10 +26,12 @@ pub(super) struct GroupSamples {
 /// One committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct OffsetSample {
-    group: String,
+    pub(super) group: String,
     pub(super) topic: Arc<str>,
     pub(super) partition: i32,
     pub(super) committed: i64,
+    /// The later records that are finished too. Only share groups have any.
+    pub(super) finished_count: i64,
     /// The high watermark; `None` if the leader has not told it.
     pub(super) end_offset: Option<i64>,
     /// The age of the first record behind the offset, or 0; `None` if the leader has not told it.
@@ -80,6 +82,7 @@ impl GroupSamples {
                     topic,
                     partition,
                     committed,
+                    finished_count: 0,
                     end_offset: None,
                     lag_ms: None,
                 });
@@ -235,7 +238,8 @@ impl GroupSamples {
 impl OffsetSample {
     /// A commit beyond the end, after data loss or by mistake, is no lag.
     pub(super) fn lag(&self) -> Option<i64> {
-        Some(self.end_offset?.saturating_sub(self.committed).max(0))
+        let behind = self.end_offset?.saturating_sub(self.committed);
+        Some(behind.saturating_sub(self.finished_count).max(0))
     }
 }
 

@@ -32,7 +32,7 @@ type Answers = BTreeMap<Question, (i64, i64)>;
 type Round = BTreeMap<(Arc<str>, i32), i64>;
 
 /// Fills in the end offsets and the lags in milliseconds that the leaders tell in time.
-pub(super) async fn look_up(replicas: &Arc<Replicas>, samples: &mut [OffsetSample]) {
+pub(super) async fn look_up(replicas: &Arc<Replicas>, samples: Vec<&mut OffsetSample>) {
     let image = replicas.node().image().clone();
     let mut by_leader: BTreeMap<i32, Vec<&mut OffsetSample>> = BTreeMap::new();
     for sample in samples {

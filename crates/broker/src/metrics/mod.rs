@@ -33,6 +33,7 @@ mod requests;
 mod scrape;
 mod security;
 mod server;
+mod shares;
 mod tier;
 mod topics;
 mod traffic;

@@ -9,6 +9,7 @@ use super::groups::GroupSamples;
 use super::partitions::ReplicaSamples;
 use super::process::ProcessSample;
 use super::quorum;
+use super::shares::ShareSamples;
 use super::traffic;
 use crate::environment::Stopped;
 use crate::limits::METRICS_TOPICS_MAX;
@@ -19,18 +20,22 @@ use crate::replicas::traffic::TrafficSample;
 pub(super) async fn fill(metrics: Arc<Metrics>, mut page: Page) -> Stopped<Page> {
     let environment = metrics.node().environment().clone();
     let coordinators = metrics.coordinators.clone();
-    let mut groups = environment
-        .blocking(move || GroupSamples::of(coordinators.groups()))
-        .await?;
-    super::lag::look_up(metrics.replicas(), groups.offsets_mut()).await;
+    let sample = move || {
+        let groups = GroupSamples::of(coordinators.groups());
+        (groups, ShareSamples::of(&coordinators))
+    };
+    let (mut groups, mut shares) = environment.blocking(sample).await?;
+    let offsets = groups.offsets_mut().iter_mut().chain(shares.offsets_mut());
+    super::lag::look_up(metrics.replicas(), offsets.collect()).await;
+
     let filled = environment.blocking(move || {
-        write(&mut page, &metrics, &groups);
+        write(&mut page, &metrics, &groups, &shares);
         page
     });
     filled.await
 }
 
-fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
+fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples, shares: &ShareSamples) {
     let image = metrics.node().image();
     let hosted = metrics.replicas().hosted();
     write_process(page, metrics);
@@ -62,6 +67,7 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
     super::backups::write(page, metrics);
     groups.write(page);
     coordination::write(page, metrics);
+    shares.write(page, metrics);
     super::tier::write(page, metrics);
     super::security::write(page, metrics.security.audit());
 
@@ -72,8 +78,14 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples) {
         &[("of", "partitions")],
         replicas.omitted().max(leaders_omitted),
     );
-    omitted.sample(&[("of", "committed_offsets")], groups.omitted());
-    omitted.sample(&[("of", "lags")], groups.unknown_lags());
+    omitted.sample(
+        &[("of", "committed_offsets")],
+        groups.omitted() + shares.omitted(),
+    );
+    omitted.sample(
+        &[("of", "lags")],
+        groups.unknown_lags() + shares.unknown_lags(),
+    );
 
     metrics
         .clients()

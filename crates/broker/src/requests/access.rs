@@ -111,7 +111,10 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         | A::StreamsGroupTopologyDescriptionUpdate
         | A::ShareFetch
         | A::ShareAcknowledge
-        | A::AlterShareGroupOffsets => Need::Group(Read),
+        | A::AlterShareGroupOffsets
+        | A::AlterShareState
+        | A::EndShareWaits => Need::Group(Read),
+        A::DescribeShareState => Need::Group(Describe),
         A::OffsetDelete | A::DeleteShareGroupOffsets => Need::Group(Delete),
         A::ConsumerGroupHeartbeat => Need::Checked(may_join_consumer_group),
         A::ShareGroupHeartbeat => Need::Checked(may_join_share_group),

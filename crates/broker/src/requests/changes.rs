@@ -303,6 +303,20 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
             let request: extensions::RestoreOffsetsRequest<'_> = context.decode(body)?;
             request.groups.iter().map(|group| &group.group_id).collect()
         }
+        ApiKey::AlterShareState => {
+            let request: extensions::AlterShareStateRequest<'_> = context.decode(body)?;
+            // As with MirrorCommit, what a mirror repeats every second is no administrative change.
+            let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+            let is_of_person = partitions.any(|partition| partition.mirror_epoch < 0);
+            is_of_person
+                .then_some(&request.group_id)
+                .into_iter()
+                .collect()
+        }
+        ApiKey::EndShareWaits => {
+            let request: extensions::EndShareWaitsRequest<'_> = context.decode(body)?;
+            once(request.group_id).collect()
+        }
         ApiKey::UndeleteTopic => {
             let request: extensions::UndeleteTopicRequest<'_> = context.decode(body)?;
             once(request.name).collect()

@@ -4,9 +4,10 @@
 //! holds anything but the error and names from the request.
 
 use klamm_protocol::extensions::{
-    AlterCopiesResponse, DescribeNodeResponse, DescribeScramKeysResponse, DescribeTrashResponse,
-    FetchRangeResponse, HoldCommitsResponse, HoldDeletedTopicResponse, RelayPointersResponse,
-    RemoveTrashResponse, ReportHealthResponse, RestoreOffsetsResponse,
+    AlterCopiesResponse, AlterShareStateResponse, DescribeNodeResponse, DescribeScramKeysResponse,
+    DescribeShareStateResponse, DescribeTrashResponse, EndShareWaitsResponse, FetchRangeResponse,
+    HoldCommitsResponse, HoldDeletedTopicResponse, RelayPointersResponse, RemoveTrashResponse,
+    ReportHealthResponse, RestoreOffsetsResponse,
 };
 use klamm_protocol::messages::*;
 use klamm_protocol::{ApiKey, ErrorCode, Reader};
@@ -114,6 +115,9 @@ pub(crate) fn of(api: ApiKey) -> Option<Refusal> {
         ApiKey::RemoveTrash => worded!(RemoveTrashResponse),
         ApiKey::HoldDeletedTopic => bare!(HoldDeletedTopicResponse),
         ApiKey::RestoreOffsets => bare!(RestoreOffsetsResponse),
+        ApiKey::DescribeShareState => bare!(DescribeShareStateResponse),
+        ApiKey::AlterShareState => worded!(AlterShareStateResponse),
+        ApiKey::EndShareWaits => bare!(EndShareWaitsResponse),
         ApiKey::ShareFetch => bare!(ShareFetchResponse),
         ApiKey::ShareAcknowledge => bare!(ShareAcknowledgeResponse),
         ApiKey::InitProducerId => {

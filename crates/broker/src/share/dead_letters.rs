@@ -3,6 +3,8 @@
 //! The topic must exist and allow it, and its name has to begin as the broker's settings say. A record that
 //! cannot be written there is dropped with a warning, so that it does not block later records for ever.
 //! A group with `klamm.share.dead.letters.lossless` keeps the record instead, and tries again until it is written.
+//!
+//! A letter that the topic refuses for its own size or content holds no other back, and takes no other with it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,20 +12,18 @@ use std::time::Duration;
 use klamm_protocol::messages::ProduceRequest;
 use klamm_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use klamm_protocol::{ErrorCode, Records};
-use klamm_records::{BatchBuilder, Header, NewRecord};
-use klamm_replica::share::{DeadLetter, DeadLetterCause};
+use klamm_records::Compression;
+use klamm_replica::share::DeadLetter;
 
 use super::SharedPartitions;
+use super::letters::Letters;
 use super::originals::{Originals, OriginalsError};
 use super::settings::ShareSettings;
 use super::shared_partition::{Phase, SharedPartition};
-use crate::environment::Place;
+use crate::environment::{ExecutorStopped, Help, Place};
 use crate::limits::{
     DEAD_LETTER_ATTEMPTS_MAX, DEAD_LETTER_RETRY_MS, DEAD_LETTER_WARNING_INTERVAL_MS,
 };
-
-/// Marks the letter of a record that retention had deleted before it could be copied.
-const DELETED_HEADER: &str = "klamm-dlq-record-deleted";
 
 /// Why records are not in the dead-letter topic.
 #[derive(Debug, thiserror::Error)]
@@ -44,17 +44,52 @@ enum BuryError {
     Prefix(String),
     #[error("the topic's partition has no leader")]
     NoLeader,
+    #[error(
+        "the letter has {size} bytes even compressed, and the topic's max.message.bytes is {size_max}"
+    )]
+    TooLarge { size: usize, size_max: usize },
+    #[error(transparent)]
+    Stopped(#[from] ExecutorStopped),
     #[error("the topic's leader answers {0}")]
     Refused(ErrorCode),
     #[error(transparent)]
     Peer(#[from] crate::peers::PeerError),
 }
 
-/// A batch of dead letters.
-struct Letters {
-    bytes: Vec<u8>,
-    /// The last offset of the source partition that it covers.
-    last_offset: i64,
+impl BuryError {
+    /// Returns whether the topic may take other letters.
+    fn is_of_letter(&self) -> bool {
+        matches!(
+            self,
+            Self::TooLarge { .. }
+                | Self::Refused(
+                    ErrorCode::MESSAGE_TOO_LARGE
+                        | ErrorCode::RECORD_LIST_TOO_LARGE
+                        | ErrorCode::INVALID_RECORD
+                )
+        )
+    }
+}
+
+/// One attempt to write the letters of a range.
+struct Attempt {
+    /// The records that it has not come to.
+    rest: DeadLetter,
+    /// The records before those whose letters were refused, in the order of their offsets.
+    unwritten: Vec<Unwritten>,
+}
+
+/// Records that are not in the dead-letter topic.
+struct Unwritten {
+    range: DeadLetter,
+    error: BuryError,
+}
+
+/// A dead-letter topic that takes letters.
+struct Destination<'d> {
+    topic: &'d str,
+    /// The size of its largest batch.
+    size_max: usize,
 }
 
 impl SharedPartition {
@@ -63,6 +98,8 @@ impl SharedPartition {
         if letters.is_empty() {
             return;
         }
+
+        self.begin_task();
         let shared = self.clone();
         let shares = shares.clone();
         shares
@@ -70,42 +107,94 @@ impl SharedPartition {
             .node()
             .environment()
             .spawn(Place::Control, move || async move {
-                for letter in &letters {
-                    if !shared.write_or_drop(&shares, letter).await {
-                        return;
-                    }
-                    shared.dead_lettered(&shares, letter);
-                }
+                shared.write_all(&shares, letters).await;
+                shared.end_task(&shares);
             });
     }
 
-    /// Returns false if the partition has ended first. Its next leader, or its next load, writes the letter.
-    async fn write_or_drop(&self, shares: &SharedPartitions, letter: &DeadLetter) -> bool {
-        let mut rest = *letter;
-        loop {
-            // The settings are read for each attempt, since an operator may be fixing them.
-            let settings = ShareSettings::of(
-                &self.key().group_id,
-                &shares.node().image(),
-                &shares.node().config(),
-            );
-            let written = match &settings {
-                Ok(settings) => self.write_letters(shares, settings, &mut rest).await,
-                Err(_) => Err(BuryError::Settings),
-            };
-            let Err(error) = written else { return true };
+    /// Tries until no letter is left. After a failure it gives up if the partition has ended or its group has left;
+    /// the next load writes the rest.
+    async fn write_all(self: &Arc<Self>, shares: &Arc<SharedPartitions>, mut due: Vec<DeadLetter>) {
+        let is_left = || {
+            let has_ended = matches!(*self.phase.lock(), Phase::Ended(_));
+            has_ended || !shares.sessions().has_group(&self.key().group_id)
+        };
 
-            let is_dropped = settings.is_ok_and(|settings| !settings.keeps_dead_letters);
-            self.warn(shares, &rest, &error, is_dropped);
-            if is_dropped {
-                return true;
+        loop {
+            for range in std::mem::take(&mut due) {
+                let takes_letters = self.write_or_drop(shares, range, &mut due).await;
+                if !takes_letters && is_left() {
+                    return;
+                }
+            }
+            if due.is_empty() {
+                return;
             }
 
             tokio::time::sleep(Duration::from_millis(DEAD_LETTER_RETRY_MS)).await;
-            if matches!(*self.phase.lock(), Phase::Ended(_)) {
-                return false;
+            if is_left() {
+                return;
             }
         }
+    }
+
+    /// Makes one attempt, and adds the records that have to be tried again to `kept`. Returns false if the topic takes
+    /// no letters at all.
+    async fn write_or_drop(
+        self: &Arc<Self>,
+        shares: &Arc<SharedPartitions>,
+        range: DeadLetter,
+        kept: &mut Vec<DeadLetter>,
+    ) -> bool {
+        // The settings are read for each attempt, since an operator may be fixing them.
+        let settings = ShareSettings::of(
+            &self.key().group_id,
+            &shares.node().image(),
+            &shares.node().config(),
+        );
+        let mut attempt = Attempt {
+            rest: range,
+            unwritten: Vec::new(),
+        };
+        let outcome = match &settings {
+            Ok(settings) => self.write_letters(shares, settings, &mut attempt).await,
+            Err(_) => Err(BuryError::Settings),
+        };
+        let takes_letters = outcome.is_ok();
+        if let Err(error) = outcome {
+            let range = attempt.rest;
+            attempt.unwritten.push(Unwritten { range, error });
+        }
+
+        let is_dropped = settings.is_ok_and(|settings| !settings.keeps_dead_letters);
+        let mut done = range;
+        for Unwritten { range, error } in attempt.unwritten {
+            self.warn(shares, &range, &error, is_dropped);
+            if is_dropped {
+                let count = range.last_offset - range.first_offset + 1;
+                self.counts.letters_dropped.add(count as u64);
+                continue;
+            }
+
+            if done.first_offset < range.first_offset {
+                let last_offset = range.first_offset - 1;
+                self.dead_lettered(
+                    shares,
+                    &DeadLetter {
+                        last_offset,
+                        ..done
+                    },
+                );
+            }
+            done.first_offset = range.last_offset + 1;
+            *self.dead_letter_problem.lock() = Some(error.to_string());
+            kept.push(range);
+        }
+
+        if done.first_offset <= done.last_offset {
+            self.dead_lettered(shares, &done);
+        }
+        takes_letters
     }
 
     fn warn(
@@ -143,140 +232,141 @@ impl SharedPartition {
         );
     }
 
-    /// Writes the letters of `rest`, and advances it behind those that are written.
+    /// Writes the letters of the attempt's rest, and advances it.
     async fn write_letters(
         &self,
         shares: &SharedPartitions,
         settings: &ShareSettings,
-        rest: &mut DeadLetter,
+        attempt: &mut Attempt,
     ) -> Result<(), BuryError> {
         let topic = settings
             .dead_letter_topic
             .as_deref()
             .ok_or(BuryError::NoName)?;
         let size_max = check_topic(shares, topic).await?;
-        while rest.first_offset <= rest.last_offset {
-            let none = Originals {
-                records: Vec::new(),
-                last_offset: rest.last_offset,
-                are_deleted: false,
-            };
-            let originals = if settings.keeps_dead_letters {
-                let read = self
-                    .originals(shares, rest.first_offset, rest.last_offset)
-                    .await;
-                read.map_err(BuryError::Unreadable)?
-            } else if settings.copies_dead_letters {
-                // As in Kafka, the letter of a record that cannot be read still says where it was.
-                self.originals(shares, rest.first_offset, rest.last_offset)
-                    .await
-                    .unwrap_or(none)
-            } else {
-                none
-            };
+        let destination = Destination { topic, size_max };
+        let is_lossless = settings.keeps_dead_letters;
 
-            let now_ms = shares.node().environment().clock.now_ms();
-            for batch in self.batches(
-                rest,
-                &originals,
-                settings.keeps_dead_letters,
-                size_max,
-                now_ms,
-            ) {
-                produce_with_retries(shares, topic, self.partition.index(), &batch.bytes).await?;
-                rest.first_offset = batch.last_offset + 1;
+        while attempt.rest.first_offset <= attempt.rest.last_offset {
+            let originals = self.read_for(shares, settings, &attempt.rest).await?;
+            let read_end = originals.last_offset + 1;
+            if let Some(letters) = self.letters(&attempt.rest, originals, is_lossless) {
+                self.write_read(shares, &destination, letters, is_lossless, attempt)
+                    .await?;
             }
-            rest.first_offset = originals.last_offset + 1;
+            attempt.rest.first_offset = read_end;
         }
         Ok(())
     }
 
-    /// Returns one letter for each record that was given up, in batches that the topic takes.
-    fn batches(
+    /// Reads the first records of a range, if their letters carry them.
+    async fn read_for(
         &self,
-        letter: &DeadLetter,
-        originals: &Originals,
+        shares: &SharedPartitions,
+        settings: &ShareSettings,
+        range: &DeadLetter,
+    ) -> Result<Originals, BuryError> {
+        let none = Originals {
+            records: Vec::new(),
+            last_offset: range.last_offset,
+            are_deleted: false,
+            compression: Compression::None,
+        };
+        if !settings.keeps_dead_letters && !settings.copies_dead_letters {
+            return Ok(none);
+        }
+
+        match self
+            .originals(shares, range.first_offset, range.last_offset)
+            .await
+        {
+            // As in Kafka, the letter of a record that cannot be read still says where it was.
+            Err(_) if !settings.keeps_dead_letters => Ok(none),
+            read => read.map_err(BuryError::Unreadable),
+        }
+    }
+
+    /// Writes letters in their order. A batch that is refused is halved until the letter at fault stands alone.
+    async fn write_read(
+        &self,
+        shares: &SharedPartitions,
+        destination: &Destination<'_>,
+        letters: Letters,
         is_lossless: bool,
-        size_max: usize,
-        now_ms: i64,
-    ) -> Vec<Letters> {
-        let mut batches = Vec::new();
-        let mut builder = BatchBuilder::new(0);
-        for offset in letter.first_offset..=originals.last_offset {
-            let place = originals
-                .records
-                .binary_search_by_key(&offset, |original| original.offset);
-            let original = place.ok().map(|place| &originals.records[place]);
-            // The lock of a range also covers its transaction markers and compacted offsets, which are no jobs.
-            if is_lossless && original.is_none() && !originals.are_deleted {
+        attempt: &mut Attempt,
+    ) -> Result<(), BuryError> {
+        // The next letters are on top.
+        let mut stack = vec![letters];
+        while let Some(mut letters) = stack.pop() {
+            if letters.count() > 1 && letters.plain_size() > destination.size_max {
+                let later = letters.split_off();
+                stack.extend([later, letters]);
                 continue;
             }
 
-            let context = self.headers(letter, offset);
-            let own = original
-                .into_iter()
-                .filter(|_| is_lossless)
-                .flat_map(|original| &original.headers);
-            let own = own.map(|header| Header {
-                key: &header.key,
-                value: header.value.as_deref(),
-            });
-            let context = context.iter().map(|(name, value)| Header {
-                key: name.as_bytes(),
-                value: Some(value.as_bytes()),
-            });
-            let mut headers: Vec<_> = own.chain(context).collect();
-            if is_lossless && originals.are_deleted {
-                headers.push(Header {
-                    key: DELETED_HEADER.as_bytes(),
-                    value: Some(b"true"),
-                });
+            let (mut letters, batch) = encode(shares, letters, destination.size_max).await?;
+            let last_offset = letters.last_offset();
+            match self.send(shares, destination, &batch).await {
+                Ok(()) if letters.is_stripped() => self.counts.letters_stripped.add(1),
+                Ok(()) => self.counts.letters_written.add(letters.count() as u64),
+                Err(error) if !error.is_of_letter() => return Err(error),
+                Err(_) if letters.count() > 1 => {
+                    let later = letters.split_off();
+                    stack.extend([later, letters]);
+                    continue;
+                }
+                Err(error) => {
+                    // As in Kafka, a letter without its value still says where the record is.
+                    if !is_lossless && letters.strip() {
+                        stack.push(letters);
+                        continue;
+                    }
+                    let range = DeadLetter {
+                        first_offset: last_offset,
+                        last_offset,
+                        ..attempt.rest
+                    };
+                    attempt.unwritten.push(Unwritten { range, error });
+                }
             }
-
-            let record = NewRecord {
-                timestamp: now_ms,
-                key: original.and_then(|original| original.key.as_deref()),
-                value: original.and_then(|original| original.value.as_deref()),
-                headers: &headers,
-            };
-
-            if !builder.is_empty() && builder.size_with(&record) > size_max {
-                let bytes = std::mem::replace(&mut builder, BatchBuilder::new(0)).build();
-                batches.push(Letters {
-                    bytes,
-                    last_offset: offset - 1,
-                });
-            }
-            builder.append(&record);
+            attempt.rest.first_offset = last_offset + 1;
         }
-
-        if !builder.is_empty() {
-            batches.push(Letters {
-                bytes: builder.build(),
-                last_offset: originals.last_offset,
-            });
-        }
-        batches
+        Ok(())
     }
 
-    fn headers(&self, letter: &DeadLetter, offset: i64) -> [(&'static str, String); 6] {
-        let reason = match letter.cause {
-            DeadLetterCause::Rejected => "a consumer rejected the record",
-            DeadLetterCause::DeliveryLimit => {
-                "the record was delivered as often as the group allows"
-            }
-        };
-        [
-            ("__dlq.errors.topic", self.partition.topic().to_string()),
-            ("__dlq.errors.partition", self.partition.index().to_string()),
-            ("__dlq.errors.offset", offset.to_string()),
-            ("__dlq.errors.group", self.key().group_id.clone()),
-            (
-                "__dlq.errors.delivery.count",
-                letter.delivery_count.to_string(),
-            ),
-            ("__dlq.errors.message", reason.to_owned()),
-        ]
+    async fn send(
+        &self,
+        shares: &SharedPartitions,
+        destination: &Destination<'_>,
+        batch: &[u8],
+    ) -> Result<(), BuryError> {
+        let Destination { topic, size_max } = *destination;
+        if batch.len() > size_max {
+            let size = batch.len();
+            return Err(BuryError::TooLarge { size, size_max });
+        }
+        produce_with_retries(shares, topic, self.partition.index(), batch).await
+    }
+}
+
+/// Returns the letters with their batch.
+async fn encode(
+    shares: &SharedPartitions,
+    letters: Letters,
+    size_max: usize,
+) -> Result<(Letters, Vec<u8>), ExecutorStopped> {
+    let environment = shares.node().environment();
+    let now_ms = environment.clock.now_ms();
+    let needs_help = letters.needs_compression(size_max);
+    let work = move || {
+        let batch = letters.batch(size_max, now_ms);
+        (letters, batch)
+    };
+
+    if needs_help {
+        environment.helped(Help::Compute, work).await
+    } else {
+        Ok(work())
     }
 }
 

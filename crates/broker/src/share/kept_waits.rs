@@ -61,12 +61,21 @@ impl KeptWaits {
         machine: &SharePartition,
     ) -> Option<Vec<Wait>> {
         let kept = self.by_partition.remove(key)?;
-        (kept.leader_epoch == machine.leader_epoch() && kept.state_epoch == machine.state_epoch())
-            .then_some(kept.waits)
+        kept.fits(machine).then_some(kept.waits)
+    }
+
+    /// Returns the same, and keeps them.
+    pub(super) fn get(&self, key: &ShareStateKey, machine: &SharePartition) -> Option<&[Wait]> {
+        let kept = self.by_partition.get(key)?;
+        kept.fits(machine).then_some(&kept.waits)
     }
 }
 
 impl Kept {
+    fn fits(&self, machine: &SharePartition) -> bool {
+        self.leader_epoch == machine.leader_epoch() && self.state_epoch == machine.state_epoch()
+    }
+
     /// An entry with its key takes about as much memory as eight waits.
     fn weight(&self) -> usize {
         self.waits.len() + 8

@@ -3,11 +3,14 @@
 //! Drives the machines of `klamm_replica::share`: one [`SharedPartition`] for each partition and group that
 //! consumes it, and the sessions of all members. The share coordinators store the delivery state. A share
 //! partition is loaded from there at the first fetch, and dropped when its group has no session here any
-//! more.
+//! more and its writes and dead letters are done.
 
+mod counts;
 mod dead_letters;
 mod fetch;
+mod inspection;
 mod kept_waits;
+mod letters;
 mod log_batches;
 mod originals;
 mod settings;
@@ -23,16 +26,20 @@ use klamm_replica::share::{SessionPartition, ShareSessionKey, ShareSessions};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
+pub(crate) use counts::Counts;
 pub(crate) use fetch::{Available, Taken, Wish};
+pub(crate) use inspection::Description;
 pub(crate) use settings::ShareSettings;
 pub(crate) use shared_partition::{SharedPartition, Stored};
 
+use self::counts::GroupCounts;
 use self::kept_waits::KeptWaits;
-use self::shared_partition::Phase;
+use self::shared_partition::{Leaving, Phase};
 use crate::coordinators::Coordinators;
 use crate::environment::Place;
 use crate::node::Node;
 use crate::replicas::Replicas;
+use crate::replicas::partition::Partition;
 use crate::tier::Tier;
 
 /// The share sessions of this broker, and the partitions that they fetch.
@@ -42,6 +49,7 @@ pub(crate) struct SharedPartitions {
     sessions: Mutex<ShareSessions>,
     partitions: Mutex<BTreeMap<ShareStateKey, Arc<SharedPartition>>>,
     kept_waits: Mutex<KeptWaits>,
+    counts: Mutex<GroupCounts>,
     /// Notified when a lock expires earlier than any before.
     rescheduled: Arc<Notify>,
 }
@@ -69,6 +77,7 @@ impl SharedPartitions {
             sessions: Mutex::new(ShareSessions::new(sessions_max)),
             partitions: Mutex::default(),
             kept_waits: Mutex::default(),
+            counts: Mutex::default(),
             rescheduled: Arc::default(),
         }
     }
@@ -83,6 +92,25 @@ impl SharedPartitions {
 
     fn coordinators(&self) -> &Arc<Coordinators> {
         &self.coordinators
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.node().environment().clock.monotonic_ms()
+    }
+
+    /// Returns a partition that is led here, with its leader epoch.
+    fn led(&self, at: SessionPartition) -> Result<(Arc<Partition>, i32), ErrorCode> {
+        let partition = self.replicas().partition_by_id(at.topic_id, at.partition)?;
+        let leadership = partition.leadership();
+        if !leadership.is_here {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        Ok((partition, leadership.leader_epoch))
+    }
+
+    /// Returns the counters of the groups that have fetched here.
+    pub(crate) fn counts(&self) -> BTreeMap<String, Arc<Counts>> {
+        self.counts.lock().all()
     }
 
     pub(crate) fn sessions(&self) -> MutexGuard<'_, ShareSessions> {
@@ -107,16 +135,12 @@ impl SharedPartitions {
         group_id: &str,
         at: SessionPartition,
     ) -> Result<Arc<SharedPartition>, ErrorCode> {
-        let partition = self.replicas().partition_by_id(at.topic_id, at.partition)?;
-        let leadership = partition.leadership();
-        if !leadership.is_here {
-            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-        }
+        let (partition, leader_epoch) = self.led(at)?;
 
         let mut partitions = self.partitions.lock();
         let key = key(group_id, at);
         if let Some(known) = partitions.get(&key)
-            && known.leader_epoch() == leadership.leader_epoch
+            && known.leader_epoch() == leader_epoch
         {
             return Ok(known.clone());
         }
@@ -124,8 +148,9 @@ impl SharedPartitions {
         let shared = SharedPartition::new(
             key.clone(),
             partition,
-            leadership.leader_epoch,
+            leader_epoch,
             self.rescheduled.clone(),
+            self.counts.lock().of(group_id),
         );
         let shared = Arc::new(shared);
         if let Some(earlier) = partitions.insert(key, shared.clone()) {
@@ -154,33 +179,39 @@ impl SharedPartitions {
         shared.end(reason);
     }
 
-    /// Gives back what a member holds of these partitions, whose session is over.
+    /// Gives back what a member holds of these partitions, whose session is closed.
     pub(crate) fn release(
         self: &Arc<Self>,
         session: &ShareSessionKey,
         partitions: &[SessionPartition],
     ) {
+        self.end_session(session, partitions, Leaving::Closed);
+    }
+
+    fn end_session(
+        self: &Arc<Self>,
+        session: &ShareSessionKey,
+        partitions: &[SessionPartition],
+        leaving: Leaving,
+    ) {
         let held = partitions
             .iter()
             .filter_map(|at| self.known(&session.group_id, *at));
-        let stored: Vec<_> = held
-            .filter_map(|shared| shared.release(self, &session.member_id))
-            .collect();
+        for shared in held {
+            shared.release(self, &session.member_id, leaving);
+        }
 
         let all = self.clone();
         let group_id = session.group_id.clone();
         self.node()
             .environment()
             .spawn(Place::Control, move || async move {
-                for outcome in stored {
-                    let _ = outcome.await;
-                }
                 all.forget_group_without_sessions(&group_id);
             });
     }
 
-    /// Forgets the partitions of a group without sessions, since its offsets may be altered while
-    /// it has no members.
+    /// Forgets the partitions of a group without sessions, since its offsets may be altered while it has no members.
+    /// A partition that is busy stays until its last task ends, or its next load would write its dead letters again.
     fn forget_group_without_sessions(&self, group_id: &str) {
         let sessions = self.sessions.lock();
         if sessions.has_group(group_id) {
@@ -188,15 +219,15 @@ impl SharedPartitions {
         }
 
         let partitions = self.partitions.lock();
-        let of_group: Vec<_> = partitions
+        let idle: Vec<_> = partitions
             .values()
-            .filter(|shared| shared.key().group_id == group_id)
+            .filter(|shared| shared.key().group_id == group_id && !shared.is_busy())
             .cloned()
             .collect();
         drop(partitions);
 
-        let now_ms = self.node().environment().clock.monotonic_ms();
-        for shared in &of_group {
+        let now_ms = self.now_ms();
+        for shared in &idle {
             if let Phase::Active(machine) = &*shared.phase.lock() {
                 self.kept_waits.lock().keep(shared.key(), machine, now_ms);
             }
@@ -230,7 +261,7 @@ impl SharedPartitions {
         let ended = sessions.disconnected(connection_id);
         drop(sessions);
         for (session, partitions) in &ended {
-            self.release(session, partitions);
+            self.end_session(session, partitions, Leaving::Disconnected);
         }
     }
 

@@ -8,7 +8,9 @@ use std::time::Duration;
 use klamm_log::disk::without_waiting;
 use klamm_net::FileSlice;
 use klamm_protocol::ErrorCode;
-use klamm_records::{AnyBatch, BatchHeader, DecompressLimits, Record, RecordError, any_batches};
+use klamm_records::{
+    AnyBatch, BatchHeader, Compression, DecompressLimits, Record, RecordError, any_batches,
+};
 use tokio::sync::Notify;
 
 use super::SharedPartitions;
@@ -43,6 +45,8 @@ pub(super) struct Originals {
     pub(super) last_offset: i64,
     /// Whether these offsets lie below the log start offset.
     pub(super) are_deleted: bool,
+    /// The codec of a compressed batch among them, which the queue's consumers can read.
+    pub(super) compression: Compression,
 }
 
 /// Why records that are in the log cannot be read.
@@ -75,6 +79,7 @@ impl SharedPartition {
                 records: Vec::new(),
                 last_offset,
                 are_deleted: true,
+                compression: Compression::None,
             });
         }
 
@@ -133,6 +138,7 @@ impl Originals {
         let mut records = Vec::new();
         let mut room = DEAD_LETTER_COPY_BYTES_MAX;
         let mut read_up_to = None;
+        let mut compression = Compression::None;
 
         for batch in any_batches(&bytes).map_while(Result::ok) {
             let copies = klamm_log::unpack(|limits| copy_records(&batch, &offsets, room, limits))?;
@@ -142,6 +148,11 @@ impl Originals {
                 _ => batch.last_offset().clamp(*offsets.start(), *offsets.end()),
             };
             records.extend(copies);
+            if compression == Compression::None
+                && let Ok(header) = BatchHeader::parse(batch.bytes())
+            {
+                compression = header.attributes.compression().unwrap_or(Compression::None);
+            }
 
             read_up_to = Some(last_offset);
             if room == 0 || last_offset == *offsets.end() {
@@ -153,6 +164,7 @@ impl Originals {
             records,
             last_offset: read_up_to.ok_or(OriginalsError::NoBatch)?,
             are_deleted: false,
+            compression,
         })
     }
 }
@@ -184,7 +196,7 @@ fn copy_records(
 
 impl Original {
     /// Returns about how much memory it takes.
-    fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
         let headers = self
             .headers

@@ -74,9 +74,13 @@ impl ShareSettings {
             renew_acknowledge_enable: own.share_renew_acknowledge_enable,
             // A lossless group without a topic keeps its dead letters until it gets one.
             has_dead_letter_topic: dead_letter_topic.is_some() || own.keeps_dead_letters,
+            keeps_dead_letters: own.keeps_dead_letters,
             backoff: (own.share_retry_backoff_ms > 0).then_some(Backoff {
                 first_ms: own.share_retry_backoff_ms,
-                max_ms: own.share_retry_backoff_max_ms,
+                max_ms: own
+                    .share_retry_backoff_max_ms
+                    .max(own.share_retry_backoff_ms),
+                jitter_percent: own.share_retry_backoff_jitter_percent.into(),
             }),
         };
 
@@ -107,6 +111,12 @@ mod tests {
             &image,
             &BrokerConfig::new(&klamm_config::Layers::default()).unwrap(),
         )
+    }
+
+    #[test]
+    fn a_first_wait_above_the_longest_is_not_cut() {
+        let settings = settings("klamm.share.retry.backoff.ms", "3600000").unwrap();
+        assert_eq!(settings.records.backoff.unwrap().wait_ms(1), 3_600_000);
     }
 
     #[test]

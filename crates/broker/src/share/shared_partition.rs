@@ -1,7 +1,7 @@
 //! One partition for one share group: its machine, its lock, and the fetches that wait for records.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use klamm_config::OffsetReset;
 use klamm_coordinator::{ShareStateBatch, ShareStateChange, ShareStateKey, ShareStateReply};
@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::SharedPartitions;
+use super::counts::Counts;
 use super::settings::ShareSettings;
 use crate::coordinators::share_state::ShareStateRequest;
 use crate::environment::{Help, Place};
@@ -33,7 +34,20 @@ pub(crate) struct SharedPartition {
     rescheduled: Arc<Notify>,
     /// When the log last said that dead letters cannot be written, on the same clock.
     pub(super) warned_ms: Mutex<Option<i64>>,
+    /// Why a dead letter is not written. It is cleared once all are.
+    pub(super) dead_letter_problem: Mutex<Option<String>>,
+    /// The tasks that store state or write dead letters. A task starts its successor before it ends.
+    task_count: AtomicUsize,
+    pub(super) counts: Arc<Counts>,
     checker: Checker,
+}
+
+/// How a member's session has ended.
+#[derive(Clone, Copy)]
+pub(super) enum Leaving {
+    Closed,
+    /// Its connection has ended first, as after a crash.
+    Disconnected,
 }
 
 pub(super) enum Phase {
@@ -52,6 +66,7 @@ impl SharedPartition {
         partition: Arc<Partition>,
         leader_epoch: i32,
         rescheduled: Arc<Notify>,
+        counts: Arc<Counts>,
     ) -> Self {
         Self {
             key,
@@ -62,6 +77,9 @@ impl SharedPartition {
             deadline_ms: AtomicI64::new(i64::MAX),
             rescheduled,
             warned_ms: Mutex::new(None),
+            dead_letter_problem: Mutex::new(None),
+            task_count: AtomicUsize::new(0),
+            counts,
             checker: Checker::default(),
         }
     }
@@ -76,6 +94,21 @@ impl SharedPartition {
 
     pub(super) fn deadline_ms(&self) -> i64 {
         self.deadline_ms.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.task_count.load(Ordering::SeqCst) > 0
+    }
+
+    pub(super) fn begin_task(&self) {
+        self.task_count.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// The last task lets the partition go if its group's sessions have ended meanwhile.
+    pub(super) fn end_task(&self, shares: &SharedPartitions) {
+        if self.task_count.fetch_sub(1, Ordering::SeqCst) == 1 {
+            shares.forget_group_without_sessions(&self.key.group_id);
+        }
     }
 
     pub(super) fn next_fetch_offset(&self) -> Option<i64> {
@@ -259,30 +292,56 @@ impl SharedPartition {
                 return Err(AcknowledgeError::NotAcquired(first));
             }
         };
+        self.counts.note_acknowledged(batches);
         Ok(write.map(|write| self.store(shares, write)))
     }
 
-    /// Gives back what a member holds. `None` if that is nothing.
+    /// Gives back what a member holds.
     pub(super) fn release(
         self: &Arc<Self>,
         shares: &Arc<SharedPartitions>,
         member_id: &str,
-    ) -> Option<Stored> {
+        leaving: Leaving,
+    ) {
         let write = match &mut *self.phase.lock() {
             Phase::Active(machine) => {
-                let write = machine.release(member_id);
+                let write = match leaving {
+                    Leaving::Closed => machine.release(member_id),
+                    Leaving::Disconnected => machine.abandon(member_id, shares.now_ms()),
+                };
                 self.check_invariants(machine);
                 write
             }
             Phase::Loading | Phase::Ended(_) => None,
         };
-        write.map(|write| self.store(shares, write))
+        if let Some(write) = write {
+            drop(self.store(shares, write));
+        }
+    }
+
+    /// Ends the back-off of the records in a range, and returns how many did wait.
+    pub(super) fn end_waits(&self, first_offset: i64, last_offset: i64) -> Result<i64, ErrorCode> {
+        let count = match &mut *self.phase.lock() {
+            Phase::Active(machine) => {
+                let count = machine.end_waits(first_offset, last_offset);
+                self.check_invariants(machine);
+                count
+            }
+            Phase::Loading | Phase::Ended(_) => {
+                return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+            }
+        };
+        self.changed.wake_all();
+        Ok(count)
     }
 
     pub(super) fn run_timer(self: &Arc<Self>, shares: &Arc<SharedPartitions>, now_ms: i64) {
         let write = match &mut *self.phase.lock() {
             Phase::Active(machine) => {
                 let write = machine.on_timer(now_ms);
+                self.counts
+                    .expired_locks
+                    .add(machine.take_expired_count() as u64);
                 self.end_step(machine);
                 write
             }
@@ -304,6 +363,7 @@ impl SharedPartition {
         write: StateWrite,
     ) -> Stored {
         let (sender, receiver) = oneshot::channel();
+        self.begin_task();
         let shared = self.clone();
         let shares = shares.clone();
         shares
@@ -328,6 +388,7 @@ impl SharedPartition {
                 shared.changed.wake_all();
                 let _ = sender.send(outcome);
                 shared.bury(&shares, letters);
+                shared.end_task(&shares);
             });
         receiver
     }
@@ -352,6 +413,9 @@ impl SharedPartition {
         let write = match &mut *self.phase.lock() {
             Phase::Active(machine) => {
                 let write = machine.dead_lettered(letter);
+                if machine.dead_letters_due() == 0 {
+                    *self.dead_letter_problem.lock() = None;
+                }
                 self.check_invariants(machine);
                 write
             }
@@ -386,7 +450,7 @@ impl SharedPartition {
     }
 }
 
-fn read_state(batch: &ShareStateBatch) -> Option<StateBatch> {
+pub(super) fn read_state(batch: &ShareStateBatch) -> Option<StateBatch> {
     let ShareStateBatch {
         first_offset,
         last_offset,
@@ -419,7 +483,7 @@ fn change_of(write: StateWrite) -> ShareStateRequest {
 }
 
 /// Maps an error of the share coordinator to the error that a member gets.
-fn of_coordinator(error: ErrorCode) -> ErrorCode {
+pub(super) fn of_coordinator(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::NOT_COORDINATOR
         | ErrorCode::COORDINATOR_NOT_AVAILABLE

@@ -62,7 +62,9 @@ settings! { pub(super) GROUP:
     long "klamm.share.retry.backoff.ms" = "0", between(0, 86_400_000), per_resource, done, when_set():
         "How long a released or expired record waits before its second delivery; each further wait is twice as long. 0 is no wait.";
     long "klamm.share.retry.backoff.max.ms" = "900000", between(1, 604_800_000), per_resource, done, when_set():
-        "The longest wait of a record between two deliveries.";
+        "The longest wait of a record between two deliveries. It is never below the first wait.";
+    int "klamm.share.retry.backoff.jitter.percent" = "0", between(0, 100), per_resource, done, when_set():
+        "Shortens each record's wait by up to this share, so that records that failed together do not come back together.";
     int "klamm.streams.session.timeout.ms" = "0", at_least(0), per_resource, done, when_set():
         "Overrides `streams.session.timeout.ms` without the broker's bounds, for a quick fail-over. At least 1 s counts; 0 is off.";
 }

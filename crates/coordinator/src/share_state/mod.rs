@@ -16,6 +16,7 @@
 
 mod combine;
 mod log;
+mod progress;
 mod record;
 mod requests;
 mod snapshots;
@@ -27,6 +28,7 @@ use std::sync::Arc;
 
 use klamm_protocol::{ErrorCode, Uuid};
 
+pub use progress::ShareProgress;
 pub use record::ShareStateRecord;
 pub use state::{ShareStateBatch, ShareStateChange, ShareStateKey};
 pub use step::{

@@ -18,6 +18,9 @@
 //! | [`HoldDeletedTopicRequest`] | keeps a deleted topic from expiring for some minutes, and returns what the broker has of it | Alter on the cluster |
 //! | [`RestoreOffsetsRequest`] | commits the groups' offsets of a deleted topic again | Alter on the cluster |
 //! | [`UndeleteTopicRequest`] | puts a deleted topic back into the metadata, with its former id | Alter on the cluster |
+//! | [`DescribeShareStateRequest`] | asks a partition's leader for a share group's finished ranges, delivery counts, waits and unwritten dead letters | Describe on the group and the topic |
+//! | [`AlterShareStateRequest`] | replaces the start offsets and ranges of a share group without members, at its coordinator | Read on the group and the topic |
+//! | [`EndShareWaitsRequest`] | ends the back-off of records at their partition's leader | Read on the group and the topic |
 //!
 //! A node offers them in ApiVersions, but only to a client whose software is named [`SOFTWARE_NAME`]. So other
 //! clients, tools and nodes get the answer that Apache Kafka gives. A client that is offered no extension uses

@@ -99,12 +99,26 @@ impl SharePartition {
                 );
             }
         }
+        self.begin_waits(&changes.batches, now_ms);
         Ok(self.write(changes, true))
     }
 
     /// Makes the records of a member that has left available again. They did not fail, so they get
     /// no back-off.
     pub fn release(&mut self, member_id: &str) -> Option<StateWrite> {
+        let changes = self.take_back(member_id);
+        self.write(changes, true)
+    }
+
+    /// Releases the records of a member whose connection has ended without a goodbye. One of them may have made it
+    /// crash, so they wait like records that failed.
+    pub fn abandon(&mut self, member_id: &str, now_ms: i64) -> Option<StateWrite> {
+        let changes = self.take_back(member_id);
+        self.begin_waits(&changes.batches, now_ms);
+        self.write(changes, true)
+    }
+
+    fn take_back(&mut self, member_id: &str) -> Changes {
         let mut changes = Changes::default();
         let released = self.released_state();
         let held = self
@@ -119,7 +133,7 @@ impl SharePartition {
         }
 
         self.delivery_complete_count += completed as i32;
-        self.write(changes, true)
+        changes
     }
 
     fn check(&self, member_id: &str, batch: &Acknowledgement<'_>) -> Result<(), AcknowledgeError> {
@@ -167,7 +181,6 @@ impl SharePartition {
             DeadLetterCause::DeliveryLimit
         };
 
-        let mut wait_end_ms = None;
         let mut completed = 0;
         for (first, run) in self.in_flight.isolate(first, last) {
             let state = match kind {
@@ -177,14 +190,9 @@ impl SharePartition {
                 _ => given_up,
             };
             completed += provisionally(run, first, state, self.next_write, cause, changes);
-            wait_end_ms = wait_end_ms
-                .into_iter()
-                .chain(run.back_off(self.settings.backoff, now_ms))
-                .min();
         }
 
         self.delivery_complete_count += completed as i32;
-        self.schedule(wait_end_ms);
     }
 }
 
@@ -227,6 +235,15 @@ impl Run {
 }
 
 impl Acknowledgement<'_> {
+    /// Returns how many of its offsets have this type.
+    #[must_use]
+    pub fn count_of(&self, kind: i8) -> u64 {
+        match self.types {
+            [only] if *only == kind => self.last_offset.abs_diff(self.first_offset) + 1,
+            types => types.iter().filter(|each| **each == kind).count() as u64,
+        }
+    }
+
     /// The ranges of records that have the same type.
     fn of_one_type(&self) -> Vec<(i64, i64, i8)> {
         if let [kind] = self.types {

@@ -36,6 +36,8 @@ pub struct ShareRecordSettings {
     pub renew_acknowledge_enable: bool,
     /// Whether records that are given up go to a dead-letter topic.
     pub has_dead_letter_topic: bool,
+    /// `klamm.share.dead.letters.lossless`: such a record stays in flight until that topic takes it.
+    pub keeps_dead_letters: bool,
     /// `None` if released records are delivered again at once, as in Kafka.
     pub backoff: Option<Backoff>,
 }
@@ -69,6 +71,8 @@ pub struct SharePartition {
     pub(super) writes: BTreeMap<u64, PendingWrite>,
     /// No lock expires, and no wait ends, before this time.
     timer_ms: Option<i64>,
+    /// The records whose locks have expired since the caller last asked.
+    expired_count: i64,
 }
 
 impl SharePartition {
@@ -95,6 +99,7 @@ impl SharePartition {
             next_write: 0,
             writes: BTreeMap::new(),
             timer_ms: None,
+            expired_count: 0,
         };
 
         let mut changes = Changes::default();
@@ -260,7 +265,7 @@ impl SharePartition {
             {
                 run.state = released(run);
                 run.holder = None;
-                run.back_off(self.settings.backoff, now_ms);
+                self.expired_count += run.last - first + 1;
                 if run.state.is_terminal() {
                     completed += run.last - first + 1;
                 }
@@ -275,7 +280,13 @@ impl SharePartition {
         self.delivery_complete_count += completed as i32;
         self.may_have_available = true;
         self.timer_ms = next_ms;
+        self.begin_waits(&changes.batches, now_ms);
         self.write(changes, false)
+    }
+
+    /// Returns the number of records whose locks have expired since the last call.
+    pub fn take_expired_count(&mut self) -> i64 {
+        std::mem::take(&mut self.expired_count)
     }
 
     /// Returns a function that gives the state of a run after its release.
@@ -317,7 +328,7 @@ impl SharePartition {
             self.start_offset = self.next_offset;
         }
 
-        if self.settings.backoff.is_some() {
+        if self.counts_unfinished() {
             self.delivery_complete_count += self.in_flight.merge_finished() as i32;
         }
     }

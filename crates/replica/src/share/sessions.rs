@@ -172,7 +172,14 @@ impl ShareSessions {
     /// Whether a member of the group has a session.
     #[must_use]
     pub fn has_group(&self, group_id: &str) -> bool {
-        self.sessions.keys().any(|key| &*key.group_id == group_id)
+        let first = ShareSessionKey {
+            group_id: group_id.into(),
+            member_id: "".into(),
+        };
+        let mut from_first = self.sessions.range(first..);
+        from_first
+            .next()
+            .is_some_and(|(key, _)| &*key.group_id == group_id)
     }
 
     /// How many sessions there are.

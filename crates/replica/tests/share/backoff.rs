@@ -11,6 +11,7 @@ const BACKING_OFF: ShareRecordSettings = ShareRecordSettings {
     backoff: Some(Backoff {
         first_ms: 100,
         max_ms: 300,
+        jitter_percent: 0,
     }),
     ..SETTINGS
 };
@@ -18,6 +19,7 @@ const NOTHING: [&str; 0] = [];
 const GAP: i8 = 0;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
 
 fn pass_time(partition: &mut SharePartition, now_ms: i64) {
     if let Some(write) = partition.on_timer(now_ms) {
@@ -56,7 +58,8 @@ fn the_wait_doubles_up_to_its_limit() {
     assert_eq!(
         Backoff {
             first_ms: 86_400_000,
-            max_ms: 1 << 40
+            max_ms: 1 << 40,
+            jitter_percent: 0,
         }
         .wait_ms(i16::MAX),
         1 << 40
@@ -181,4 +184,108 @@ fn a_new_leader_begins_the_wait_again_and_the_same_leader_continues_it() {
         ["0-0*1", "1-1*3"]
     );
     assert_eq!(partition.next_deadline_ms(), Some(1050));
+}
+
+#[test]
+fn the_records_of_a_member_that_crashes_wait() {
+    let (mut partition, log) = (partition(BACKING_OFF), log(0, 1, 1));
+    acquire(&mut partition, &wish("a", 1), &log, 0);
+    let write = partition.abandon("a", 10).unwrap();
+    partition.written(write.id, true);
+    pass_time(&mut partition, 109);
+    assert_eq!(acquire(&mut partition, &wish("b", 1), &log, 109), NOTHING);
+
+    pass_time(&mut partition, 110);
+    assert_eq!(acquire(&mut partition, &wish("b", 1), &log, 110), ["0-0*2"]);
+}
+
+#[test]
+fn jitter_spreads_records_that_failed_together_and_lengthens_no_wait() {
+    let backoff = Backoff {
+        first_ms: 10_000,
+        max_ms: 10_000,
+        jitter_percent: 20,
+    };
+    let mut partition = partition(ShareRecordSettings {
+        backoff: Some(backoff),
+        ..SETTINGS
+    });
+    acquire(&mut partition, &wish("a", 100), &log(0, 100, 100), 0);
+    acknowledge(&mut partition, "a", &[acknowledgement(0, 99, &[RELEASE])]);
+
+    let waits: Vec<Wait> = partition.waits().collect();
+    let lengths = waits
+        .iter()
+        .map(|wait| wait.last_offset - wait.first_offset + 1);
+    assert_eq!(lengths.sum::<i64>(), 100);
+    assert!(
+        waits
+            .iter()
+            .all(|wait| (8_000..=10_000).contains(&wait.until_ms))
+    );
+    for quarter in [8_000..8_500, 8_500..9_000, 9_000..9_500, 9_500..10_001] {
+        let is_used = waits.iter().any(|wait| quarter.contains(&wait.until_ms));
+        assert!(is_used, "no wait ends in {quarter:?}");
+    }
+}
+
+#[test]
+fn a_wait_can_be_ended() {
+    let (mut partition, log) = (partition(BACKING_OFF), log(0, 3, 1));
+    acquire(&mut partition, &wish("a", 3), &log, 0);
+    acknowledge(&mut partition, "a", &[acknowledgement(0, 2, &[RELEASE])]);
+
+    assert_eq!(partition.end_waits(1, 1), 1);
+    assert_eq!(acquire(&mut partition, &wish("a", 3), &log, 0), ["1-1*2"]);
+    assert_eq!(partition.end_waits(0, i64::MAX), 2);
+    assert_eq!(partition.end_waits(7, i64::MAX), 0);
+}
+
+#[test]
+fn a_dead_letter_that_is_kept_holds_no_other_record_back() {
+    let mut partition = partition(ShareRecordSettings {
+        has_dead_letter_topic: true,
+        keeps_dead_letters: true,
+        ..SETTINGS
+    });
+    let log = log(0, 300, 1);
+    acquire(&mut partition, &wish("a", 1), &log, 0);
+    acknowledge(&mut partition, "a", &[acknowledgement(0, 0, &[REJECT])]);
+
+    for offset in 1..300 {
+        let acquired = acquire(&mut partition, &wish("a", 1), &log, 0);
+        assert_eq!(acquired, [format!("{offset}-{offset}*1")]);
+        acknowledge(
+            &mut partition,
+            "a",
+            &[acknowledgement(offset, offset, &[ACCEPT])],
+        );
+    }
+    assert_eq!(partition.dead_letters_due(), 1);
+}
+
+#[test]
+fn a_record_is_described_as_finished_only_once_that_is_stored() {
+    let (mut partition, log) = (partition(BACKING_OFF), log(0, 5, 1));
+    acquire(&mut partition, &wish("a", 5), &log, 0);
+    let types = [RELEASE, ACCEPT, REJECT];
+    acknowledge(&mut partition, "a", &[acknowledgement(0, 2, &types)]);
+    let pending = partition.acknowledge("a", &[acknowledgement(3, 3, &[ACCEPT])], 0);
+    assert!(pending.unwrap().is_some());
+
+    let described = partition.describe(30).into_iter().map(|range| {
+        let offsets = range.first_offset..=range.last_offset;
+        format!(
+            "{offsets:?} {:?}*{} {}",
+            range.state, range.delivery_count, range.wait_ms
+        )
+    });
+    assert_eq!(
+        described.collect::<Vec<_>>(),
+        [
+            "0..=0 Available*1 70",
+            "1..=2 Archived*0 0",
+            "3..=4 Acquired*1 0"
+        ]
+    );
 }

@@ -67,9 +67,11 @@ impl World {
             delivery_count_limit: 2 + chance.below(5) as i16,
             max_record_locks: 5 + chance.below(50) as i64,
             has_dead_letter_topic: chance.below(2) == 0,
+            keeps_dead_letters: seed.is_multiple_of(3),
             backoff: (seed.is_multiple_of(2)).then_some(Backoff {
                 first_ms: 300,
                 max_ms: 2000,
+                jitter_percent: if seed.is_multiple_of(4) { 50 } else { 0 },
             }),
             ..SETTINGS
         };
@@ -97,7 +99,10 @@ impl World {
             6 => self.pass_time(),
             7 => self.bury_one(),
             8 => {
-                let write = self.partition.release(member);
+                let write = match self.now_ms % 2 {
+                    0 => self.partition.release(member),
+                    _ => self.partition.abandon(member, self.now_ms),
+                };
                 self.held.remove(member);
                 self.on_their_way.extend(write);
             }
@@ -173,10 +178,10 @@ impl World {
         let is_stored = is_calm || self.chance.below(4) > 0;
         if is_stored {
             self.stored.store(&write);
-            // With back-off, accepted records are stored as archived.
+            // With back-off or kept dead letters, accepted records are stored as archived.
+            let is_merged = self.settings.backoff.is_some() || self.settings.keeps_dead_letters;
             let is_finished = |state: RecordState| {
-                state == RecordState::Acknowledged
-                    || (self.settings.backoff.is_some() && state.is_terminal())
+                state == RecordState::Acknowledged || (is_merged && state.is_terminal())
             };
             write
                 .batches

@@ -94,6 +94,7 @@ watched.remove("klamm_relay_failures_total")
 watched.remove("kafka_server_brokertopicmetrics_remotecopyerrors_total")
 # No scheduler or share group runs here. The tests of queues read their metrics.
 watched = [name for name in watched if not name.startswith(("klamm_schedule_", "klamm_share_"))]
+shown = [expression for expression in shown if "klamm_share_" not in expression]
 page = build_opener(ProxyHandler({})).open(f"http://{targets[0]}/metrics").read().decode()
 expect("the metric of certificates", f"# TYPE {CERTIFICATES} gauge\n" in page, True)
 for text in pushed + shown + watched:

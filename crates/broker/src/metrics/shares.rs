@@ -1,0 +1,149 @@
+//! Share groups as work queues: their depth, the age of their oldest record, and what becomes of their records.
+//!
+//! The share coordinator shows depth and age, so a group without members has them too. The partitions' leaders count
+//! the rest.
+
+use std::convert::Infallible;
+
+use super::exposition::{Kind, Page, shortened};
+use super::groups::OffsetSample;
+use crate::coordinators::Coordinators;
+use crate::limits::METRICS_GROUP_OFFSETS_MAX;
+use crate::metrics::Metrics;
+
+/// The share partitions whose state is kept here.
+#[derive(Default)]
+pub(super) struct ShareSamples {
+    /// At most [`METRICS_GROUP_OFFSETS_MAX`] of them.
+    shown: Vec<OffsetSample>,
+    omitted: usize,
+}
+
+impl ShareSamples {
+    pub(super) fn of(coordinators: &Coordinators) -> Self {
+        let image = coordinators.node().image().clone();
+        let mut samples = Self::default();
+        let Ok(_) = coordinators.share_states().read_all(|shard| {
+            for (key, progress) in shard.progress() {
+                let Some(topic) = image.topics.by_id(key.topic_id) else {
+                    continue;
+                };
+                if samples.shown.len() == METRICS_GROUP_OFFSETS_MAX {
+                    samples.omitted += 1;
+                    continue;
+                }
+
+                samples.shown.push(OffsetSample {
+                    group: key.group_id.clone(),
+                    topic: topic.name.clone(),
+                    partition: key.partition,
+                    committed: progress.first_unfinished_offset,
+                    finished_count: progress.finished_count,
+                    end_offset: None,
+                    lag_ms: None,
+                });
+            }
+            Ok::<_, Infallible>(())
+        });
+        samples
+    }
+
+    pub(super) fn offsets_mut(&mut self) -> &mut [OffsetSample] {
+        &mut self.shown
+    }
+
+    pub(super) fn omitted(&self) -> usize {
+        self.omitted
+    }
+
+    pub(super) fn unknown_lags(&self) -> usize {
+        let unknown = self.shown.iter().filter(|sample| sample.lag_ms.is_none());
+        unknown.count()
+    }
+
+    pub(super) fn write(&self, page: &mut Page, metrics: &Metrics) {
+        let help = "Records that a share group has not finished.";
+        self.write_partitions(page, "klamm_share_lag_records", help, OffsetSample::lag);
+        let help = "Age of the oldest record that a share group has not finished.";
+        self.write_partitions(page, "klamm_share_lag_seconds", help, |sample| {
+            Some(sample.lag_ms? as f64 / 1000.0)
+        });
+
+        write_backlogs(page, metrics);
+        write_counts(page, metrics);
+    }
+
+    fn write_partitions<T: std::fmt::Display>(
+        &self,
+        page: &mut Page,
+        name: &str,
+        help: &str,
+        value: fn(&OffsetSample) -> Option<T>,
+    ) {
+        let mut family = page.family(name, Kind::Gauge, help);
+        for sample in &self.shown {
+            if let Some(value) = value(sample) {
+                let labels = [
+                    ("group", shortened(&sample.group)),
+                    ("topic", &sample.topic),
+                    ("partition", &sample.partition.to_string()),
+                ];
+                family.sample(&labels, value);
+            }
+        }
+    }
+}
+
+fn write_backlogs(page: &mut Page, metrics: &Metrics) {
+    let backlogs = metrics.shared_partitions.backlogs();
+    let help = "Records of a share group that wait for their next delivery.";
+    let mut family = page.family("klamm_share_backing_off_records", Kind::Gauge, help);
+    for (group, backlog) in &backlogs {
+        if backlog.backing_off > 0 {
+            family.sample(&[("group", shortened(group))], backlog.backing_off);
+        }
+    }
+
+    let help =
+        "Records that a share group has given up and that are not in its dead-letter topic yet.";
+    let mut family = page.family("klamm_share_unwritten_dead_letters", Kind::Gauge, help);
+    for (group, backlog) in &backlogs {
+        if backlog.dead_letters_due > 0 {
+            family.sample(&[("group", shortened(group))], backlog.dead_letters_due);
+        }
+    }
+}
+
+/// Zeros are shown too, so that an alert sees the first increase.
+fn write_counts(page: &mut Page, metrics: &Metrics) {
+    let groups = metrics.shared_partitions.counts();
+    let help = "Records that the members of a share group have acknowledged.";
+    let mut family = page.family("klamm_share_acknowledgements_total", Kind::Counter, help);
+    for (group, counts) in &groups {
+        for (kind, count) in counts.acknowledgements() {
+            family.sample(&[("group", shortened(group)), ("type", kind)], count);
+        }
+    }
+
+    let help = "Records whose member has not acknowledged them in time.";
+    let mut family = page.family("klamm_share_expired_locks_total", Kind::Counter, help);
+    for (group, counts) in &groups {
+        family.sample(&[("group", shortened(group))], counts.expired_locks.get());
+    }
+
+    let help = "Dead letters of a share group.";
+    let mut family = page.family("klamm_share_dead_letters_total", Kind::Counter, help);
+    for (group, counts) in &groups {
+        let outcomes = [
+            ("written", &counts.letters_written),
+            ("without_value", &counts.letters_stripped),
+            ("dropped", &counts.letters_dropped),
+        ];
+        for (outcome, count) in outcomes {
+            family.sample(
+                &[("group", shortened(group)), ("outcome", outcome)],
+                count.get(),
+            );
+        }
+    }
+}
