@@ -39,6 +39,7 @@ mod reader;
 mod report;
 mod requests;
 mod settings;
+mod shares;
 mod site;
 mod spread;
 mod status;
@@ -49,6 +50,7 @@ mod topics;
 mod verify;
 mod window;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
@@ -56,6 +58,7 @@ use std::time::SystemTime;
 use futures_util::future::LocalBoxFuture;
 pub use klamm_metadata::mirror_state::MirrorRole;
 use klamm_net::{Network, TcpNetwork};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
 pub use self::bandwidth::Bandwidth;
@@ -118,6 +121,8 @@ pub struct Mirror {
     /// Notified when a leader or a role seems to have changed.
     stale: Notify,
     witnesses: Witnesses,
+    /// The source's share groups that the flow copies, as of the last listing.
+    share_groups: Mutex<BTreeSet<String>>,
     /// One permit for each fetch that lanes may add for a backlog.
     spread_budget: Semaphore,
     environment: Environment,
@@ -133,6 +138,7 @@ impl Mirror {
             meter: OnceLock::new(),
             stale: Notify::new(),
             witnesses: Witnesses::default(),
+            share_groups: Mutex::default(),
             spread_budget: Semaphore::new(SPREAD_BUDGET_FETCHES),
             environment: environment.clone(),
             flow,
@@ -169,6 +175,7 @@ impl Mirror {
                 biased;
                 never = self.follow_topics(Removals::Followed) => never,
                 never = self.follow_offsets() => never,
+                never = self.follow_share_groups() => never,
                 never = self.follow_configs() => never,
                 never = self.follow_acls() => never,
                 never = self.record_progress() => never,

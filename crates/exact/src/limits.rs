@@ -41,6 +41,8 @@ pub(super) const MARKERS_MAX: usize = 10_000;
 pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Characters of a problem in that record; `offset.metadata.max.bytes` is 4096 by default.
 pub(super) const PROBLEM_CHARS_MAX: usize = 600;
+/// The shortest pause between two copies of the share groups' states, each of which takes several requests.
+pub(super) const SHARES_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Unchanged offsets are checked again after this time, because the target may have expired them.
 pub(super) const OFFSETS_RECHECK: Duration = Duration::from_secs(60);
 

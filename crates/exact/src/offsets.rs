@@ -63,7 +63,7 @@ impl Mirror {
         }
     }
 
-    fn ends(&self) -> Ends {
+    pub(super) fn ends(&self) -> Ends {
         let all = self.progress.all().into_iter();
         all.filter_map(|(route, standing)| {
             Some((route.name().clone(), (route.copy, standing.end_offset?)))
@@ -88,17 +88,21 @@ impl Mirror {
 
         // A group is forgotten only if every broker has answered without it.
         let is_complete = lists.iter().all(Result::is_ok);
+        let mut share_groups = self.share_groups.lock();
         if is_complete {
+            share_groups.clear();
             for group in groups.values_mut() {
                 group.source_coordinator = None;
             }
         }
-        for group in lists.iter().flatten().flatten() {
-            if !group.is_share_group && self.flow.groups.allows(&group.name) {
-                groups
-                    .entry(group.name.clone())
-                    .or_default()
-                    .source_coordinator = Some(group.coordinator);
+
+        let listed = lists.iter().flatten().flatten();
+        for group in listed.filter(|group| self.flow.groups.allows(&group.name)) {
+            if group.is_share_group {
+                share_groups.insert(group.name.clone());
+            } else {
+                let followed = groups.entry(group.name.clone()).or_default();
+                followed.source_coordinator = Some(group.coordinator);
             }
         }
         groups.retain(|_, group| !is_complete || group.source_coordinator.is_some());
@@ -196,6 +200,7 @@ impl Mirror {
         ends: &Ends,
     ) -> Result<(), Error> {
         let mut groups = self.source.groups(source_brokers, false).await?;
+        let shares = self.copy_share_groups(&groups, ends).await;
         groups.retain(|group| {
             self.flow.groups.allows(&group.name)
                 && group
@@ -219,7 +224,7 @@ impl Mirror {
                 .and(stable.map(drop))
         });
         let outcomes: Vec<_> = copying.buffer_unordered(CONCURRENCY_MAX).collect().await;
-        outcomes.into_iter().collect()
+        outcomes.into_iter().chain([shares]).collect()
     }
 
     /// Sets the target's offsets that lie beyond these ends back to them. They would skip the records to come.
@@ -229,6 +234,11 @@ impl Mirror {
         ends: &Ends,
     ) -> Result<(), Error> {
         for group in self.target.groups(target_brokers, false).await? {
+            if group.is_share_group {
+                self.pull_back_share_group(&group.name, ends).await?;
+                continue;
+            }
+
             let beyond = group.offsets.iter().filter_map(|(partition, stored)| {
                 let (view, end) = ends
                     .get(partition)

@@ -458,20 +458,17 @@ impl Mirror {
         };
 
         let sources = self.source.groups(&surveys.source.brokers, false).await?;
-        let copies = self
-            .target
-            .groups(&surveys.target.brokers, false)
-            .await?
-            .into_iter()
-            .filter(reads_copies);
+        let on_target = self.target.groups(&surveys.target.brokers, false).await?;
+        let active = on_target.iter().filter(|group| group.has_members);
+        let active: Vec<_> = active.map(|group| group.name.clone()).collect();
+        let copies = on_target.into_iter().filter(reads_copies);
         let mut copies: BTreeMap<_, _> = copies.map(|group| (group.name.clone(), group)).collect();
 
         for source in sources
             .into_iter()
             .filter(|group| group.is_share_group || reads_copies(group))
         {
-            let share = || source.is_share_group.then(|| "is a share group".to_owned());
-            if let Some(reason) = self.flow.groups.refusal(&source.name).or_else(share) {
+            if let Some(reason) = self.flow.groups.refusal(&source.name) {
                 report.status.skipped.push(Skipped {
                     kind: "group",
                     name: source.name,
@@ -480,13 +477,21 @@ impl Mirror {
                 continue;
             }
 
+            let status = if source.is_share_group {
+                let end_of = |name: &TopicPartition| known(&readings.copy_ends, name);
+                let gaps = self.share_gaps(&source.name, &end_of).await?;
+                if gaps.is_empty() {
+                    continue;
+                }
+                super::shares::status(&source, &gaps, active.contains(&source.name))
+            } else {
+                readings.group_status(&source, copies.remove(&source.name).as_ref())
+            };
+
             if source.has_members {
                 report.active_groups.push(source.name.clone());
             }
-            report
-                .status
-                .groups
-                .push(readings.group_status(&source, copies.remove(&source.name).as_ref()));
+            report.status.groups.push(status);
         }
 
         if report.source_error.is_some() {

@@ -342,6 +342,12 @@ impl Mirror {
         comparison.own_groups = own.map(|(name, _)| name.clone()).collect();
 
         for mut group in groups {
+            if group.is_share_group && self.flow.groups.allows(&group.name) {
+                self.compare_share_group(&group.name, ends, comparison)
+                    .await?;
+                continue;
+            }
+
             group.offsets.retain(|name, _| ends.contains_key(name));
             if group.offsets.is_empty() || !self.flow.groups.allows(&group.name) {
                 continue;
@@ -369,6 +375,33 @@ impl Mirror {
             }
         }
         comparison.advanced_groups.dedup();
+        Ok(())
+    }
+
+    async fn compare_share_group(
+        &self,
+        group: &str,
+        ends: &BTreeMap<TopicPartition, i64>,
+        comparison: &mut Comparison,
+    ) -> Result<(), Error> {
+        let gaps = self
+            .share_gaps(group, &|name| ends.get(name).copied())
+            .await?;
+        comparison.groups += u64::from(!gaps.is_empty());
+        for (name, gap) in gaps {
+            if !gap.is_copied {
+                let difference =
+                    format!("share group {group} has no state of {name} in the target");
+                comparison.differences.push(difference);
+            } else if gap.is_ahead && gap.missing == 0 {
+                comparison.advanced_groups.push(group.to_owned());
+            } else if gap.missing > 0 {
+                comparison.differences.push(format!(
+                    "share group {group} has finished {} records of {name} that the target would deliver again",
+                    gap.missing
+                ));
+            }
+        }
         Ok(())
     }
 }

@@ -38,6 +38,7 @@ pub mod restart;
 pub mod retention;
 pub mod rolling;
 pub mod schedules;
+pub mod shares;
 pub mod shown;
 pub mod tables;
 pub mod time;

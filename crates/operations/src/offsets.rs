@@ -6,10 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_client::{Admin, GroupOffset, IsolationLevel, OffsetSpec, Outcomes, TopicPartition};
 
 use crate::error::all;
+use crate::shares::{self, PROTOCOL_TYPE as SHARE};
 use crate::{Error, Operation};
-
-/// The kind and the protocol type of share groups.
-const SHARE: &str = "share";
 
 /// An offset for each partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
@@ -99,11 +97,17 @@ impl<'a> GroupOffsets<'a> {
         Box::pin(async move {
             let mut progress = BTreeMap::new();
             if self.is_share {
-                for (partition, share) in self.admin.list_share_group_offsets(self.group).await? {
+                let summaries = self.admin.list_share_group_offsets(self.group).await?;
+                // A stored start offset often names a finished record, whose age would pass for the group's lag.
+                let states = shares::read(self.admin, self.group)
+                    .await
+                    .unwrap_or_default();
+                for (partition, share) in summaries {
+                    let first_unfinished = states.get(&partition).map(|state| state.start_offset);
                     progress.insert(
                         partition,
                         Progress {
-                            offset: share.start_offset,
+                            offset: share.start_offset.max(first_unfinished),
                             share_lag: share.lag,
                         },
                     );

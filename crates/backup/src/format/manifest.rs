@@ -166,6 +166,32 @@ pub(crate) struct Group {
     pub(crate) is_share_group: bool,
     /// The offset and its metadata, by topic and partition.
     pub(crate) offsets: BTreeMap<String, BTreeMap<i32, (i64, String)>>,
+    /// A share group's records behind those offsets that were delivered, by topic and partition.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) ranges: BTreeMap<String, BTreeMap<i32, Vec<ShareRange>>>,
+    /// Its finished records that the cluster has counted and not named, by topic. `None` in a manifest that was
+    /// written before there were ranges.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unnamed_finished: Option<BTreeMap<String, i64>>,
+}
+
+/// Consecutive records of a share group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ShareRange {
+    pub(crate) first: i64,
+    pub(crate) last: i64,
+    pub(crate) state: ShareState,
+    pub(crate) deliveries: i16,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ShareState {
+    Finished,
+    /// Given up, and not in the dead-letter topic yet.
+    Unwritten,
+    /// To be delivered again.
+    Ready,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,6 +14,7 @@
 
 mod catalog;
 mod manifest;
+mod shares;
 
 use std::io::{Read, Write};
 

@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use futures_util::TryStreamExt;
 use klamm_client::TopicPartition;
 use klamm_operations::offsets::GroupOffsets;
+use klamm_operations::shares::{self, PartitionState};
 use klamm_records::{AnyBatch, BatchHeader, any_batches};
 use serde::Serialize;
 
 use super::{Restore, source};
+use crate::format::Group;
 use crate::{Error, Work, cluster};
 
 /// The result of a comparison.
@@ -93,12 +95,13 @@ impl Restore {
     ) -> Result<Vec<String>, Error> {
         let mut differences = Vec::new();
         for (name, group) in &self.groups {
-            let kind = if group.is_share_group {
-                "share"
-            } else {
-                "consumer"
-            };
-            let stored = GroupOffsets::new(&self.admin, name, kind).list().await?;
+            if group.is_share_group {
+                differences.extend(self.compare_share_group(name, group, ends).await?);
+                continue;
+            }
+            let stored = GroupOffsets::new(&self.admin, name, "consumer")
+                .list()
+                .await?;
 
             for (topic, offsets) in &group.offsets {
                 for (index, (offset, _)) in offsets {
@@ -112,6 +115,27 @@ impl Restore {
                         ));
                     }
                 }
+            }
+        }
+        Ok(differences)
+    }
+
+    async fn compare_share_group(
+        &self,
+        name: &str,
+        group: &Group,
+        ends: &BTreeMap<TopicPartition, i64>,
+    ) -> Result<Vec<String>, Error> {
+        let stored = shares::read(&self.admin, name).await?;
+        let mut differences = Vec::new();
+        for (partition, wanted) in group.share_states(ends) {
+            match stored.get(&partition).map(PartitionState::carried) {
+                Some(found) if found == wanted => {}
+                Some(found) => differences.push(format!(
+                    "share group {name} has another state in {partition}, and would get {} finished records again",
+                    wanted.count_repeated_by(&found)
+                )),
+                None => differences.push(format!("share group {name} has no state in {partition}")),
             }
         }
         Ok(differences)

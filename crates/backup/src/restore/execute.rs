@@ -15,6 +15,7 @@ use klamm_client::{
 use klamm_exact::{PINNED, resets};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
 use klamm_operations::definitions::Cluster;
+use klamm_operations::shares::{self, Destination};
 use klamm_protocol::messages::describe_producers_response::ProducerState;
 use klamm_records::MirrorAction;
 use tokio::time::Instant;
@@ -209,6 +210,16 @@ impl Restore {
     /// An offset beyond the end would skip new records, so it is committed as the end.
     async fn commit_offsets(&self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
         for (name, group) in &self.groups {
+            if group.is_share_group {
+                let states = group.share_states(ends).into_iter();
+                let states: Vec<_> = states
+                    .map(|(partition, state)| Destination::new(partition, state))
+                    .collect();
+                let write = async || Ok(shares::write(&self.admin, name, &states).await?);
+                retry(RESTORE_PATIENCE, write).await?;
+                continue;
+            }
+
             let offsets = group.offsets.iter().flat_map(|(topic, offsets)| {
                 offsets
                     .iter()
@@ -226,17 +237,8 @@ impl Restore {
             });
 
             let offsets: BTreeMap<_, _> = offsets.collect();
-            let starts = offsets
-                .iter()
-                .map(|(partition, committed)| (partition.clone(), committed.offset))
-                .collect();
-
             let commit = async || {
-                let outcomes = if group.is_share_group {
-                    self.admin.alter_share_group_offsets(name, &starts).await?
-                } else {
-                    self.admin.alter_group_offsets(name, &offsets).await?
-                };
+                let outcomes = self.admin.alter_group_offsets(name, &offsets).await?;
                 let what = format!("the offsets of group {name}, which must have no members, for");
                 Ok(all(&what, outcomes)?)
             };

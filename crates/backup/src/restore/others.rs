@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_client::unstable::offers;
 use klamm_operations::definitions::{self, Change, Cluster, Definitions};
+use klamm_protocol::ApiKey;
 
 use super::{Restore, RestoreOptions, Step, rights};
 use crate::format::Manifest;
@@ -30,6 +32,8 @@ impl Restore {
             .map(|group| group.id)
             .collect();
 
+        let takes_ranges = offers(&self.admin.connection(None).await?, ApiKey::AlterShareState);
+
         for (name, mut group) in std::mem::take(&mut manifest.groups)
             .into_iter()
             .filter(|_| !options.skips_groups)
@@ -38,11 +42,7 @@ impl Restore {
                 .offsets
                 .keys()
                 .any(|topic| names.get(topic) == Some(topic));
-            group.offsets = group
-                .offsets
-                .into_iter()
-                .filter_map(|(topic, offsets)| Some((names.get(&topic)?.clone(), offsets)))
-                .collect();
+            group.rename_topics(|topic| names.get(topic).cloned());
 
             match (group.offsets.is_empty(), active.contains(&name)) {
                 (true, _) => {}
@@ -54,6 +54,9 @@ impl Restore {
                     .warnings
                     .push(format!("group {name} has members, and gets no offsets")),
                 _ => {
+                    self.plan
+                        .warnings
+                        .extend(group.repeats(&name, takes_ranges));
                     self.groups.insert(name, group);
                 }
             }

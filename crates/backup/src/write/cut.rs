@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use klamm_client::unstable::hold_commits;
-use klamm_client::{Admin, AdminError, ErrorCode, GroupListing, TopicPartition, TransactionFilter};
+use klamm_client::{Admin, AdminError, ErrorCode, GroupListing, TransactionFilter};
+use klamm_operations::shares;
 use klamm_protocol::messages::DescribeTransactionsRequest;
 use tokio::time::{Instant, timeout};
 
@@ -263,7 +264,7 @@ async fn read_groups(
             Ok(group) => {
                 groups.insert(name.clone(), group);
             }
-            Err(AdminError::Refused { refusal, .. })
+            Err(klamm_operations::Error::Admin(AdminError::Refused { refusal, .. }))
                 if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND => {}
             Err(error) => {
                 groups.extend(earlier.remove_entry(name));
@@ -276,35 +277,23 @@ async fn read_groups(
     cluster::abridged(problems)
 }
 
-async fn read_group(admin: &Admin, listed: &GroupListing) -> Result<Group, AdminError> {
-    let mut group = Group {
-        is_share_group: listed.protocol_type == "share",
-        ..Group::default()
-    };
-    let offsets: Vec<(TopicPartition, (i64, String))> = if group.is_share_group {
-        let offsets = admin
-            .list_share_group_offsets(&listed.id)
-            .await?
-            .into_iter();
-        offsets
-            .filter_map(|(name, share)| Some((name, (share.start_offset?, String::new()))))
-            .collect()
-    } else {
-        let offsets = admin
-            .list_group_offsets(&listed.id, None)
-            .await?
-            .into_iter();
-        offsets
-            .map(|(name, committed)| (name, (committed.offset, committed.metadata)))
-            .collect()
-    };
+async fn read_group(
+    admin: &Admin,
+    listed: &GroupListing,
+) -> Result<Group, klamm_operations::Error> {
+    if listed.protocol_type == shares::PROTOCOL_TYPE {
+        return Ok(Group::of_share_group(
+            &shares::read(admin, &listed.id).await?,
+        ));
+    }
 
-    for (name, offset) in offsets.into_iter().filter(|(_, (offset, _))| *offset >= 0) {
-        group
-            .offsets
-            .entry(name.topic.to_string())
-            .or_default()
-            .insert(name.partition, offset);
+    let mut group = Group::default();
+    let committed = admin.list_group_offsets(&listed.id, None).await?;
+    for (name, committed) in committed {
+        if committed.offset >= 0 {
+            let offsets = group.offsets.entry(name.topic.to_string()).or_default();
+            offsets.insert(name.partition, (committed.offset, committed.metadata));
+        }
     }
     Ok(group)
 }

@@ -148,7 +148,7 @@ impl Manifest {
 
         if !is_made_again {
             for group in self.groups.values_mut() {
-                group.offsets.remove(name);
+                group.remove_topic(name);
             }
         }
 

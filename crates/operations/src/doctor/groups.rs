@@ -8,11 +8,12 @@ use klamm_client::{GroupDescription, OffsetSpec, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 use super::Severity::{Notice, Warning};
-use super::{Finding, Patient, Report, end_of_options, names, topic_option, word};
+use super::{Finding, Patient, Report, end_of_options, names, shares, topic_option, word};
 use crate::Error;
 use crate::lag::{GroupLag, Position};
 use crate::nodes::{self, Event};
 use crate::offsets::{self, Offsets};
+use crate::shares::PROTOCOL_TYPE as SHARE;
 use crate::time::shown_duration;
 
 /// The time over which the nodes' events count.
@@ -30,7 +31,6 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let mut listed = admin.list_groups(&[], &[]).await?;
     listed.retain(|group| !group.id.starts_with("__"));
     let mut lags = GroupLag::of(admin, listed).await?;
-    GroupLag::measure_times(admin, &mut lags, patient.now_ms).await?;
 
     let lagging = lags
         .iter()
@@ -44,11 +44,17 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     .await?;
 
     for lag in &lags {
+        report.findings.extend(judge_loss(lag, &starts));
+        report.findings.extend(judge_lead(lag));
+    }
+
+    // This comes after the search for lost records, since it moves share groups on to the records that are ready.
+    shares::examine(patient, &mut lags, &mut report).await;
+    GroupLag::measure_times(admin, &mut lags, patient.now_ms).await?;
+    for lag in &lags {
         report
             .findings
             .extend(judge_lag(lag, patient.options.lag_ms_max));
-        report.findings.extend(judge_loss(lag, &starts));
-        report.findings.extend(judge_lead(lag));
     }
 
     let unknown: Vec<_> = lags
@@ -137,7 +143,12 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
         .filter(|position| position.behind_ms > Some(lag_ms_max))
         .count();
     let finding = Finding::new(Warning, "group-behind", what);
-    Some(if late * 2 < lag.positions.len() {
+    Some(if lag.group.protocol_type == SHARE {
+        finding
+            .because("Its members finish records more slowly than they arrive.")
+            .run(describe)
+            .step("add members, of which any number can share a partition, or make them faster")
+    } else if late * 2 < lag.positions.len() {
         finding
             .because(
                 "Most of its partitions keep up, so a member is stuck, or a key has most of the records.",

@@ -9,11 +9,13 @@ mod copies;
 mod disks;
 mod groups;
 mod growth;
+mod internal_topics;
 mod operations;
 mod partitions;
 mod relay;
 mod schedules;
 mod settings;
+mod shares;
 mod skew;
 #[cfg(test)]
 mod tests;
@@ -75,7 +77,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks are listed here.
-const LATER_CHECKS: [&str; 26] = [
+const LATER_CHECKS: [&str; 30] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -102,6 +104,10 @@ const LATER_CHECKS: [&str; 26] = [
     "scrub-overdue",
     "coordinator-unloadable",
     "trash-stays",
+    "dead-letters-unwritten",
+    "dead-letter-topic",
+    "share-group-paused",
+    "share-group-uncommitted",
 ];
 
 /// Returns the name of every check.

@@ -7,8 +7,10 @@ use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
-use super::Severity::{Critical, Notice, Warning};
-use super::{Finding, Patient, Report, have, names, operations, serving, topic_option};
+use super::Severity::{Notice, Warning};
+use super::{
+    Finding, Patient, Report, have, internal_topics, names, operations, serving, topic_option,
+};
 use crate::Error;
 use crate::definitions::Settings;
 use crate::error::all;
@@ -91,6 +93,9 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             });
             let brokers = brokers.collect();
             report.findings.extend(judge_brokers(picture, &brokers));
+            report
+                .findings
+                .extend(internal_topics::examine(patient, &brokers).await);
             report
                 .findings
                 .extend(operations::judge_drains(picture, &brokers));
@@ -254,32 +259,6 @@ pub(super) fn judge_brokers(
             .because("While a voter is down, no leader is elected.")
             .step("start another controller, and give it a vote:")
             .run("klamm quorum add-voter --config server.properties"),
-        );
-    }
-
-    let factor = "offsets.topic.replication.factor";
-    let wanted = settings
-        .values()
-        .filter_map(|of_broker| of_broker.get(factor)?.parse::<usize>().ok())
-        .max();
-    if let Some(wanted) = wanted.filter(|replicas| {
-        *replicas > brokers
-            && !picture
-                .topics
-                .iter()
-                .any(|topic| &*topic.name == "__consumer_offsets")
-    }) {
-        findings.push(
-            Finding::new(
-                Critical,
-                "too-few-brokers",
-                format!("{factor} is {wanted}, and the cluster has fewer brokers"),
-            )
-            .because("The topic __consumer_offsets cannot be created, so no group works.")
-            .step("start the other brokers, or restart each node with a lower number:")
-            .run(format!(
-                "klamm start --config server.properties --set {factor}={brokers}"
-            )),
         );
     }
 

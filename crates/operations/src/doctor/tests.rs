@@ -380,7 +380,6 @@ fn unsafe_brokers_are_found() {
             &["open-listener"],
         ),
         ("log.dirs=/a,/tmp/k", &["data-in-tmp"]),
-        ("offsets.topic.replication.factor=4", &["too-few-brokers"]),
     ];
     for (text, expected) in table {
         assert_eq!(
@@ -391,6 +390,43 @@ fn unsafe_brokers_are_found() {
             expected,
             "{text}"
         );
+    }
+}
+
+#[test]
+fn each_internal_topic_that_cannot_be_created_is_named_as_urgently_as_it_is_needed() {
+    use Severity::{Critical, Notice};
+    let tier = "rlmm.config.remote.log.metadata.topic.replication.factor=4";
+    let table: [(&str, bool, &[Severity]); 7] = [
+        ("offsets.topic.replication.factor=4", false, &[Critical]),
+        ("offsets.topic.replication.factor=3", false, &[]),
+        (
+            "share.coordinator.state.topic.replication.factor=4",
+            true,
+            &[Critical],
+        ),
+        (
+            "share.coordinator.state.topic.replication.factor=4",
+            false,
+            &[Notice],
+        ),
+        (
+            "transaction.state.log.replication.factor=4",
+            false,
+            &[Notice],
+        ),
+        (tier, false, &[]),
+        (
+            &format!("{tier} remote.log.storage.system.enable=true"),
+            false,
+            &[Critical],
+        ),
+    ];
+    for (text, has_share_groups, expected) in table {
+        let brokers = settings(&[("1", text)]);
+        let findings = internal_topics::judge(&cluster(&[], &[]), &brokers, has_share_groups);
+        let severities: Vec<_> = findings.iter().map(|finding| finding.severity).collect();
+        assert_eq!(severities, expected, "{text}");
     }
 }
 

@@ -316,15 +316,20 @@ impl Inventory {
                 .collect()
         };
 
-        let why = "A mirror does not copy which records a share group has finished.";
+        let repeats = self.unnamed_finished.iter();
+        let repeats: Vec<_> = repeats
+            .map(|(group, count)| format!("{group} ({count})"))
+            .collect();
+        let why = "This cluster tells only the first unfinished record of each partition, so the move carries that \
+                   offset.";
         add(
             Warning,
             "share-groups",
-            groups("share"),
+            repeats.iter().map(String::as_str).collect(),
             "share group",
-            "to start from scratch",
+            "finished records that may be delivered again",
             why,
-            "let each finish its records before the switch",
+            "stop the producers, and let each group finish all its records before the switch",
         );
 
         let why = "Klamm's worker runs no connectors in Java. Kafka's worker runs against Klamm's brokers.";

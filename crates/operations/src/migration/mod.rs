@@ -22,7 +22,7 @@ use klamm_protocol::messages::{ApiVersionsRequest, DescribeConfigsRequest};
 
 use crate::definitions::{Cluster, Definitions, Settings};
 use crate::error::all;
-use crate::{Error, Operation};
+use crate::{Error, Operation, shares};
 
 /// The topic in which a schema registry keeps its schemas.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
@@ -88,6 +88,8 @@ pub struct Inventory {
     usable_bytes: Option<u64>,
     tokens: usize,
     transactional_ids: usize,
+    /// The share groups with finished records that the cluster counts and does not name, with that count.
+    unnamed_finished: BTreeMap<String, i64>,
 }
 
 impl Inventory {
@@ -119,6 +121,7 @@ impl Inventory {
                 ..Self::default()
             };
             inventory.groups.retain(|group| !group.id.starts_with("__"));
+            inventory.count_unnamed_finished(admin).await;
             inventory
                 .read_software(admin, ids.first().copied().unwrap_or(0))
                 .await?;
@@ -159,6 +162,32 @@ impl Inventory {
             }
             Ok(inventory)
         })
+    }
+
+    async fn count_unnamed_finished(&mut self, admin: &Admin) {
+        for group in &self.groups {
+            if group.protocol_type != shares::PROTOCOL_TYPE {
+                continue;
+            }
+            match shares::read(admin, &group.id).await {
+                Ok(states) => {
+                    let count = states
+                        .values()
+                        .map(|state| state.unnamed_finished_count)
+                        .sum();
+                    if count > 0 {
+                        self.unnamed_finished.insert(group.id.clone(), count);
+                    }
+                }
+                Err(error) => {
+                    let unread = format!(
+                        "the state of share group {} cannot be read: {error}",
+                        group.id
+                    );
+                    self.definitions.unread.push(unread);
+                }
+            }
+        }
     }
 
     /// A list of topics leaves the denied ones out without an error, and the log directories name all. Asking

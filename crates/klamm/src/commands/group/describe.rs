@@ -3,10 +3,11 @@
 use clap::Args;
 use klamm_client::{Admin, GroupDescription, GroupMember};
 use klamm_operations::lag::{self, Position};
+use klamm_operations::shares::{self, States};
 use klamm_operations::time::now_ms;
 use serde_json::{Value, json};
 
-use super::{seconds, shown_age};
+use super::{seconds, share_records, shown_age};
 use crate::connection::Connection;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
@@ -24,7 +25,8 @@ Examples:
   klamm group describe --json
 
 BEHIND is the age of the oldest record that the group has yet to read. It needs
-the right to read the topic.";
+the right to read the topic. For a share group, a further table shows the
+records that run, wait for a retry, or wait for their dead letter.";
 
 /// Show a group's offsets and lag, or its members
 #[derive(Args, Debug)]
@@ -50,6 +52,8 @@ pub(crate) struct Describe {
 struct Described {
     group: GroupDescription,
     offsets: Vec<Position>,
+    /// A share group's partitions whose leaders name its records.
+    shares: States,
 }
 
 impl Describe {
@@ -106,7 +110,11 @@ impl Describe {
         } else {
             offsets_table(described)
         };
-        output.line(table.render())
+        output.line(table.render())?;
+        if self.members {
+            return Ok(());
+        }
+        share_records::print(output, &described.shares)
     }
 }
 
@@ -116,7 +124,17 @@ async fn describe(admin: &Admin, name: &str, with_times: bool) -> Result<Describ
     if with_times {
         lag::with_times(admin, &mut offsets, now_ms()).await?;
     }
-    Ok(Described { group, offsets })
+
+    let mut shares = States::new();
+    if with_times && group.protocol_type == shares::PROTOCOL_TYPE {
+        shares = shares::read(admin, name).await?;
+        shares.retain(|_, state| state.is_detailed);
+    }
+    Ok(Described {
+        group,
+        offsets,
+        shares,
+    })
 }
 
 fn offsets_table(described: &Described) -> Table {
@@ -223,7 +241,7 @@ fn as_json(described: &Described) -> Value {
         })
     };
 
-    json!({
+    let mut value = json!({
         "group": group.id,
         "state": group.state,
         "protocol": group.protocol_type,
@@ -234,5 +252,9 @@ fn as_json(described: &Described) -> Value {
         "lag_by_topic": lag::by_topic(&described.offsets),
         "offsets": described.offsets.iter().map(offset).collect::<Value>(),
         "members": group.members.iter().map(member).collect::<Value>(),
-    })
+    });
+    if !described.shares.is_empty() {
+        value["records"] = share_records::as_json(&described.shares);
+    }
+    value
 }

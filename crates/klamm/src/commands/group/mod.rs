@@ -6,6 +6,7 @@ mod describe;
 mod list;
 mod offsets_file;
 mod reset_offsets;
+pub(super) mod share_records;
 
 use clap::Subcommand;
 use klamm_operations::time::shown_duration;
