@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use klamm_client::partition_for_key;
+use klamm_harness::waiting::PATIENCE;
 use klamm_random::Random;
 use klamm_streams::{
     Buffer, Consumed, EmitStrategy, JoinWindows, KStream, KTable, Materialized, SessionWindows,
@@ -363,7 +364,12 @@ impl Case {
         }
 
         let expected = self.expected();
-        let mut found = site.results(expected.len()).await?;
+        let mut found = site.results_up_to(expected.len(), PATIENCE).await?;
+        let stalls = Vec::from_iter(
+            instances
+                .iter()
+                .flat_map(|instance| instance.streams.stalls()),
+        );
         for instance in instances {
             instance.streams.close().await?;
         }
@@ -373,17 +379,17 @@ impl Case {
             expected
                 .iter()
                 .filter(|result| !found.contains(result))
-                .take(5),
+                .take(12),
         );
         let wrong = Vec::from_iter(
             found
                 .iter()
                 .filter(|result| !expected.contains(result))
-                .take(5),
+                .take(12),
         );
         if found != expected {
             return Err(format!(
-                "{} of {}; missing {missing:?}; wrong {wrong:?}",
+                "{} of {}; missing {missing:?}; wrong {wrong:?}; {stalls:?}",
                 found.len(),
                 expected.len()
             )

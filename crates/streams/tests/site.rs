@@ -4,7 +4,7 @@
 //! are therefore unique to each test and run.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use klamm_client::{
     Consumer, ConsumerConfig, GroupOffset, IsolationLevel, NewTopic, Producer, ProducerConfig,
@@ -140,11 +140,23 @@ impl Site {
 
     /// Waits for the next committed records of `out`, and returns their values in sorted order.
     pub(crate) async fn results(&self, count: usize) -> Outcome<Vec<String>> {
+        let values = self.results_up_to(count, PATIENCE).await?;
+        if values.len() < count {
+            return Err(format!("only {} of {count} results have come", values.len()).into());
+        }
+        Ok(values)
+    }
+
+    /// Like [`Self::results`], but returns fewer if none comes for so long.
+    pub(crate) async fn results_up_to(
+        &self,
+        count: usize,
+        patience: Duration,
+    ) -> Outcome<Vec<String>> {
         let mut values = Vec::new();
-        while values.len() < count {
-            let Ok(record) = timeout(PATIENCE, self.out.recv()).await else {
-                return Err(format!("only {} of {count} results have come", values.len()).into());
-            };
+        while values.len() < count
+            && let Ok(record) = timeout(patience, self.out.recv()).await
+        {
             values.push(String::from_utf8(
                 record?.value().unwrap_or_default().to_vec(),
             )?);

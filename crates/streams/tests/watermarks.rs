@@ -191,6 +191,30 @@ async fn an_idle_task_closes_its_own_windows_before_those_downstream_close() -> 
     Ok(streams.close().await?)
 }
 
+#[tokio::test]
+async fn a_restore_keeps_the_windows_that_a_watermark_has_closed_until_they_are_sent() -> Outcome {
+    let site = Site::with(&[("clicks", 1)]).await?;
+    for minute in [0, 30] {
+        click(&site, 0, "home", minute).await?;
+    }
+    site.flush().await?;
+
+    // The operator looks for closed windows only when its task starts.
+    let rarely = (
+        "__emit.interval.ms.kstreams.windowed.aggregation__",
+        "3600000",
+    );
+    let first = site.start(counting(&site), &[rarely]).await?;
+    let last_ms = (site.start_ms + 30 * MINUTE_MS) as f64;
+    becomes(2.0 * last_ms, async || metric(&first, "watermark-ms")).await;
+    first.close().await?;
+    assert_eq!(site.further_results().await?, [""; 0]);
+
+    let second = Streams::start(counting(&site), site.config("b", &[])?).await?;
+    assert_eq!(site.results(1).await?, ["home 0 1"]);
+    Ok(second.close().await?)
+}
+
 /// Gives each record the minute that its key names.
 struct Backdate(i64);
 

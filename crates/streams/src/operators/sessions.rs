@@ -13,7 +13,7 @@ use crate::operators::Switch;
 use crate::record::Headers;
 use crate::serde::{SharedSerde, to_bytes};
 use crate::task::state::session::{self, Found};
-use crate::task::state::{FlushListener, StoreSlot, serdes};
+use crate::task::state::{FlushListener, Scratch, StoreSlot, serdes};
 use crate::task::{Context, Flow, NO_TIME, Node};
 use crate::windows::{EmitStrategy, SessionWindows, Window, Windowed};
 
@@ -24,6 +24,7 @@ struct Rows<K, A> {
     value: SharedSerde<A>,
     emit: EmitStrategy,
     sends_old: bool,
+    scratch: Scratch,
 }
 
 impl<K: 'static, A: 'static> Rows<K, A> {
@@ -41,6 +42,7 @@ impl<K: 'static, A: 'static> Rows<K, A> {
             value,
             emit,
             sends_old,
+            scratch: Scratch::default(),
         })
     }
 
@@ -56,7 +58,7 @@ impl<K: 'static, A: 'static> Rows<K, A> {
         value: Option<&A>,
     ) -> ProcessResult {
         let row = value
-            .map(|value| to_bytes(&*self.value, value))
+            .map(|value| self.scratch.serialize(&*self.value, value))
             .transpose()?;
         self.slot
             .write(context, &session::row_key(key, window), row.as_deref())
@@ -169,7 +171,7 @@ where
     ) -> ProcessResult {
         let time = flow.timestamp;
         let gap = self.windows.gap_ms;
-        let key_bytes = to_bytes(&*rows.key, key)?;
+        let key_bytes = rows.scratch.serialize(&*rows.key, key)?;
         let own = Window {
             start: time,
             end: time,

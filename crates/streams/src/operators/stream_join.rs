@@ -12,9 +12,9 @@ use std::sync::Arc;
 use crate::error::{OperatorError, ProcessResult};
 use crate::limits::OUTPUTS_PER_RUN;
 use crate::record::Headers;
-use crate::serde::{SharedSerde, read_list, to_bytes};
+use crate::serde::{SharedSerde, read_list};
 use crate::task::state::window::{self, Found};
-use crate::task::state::{Contents, Row, StoreSlot, append, serdes};
+use crate::task::state::{Contents, Row, Scratch, StoreSlot, append, serdes};
 use crate::task::{Context, Flow, JoinClock, Node, Unfinished};
 use crate::windows::JoinWindows;
 
@@ -22,6 +22,7 @@ use crate::windows::JoinWindows;
 pub(crate) struct JoinWindow<K, V> {
     store: String,
     lateness: Lateness,
+    scratch: Scratch,
     slot: Option<(Rc<StoreSlot>, SharedSerde<K>, SharedSerde<V>)>,
 }
 
@@ -39,6 +40,7 @@ impl<K, V> JoinWindow<K, V> {
         Self {
             store,
             lateness,
+            scratch: Scratch::default(),
             slot: None,
         }
     }
@@ -78,12 +80,12 @@ impl<K: 'static, V: 'static> Node for JoinWindow<K, V> {
 
         let value = flow
             .value::<V>()
-            .map(|value| to_bytes(&**value_serde, value))
+            .map(|value| self.scratch.serialize(&**value_serde, value))
             .transpose()?;
         window::put(
             slot,
             context,
-            &to_bytes(&**key_serde, key)?,
+            &self.scratch.serialize(&**key_serde, key)?,
             flow.timestamp,
             value.as_deref(),
         )
@@ -142,6 +144,7 @@ struct Open<K, U> {
     key: SharedSerde<K>,
     other_value: SharedSerde<U>,
     waiting: Option<Rc<StoreSlot>>,
+    scratch: Scratch,
 }
 
 impl<K, T, U, R> StreamJoin<K, T, U, R> {
@@ -424,6 +427,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
             key,
             other_value,
             waiting,
+            scratch: Scratch::default(),
         });
         Ok(())
     }
@@ -456,7 +460,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
         let (before, after) = self.reach();
         let from = (time - before).max(0);
         let to = time.saturating_add(after).max(0);
-        let key = to_bytes(&*open.key, key)?;
+        let key = open.scratch.serialize(&*open.key, key)?;
         let partners = window::fetch(&open.other, &key, (from, to), false)?;
         for partner in &partners {
             self.join_partner(context, flow, open, partner)?;

@@ -263,6 +263,7 @@ where
             .value::<V>()
             .map(|value| to_bytes(&**value_serde, value))
             .transpose()?;
+        let new = new.as_deref().map(Into::into);
         let record = Buffered::of(context, Parts { old: None, new });
         let is_buffered = match &mut *slot.contents.borrow_mut() {
             Contents::Joins(buffer) => buffer.put(

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use super::view::{Getter, TableView, Value};
 use crate::error::{OperatorError, ProcessResult};
 use crate::serde::{SharedSerde, to_bytes};
-use crate::task::state::{Buffered, ChangeBuffer, Contents, Parts, StoreSlot, serdes};
+use crate::task::state::{
+    Blob, Buffered, ChangeBuffer, Contents, Parts, Scratch, StoreSlot, serdes,
+};
 use crate::task::{Context, Flow, Node, Unfinished};
 
 /// The time from which a key's wait counts: its record's, or its window's end.
@@ -37,6 +39,7 @@ impl<K> Clone for SuppressSettings<K> {
 pub(crate) struct Suppress<K, V> {
     settings: SuppressSettings<K>,
     stream_time: i64,
+    scratch: Scratch,
     slot: Option<(Rc<StoreSlot>, SharedSerde<K>, SharedSerde<V>)>,
 }
 
@@ -45,6 +48,7 @@ impl<K, V> Suppress<K, V> {
         Self {
             settings,
             stream_time: -1,
+            scratch: Scratch::default(),
             slot: None,
         }
     }
@@ -105,7 +109,7 @@ impl<K: 'static, V: 'static> Suppress<K, V> {
             return Ok(());
         }
 
-        let read = |value: &Option<Vec<u8>>| {
+        let read = |value: &Option<Blob>| {
             value
                 .as_deref()
                 .map(|value| value_serde.deserialize(value))
@@ -142,7 +146,7 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
 
         let write = |value: Option<&V>| {
             value
-                .map(|value| to_bytes(&**value_serde, value))
+                .map(|value| self.scratch.serialize(&**value_serde, value))
                 .transpose()
         };
         let parts = Parts {
@@ -150,7 +154,7 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
             new: write(flow.value())?,
         };
         let time = (self.settings.time)(key, flow.timestamp);
-        let key = to_bytes(&**key_serde, key)?;
+        let key = self.scratch.serialize(&**key_serde, key)?;
         with_buffer(slot, |buffer| {
             buffer.put(time, key, Buffered::of(context, parts))
         });

@@ -6,9 +6,9 @@ use super::view::{Getter, TableView, Value};
 use crate::error::{ProcessResult, SerdeError};
 use crate::operators::Switch;
 use crate::record::Headers;
-use crate::serde::{SharedSerde, to_bytes};
+use crate::serde::SharedSerde;
 use crate::task::state::window::{self, Found};
-use crate::task::state::{FlushListener, StoreSlot, decode_row, serdes};
+use crate::task::state::{Blob, FlushListener, Scratch, StoreSlot, decode_row, serdes};
 use crate::task::{Context, Flow};
 use crate::windows::{EmitStrategy, Window, Windowed};
 
@@ -19,6 +19,7 @@ pub(crate) struct WindowRows<K, A> {
     value: SharedSerde<A>,
     /// Size of the windows, to name their ends.
     size_ms: i64,
+    scratch: Scratch,
 }
 
 impl<K: 'static, A: 'static> WindowRows<K, A> {
@@ -30,11 +31,12 @@ impl<K: 'static, A: 'static> WindowRows<K, A> {
             key,
             value,
             size_ms,
+            scratch: Scratch::default(),
         })
     }
 
-    pub(crate) fn key_bytes(&self, key: &K) -> Result<Vec<u8>, SerdeError> {
-        to_bytes(&*self.key, key)
+    pub(crate) fn key_bytes(&self, key: &K) -> Result<Blob, SerdeError> {
+        self.scratch.serialize(&*self.key, key)
     }
 
     pub(crate) fn decode(&self, row: &[u8]) -> Result<(A, i64), SerdeError> {
@@ -72,15 +74,14 @@ impl<K: 'static, A: 'static> WindowRows<K, A> {
         start: i64,
         (value, timestamp): (Option<&A>, i64),
     ) -> ProcessResult {
-        let mut row = Vec::with_capacity(2 * size_of::<i64>());
-        if let Some(value) = value {
-            self.slot
-                .spec
-                .values
-                .write_prefix(timestamp, Headers::NONE, &mut row);
-            self.value.serialize(value, &mut row)?;
-        }
-        window::put(&self.slot, context, key, start, value.map(|_| &row[..]))
+        let row = value.map(|value| {
+            self.scratch.fill(|row| {
+                let format = self.slot.spec.values;
+                format.write_prefix(timestamp, Headers::NONE, row);
+                self.value.serialize(value, row)
+            })
+        });
+        window::put(&self.slot, context, key, start, row.transpose()?.as_deref())
     }
 }
 

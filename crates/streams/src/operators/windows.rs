@@ -36,17 +36,22 @@ impl FixedWindows {
         }
     }
 
-    fn windows_for(self, timestamp: i64) -> Vec<Window> {
-        match self {
-            Self::Time(windows) => windows.windows_for(timestamp).collect(),
-            Self::Unlimited(windows) if timestamp >= windows.start_ms => {
-                vec![Window {
+    /// Returns the windows that hold a time, the oldest first.
+    fn windows_for(self, timestamp: i64) -> impl Iterator<Item = Window> {
+        let (of_size, unlimited) = match self {
+            Self::Time(windows) => (Some(windows.windows_for(timestamp)), None),
+            Self::Unlimited(windows) => {
+                let window = Window {
                     start: windows.start_ms,
                     end: i64::MAX,
-                }]
+                };
+                (
+                    None,
+                    Some(window).filter(|window| timestamp >= window.start),
+                )
             }
-            Self::Unlimited(_) => Vec::new(),
-        }
+        };
+        of_size.into_iter().flatten().chain(unlimited)
     }
 
     /// Returns the rows of the windows that have closed in a span; `None` if no window has.
@@ -56,7 +61,7 @@ impl FixedWindows {
         let from = span.sent_until.map_or(0, |last| (last - size).max(0) + 1);
         // If both times lie in the same windows, no further window has closed.
         if to < 0
-            || (span.sent_until.is_some() && self.windows_for(to) == self.windows_for(from - 1))
+            || (span.sent_until.is_some() && self.windows_for(to).eq(self.windows_for(from - 1)))
         {
             return Ok(None);
         }
@@ -137,8 +142,7 @@ where
             self.closing.observe(context, flow.timestamp, store) - self.windows.grace_ms();
         let key_bytes = output.rows.key_bytes(key)?;
 
-        let windows = self.windows.windows_for(flow.timestamp);
-        let newest = windows.last();
+        let newest = self.windows.windows_for(flow.timestamp).last();
         if newest.is_some_and(|newest| newest.end <= close_time) && context.forward_late(flow)? {
             return Ok(());
         }
@@ -148,7 +152,7 @@ where
             self.emit_closed(context, flow, output, close_time)?;
         }
 
-        for window in windows {
+        for window in self.windows.windows_for(flow.timestamp) {
             if window.end <= close_time {
                 context.drop_record("its window is closed");
             } else {
@@ -217,7 +221,7 @@ where
             return time;
         };
         let sent_until = sent_until(context, &output.rows.slot);
-        let oldest = sent_until.and_then(|sent| self.windows.windows_for(sent).first().copied());
+        let oldest = sent_until.and_then(|sent| self.windows.windows_for(sent).next());
         time.min(oldest.map_or(NO_TIME, |oldest| oldest.start))
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use indexmap::IndexMap;
 use klamm_client::unstable::TopicIds;
 use klamm_client::{
     Consumer, Delivery, GroupMetadata, GroupOffset, Header, Producer, ProducerRecord, SendError,
@@ -26,7 +27,7 @@ pub(super) struct Sender {
     /// In the order of sending.
     unsettled: VecDeque<(Delivery, Purpose)>,
     /// Records and bytes by topic.
-    pub produced: BTreeMap<Arc<str>, (u64, u64)>,
+    pub produced: IndexMap<Arc<str>, (u64, u64), foldhash::fast::RandomState>,
     /// The bytes of all topics.
     pub produced_bytes: u64,
 }
@@ -60,7 +61,7 @@ impl Sender {
             transaction,
             withholds: is_exactly_once && has_async_calls,
             unsettled: VecDeque::new(),
-            produced: BTreeMap::new(),
+            produced: IndexMap::default(),
             produced_bytes: 0,
         }
     }

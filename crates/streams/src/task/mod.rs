@@ -203,10 +203,22 @@ impl Task {
 
     /// Returns the notes that are the same for all inputs of the task.
     pub(crate) fn notes(&self) -> Notes {
-        let watermarks = self.graph.stores.iter().map(|store| store.watermark());
+        // Final results are looked for only from time to time, so a watermark may be ahead of them.
+        let emitted = self.graph.emitted.borrow();
+        let kept = |store: &Rc<StoreSlot>| {
+            let has_sent_none =
+                store.spec.emits_closed && !emitted.contains_key(&store.stored_name);
+            let time = if has_sent_none {
+                NO_TIME
+            } else {
+                store.watermark()
+            };
+            (store.watermark() < i64::MAX).then_some(time)
+        };
+
         Notes {
             backdated: self.graph.is_backdated.get(),
-            kept: watermarks.min().filter(|time| *time < i64::MAX),
+            kept: self.graph.stores.iter().filter_map(kept).min(),
             unfinished: self.graph.unfinished.borrow().clone(),
             ..Notes::default()
         }

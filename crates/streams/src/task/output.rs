@@ -8,6 +8,8 @@ use std::sync::Arc;
 use super::graph::Source;
 use crate::record::Headers;
 
+const TOPICS_SEARCHED: usize = 8;
+
 /// How the partition of a record is chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Partitioning {
@@ -39,7 +41,8 @@ pub(crate) struct Output<'o> {
 /// A record whose key and value are ranges of the shared buffer.
 #[derive(Debug)]
 struct BufferedOutput {
-    topic: Arc<str>,
+    /// The index of its topic.
+    topic: usize,
     partitioning: Partitioning,
     key: Option<Range<usize>>,
     value: Option<Range<usize>>,
@@ -62,6 +65,8 @@ pub(crate) struct Cause {
 pub(crate) struct Outputs {
     bytes: Vec<u8>,
     entries: Vec<BufferedOutput>,
+    /// The topics of the entries. Counting a reference for each record would cost more than its copy.
+    topics: Vec<Arc<str>>,
 }
 
 impl Outputs {
@@ -69,7 +74,7 @@ impl Outputs {
     pub(crate) fn iter(&self) -> impl Iterator<Item = Output<'_>> {
         let slice = |range: &Option<Range<usize>>| range.clone().map(|range| &self.bytes[range]);
         self.entries.iter().map(move |entry| Output {
-            topic: &entry.topic,
+            topic: &self.topics[entry.topic],
             partitioning: &entry.partitioning,
             key: slice(&entry.key),
             value: slice(&entry.value),
@@ -105,13 +110,15 @@ impl Outputs {
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.entries.clear();
+        self.topics.clear();
     }
 
     pub(crate) fn push(&mut self, output: Output<'_>, cause: Option<Box<Cause>>) {
         let key = output.key.map(|key| self.append(key));
         let value = output.value.map(|value| self.append(value));
+        let topic = self.index_of(output.topic);
         self.entries.push(BufferedOutput {
-            topic: output.topic.clone(),
+            topic,
             partitioning: output.partitioning.clone(),
             key,
             value,
@@ -119,6 +126,16 @@ impl Outputs {
             headers: output.headers.clone(),
             cause,
         });
+    }
+
+    /// Only the newest topics are searched, since a sink that chooses its topic has a new name each time.
+    fn index_of(&mut self, topic: &Arc<str>) -> usize {
+        let mut newest = self.topics.iter().enumerate().rev().take(TOPICS_SEARCHED);
+        if let Some((index, _)) = newest.find(|(_, known)| Arc::ptr_eq(known, topic)) {
+            return index;
+        }
+        self.topics.push(topic.clone());
+        self.topics.len() - 1
     }
 
     fn append(&mut self, bytes: &[u8]) -> Range<usize> {

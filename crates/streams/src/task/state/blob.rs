@@ -1,9 +1,13 @@
 //! Bytes that are kept inline when they are short, as most keys and many values are.
 
 use std::borrow::Borrow;
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
+
+use crate::error::SerdeError;
+use crate::serde::Serde;
 
 /// Makes a blob, and an optional one, 32 bytes large.
 const INLINE_MAX: usize = 30;
@@ -20,6 +24,20 @@ pub(crate) enum Blob {
 }
 
 impl Blob {
+    /// Returns a key with a suffix of a fixed size, such as a window's, without an allocation if it is short.
+    #[inline]
+    pub(crate) fn with_suffix<const SUFFIX: usize>(key: &[u8], suffix: [u8; SUFFIX]) -> Self {
+        let length = key.len() + SUFFIX;
+        if length > INLINE_MAX {
+            return Self::Heap([key, &suffix].concat().into());
+        }
+
+        let mut inline = [0; INLINE_MAX];
+        inline[..key.len()].copy_from_slice(key);
+        inline[key.len()..length].copy_from_slice(&suffix);
+        Self::Inline(length as u8, inline)
+    }
+
     /// Returns the bytes that the blob takes beside itself.
     pub(super) fn heap_size(&self) -> usize {
         match self {
@@ -88,5 +106,27 @@ impl PartialOrd for Blob {
     #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
+    }
+}
+
+/// A buffer that an operator serializes into, so that short keys and values need no allocation.
+#[derive(Default)]
+pub(crate) struct Scratch(Cell<Vec<u8>>);
+
+impl Scratch {
+    /// Returns the bytes that `write` makes.
+    pub(crate) fn fill(
+        &self,
+        write: impl FnOnce(&mut Vec<u8>) -> Result<(), SerdeError>,
+    ) -> Result<Blob, SerdeError> {
+        let mut bytes = self.0.take();
+        bytes.clear();
+        let blob = write(&mut bytes).map(|()| Blob::from(&bytes[..]));
+        self.0.set(bytes);
+        blob
+    }
+
+    pub(crate) fn serialize<T>(&self, serde: &dyn Serde<T>, value: &T) -> Result<Blob, SerdeError> {
+        self.fill(|bytes| serde.serialize(value, bytes))
     }
 }

@@ -5,9 +5,11 @@
 //! of the prior, the old and the new value; then 8 bytes of buffer time. The prior value is the one
 //! from before the key was buffered.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
+use super::blob::{Blob, BlobMap};
 use super::values::{read_header, read_nullable, write_headers};
 use crate::error::ProcessResult;
 use crate::record::Headers;
@@ -32,15 +34,15 @@ pub(crate) struct Buffered {
     pub timestamp: i64,
     pub headers: Headers,
     pub source: Source,
-    pub prior: Option<Vec<u8>>,
-    pub old: Option<Vec<u8>>,
-    pub new: Option<Vec<u8>>,
+    pub prior: Option<Blob>,
+    pub old: Option<Blob>,
+    pub new: Option<Blob>,
 }
 
 /// What a record brings into the buffer.
 pub(crate) struct Parts {
-    pub old: Option<Vec<u8>>,
-    pub new: Option<Vec<u8>>,
+    pub old: Option<Blob>,
+    pub new: Option<Blob>,
 }
 
 impl Buffered {
@@ -65,7 +67,7 @@ impl Buffered {
     }
 
     fn weight(&self, key: &[u8]) -> usize {
-        let length = |value: &Option<Vec<u8>>| value.as_ref().map_or(0, Vec::len);
+        let length = |value: &Option<Blob>| value.as_deref().map_or(0, <[u8]>::len);
         let old = if self.old == self.prior {
             0
         } else {
@@ -74,7 +76,7 @@ impl Buffered {
         let headers = self
             .headers
             .iter()
-            .map(|header| header.name.len() + length(&header.value));
+            .map(|header| header.name.len() + header.value.as_ref().map_or(0, Vec::len));
         let topic = self.source.topic.as_ref().map_or(0, |topic| topic.len());
         FIXED_WEIGHT
             + key.len()
@@ -87,7 +89,8 @@ impl Buffered {
 
     fn encode(&self, buffer_time: i64) -> Vec<u8> {
         let topic = self.source.topic.as_deref().unwrap_or_default();
-        let mut bytes = self.timestamp.to_be_bytes().to_vec();
+        let mut bytes = Vec::with_capacity(2 * self.weight(&[]));
+        bytes.extend_from_slice(&self.timestamp.to_be_bytes());
         bytes.extend_from_slice(&self.source.offset.to_be_bytes());
         write_nullable(Some(topic.as_bytes()), &mut bytes);
         bytes.extend_from_slice(&self.source.partition.to_be_bytes());
@@ -129,7 +132,7 @@ impl Buffered {
             key: None,
             value: None,
         };
-        let copy = |value: Option<&[u8]>| value.map(<[u8]>::to_vec);
+        let copy = |value: Option<&[u8]>| value.map(Blob::from);
         let buffered = Self {
             timestamp,
             headers,
@@ -172,10 +175,10 @@ fn read_i32(bytes: &[u8]) -> Option<(i32, &[u8])> {
 /// was first buffered.
 #[derive(Default)]
 pub(crate) struct ChangeBuffer {
-    times: HashMap<Vec<u8>, i64>,
-    records: BTreeMap<(i64, Vec<u8>), Buffered>,
+    times: BlobMap<i64>,
+    records: BTreeMap<(i64, Blob), Box<Buffered>>,
     /// Keys whose changelog record is to be written when the task commits.
-    changed: BTreeSet<Vec<u8>>,
+    changed: BlobMap<()>,
     pub weight: usize,
     /// No record has a lower timestamp. It is found again when it is needed after one has left.
     oldest: Option<i64>,
@@ -199,44 +202,50 @@ impl ChangeBuffer {
         self.oldest
     }
 
-    pub(crate) fn put(&mut self, time: i64, key: Vec<u8>, record: Buffered) {
+    pub(crate) fn put(&mut self, time: i64, key: Blob, record: Buffered) {
         self.oldest = self.oldest.map(|oldest| oldest.min(record.timestamp));
-        self.changed.insert(key.clone());
+        self.changed.insert(key.clone(), ());
         self.insert(time, key, record);
     }
 
-    fn insert(&mut self, time: i64, key: Vec<u8>, mut record: Buffered) {
+    fn insert(&mut self, time: i64, key: Blob, mut record: Buffered) {
         let time = *self.times.entry(key.clone()).or_insert(time);
-        let position = (time, key);
-        if let Some(earlier) = self.records.get(&position) {
-            record.prior.clone_from(&earlier.prior);
-            self.weight -= earlier.weight(&position.1);
+        match self.records.entry((time, key.clone())) {
+            Entry::Occupied(mut entry) => {
+                let earlier = entry.get_mut();
+                self.weight -= earlier.weight(&key);
+                record.prior = earlier.prior.take();
+                self.weight += record.weight(&key);
+                **earlier = record;
+            }
+            Entry::Vacant(entry) => {
+                self.weight += record.weight(&key);
+                entry.insert(Box::new(record));
+            }
         }
-        self.weight += record.weight(&position.1);
-        self.records.insert(position, record);
     }
 
     /// The record with the earliest buffer time.
-    pub(crate) fn first(&self) -> Option<(Vec<u8>, Buffered)> {
+    pub(crate) fn first(&self) -> Option<(Blob, Buffered)> {
         self.records
             .first_key_value()
-            .map(|((_, key), record)| (key.clone(), record.clone()))
+            .map(|((_, key), record)| (key.clone(), Buffered::clone(record)))
     }
 
     /// Takes the record with the earliest buffer time from the buffer.
     pub(crate) fn pop(&mut self) {
         if let Some(((_, key), record)) = self.records.pop_first() {
             self.oldest = None;
-            self.times.remove(&key);
+            self.times.swap_remove(&key);
             self.weight -= record.weight(&key);
-            self.changed.insert(key);
+            self.changed.insert(key, ());
         }
     }
 
     /// Returns the value from before the key was buffered; `None` if the key is not buffered.
-    pub(crate) fn prior(&self, key: &[u8]) -> Option<Option<Vec<u8>>> {
+    pub(crate) fn prior(&self, key: &[u8]) -> Option<Option<Blob>> {
         let time = *self.times.get(key)?;
-        Some(self.records.get(&(time, key.to_vec()))?.prior.clone())
+        Some(self.records.get(&(time, Blob::from(key)))?.prior.clone())
     }
 
     pub(crate) fn log_changes(
@@ -244,11 +253,12 @@ impl ChangeBuffer {
         graph: &TaskGraph,
         changelog: Option<&Arc<str>>,
     ) -> ProcessResult {
-        let changed = std::mem::take(&mut self.changed);
+        let mut changed = Vec::from_iter(self.changed.drain(..).map(|(key, ())| key));
         let Some(changelog) = changelog else {
             return Ok(());
         };
 
+        changed.sort_unstable();
         let mut version = Headers::default();
         version.add(VERSION.0, Some(VERSION.1));
         for key in changed {
@@ -267,14 +277,14 @@ impl ChangeBuffer {
     }
 
     pub(crate) fn restore(&mut self, key: &[u8], value: Option<&[u8]>) {
-        if let Some(time) = self.times.remove(key) {
-            let removed = self.records.remove(&(time, key.to_vec()));
+        if let Some(time) = self.times.swap_remove(key) {
+            let removed = self.records.remove(&(time, Blob::from(key)));
             self.weight -= removed.map_or(0, |record| record.weight(key));
         }
         if let Some((record, time)) = value.and_then(Buffered::decode) {
             let prior = record.prior.clone();
-            self.insert(time, key.to_vec(), record);
-            let restored = self.records.get_mut(&(time, key.to_vec()));
+            self.insert(time, Blob::from(key), record);
+            let restored = self.records.get_mut(&(time, Blob::from(key)));
             restored.expect("just inserted").prior = prior;
         }
     }

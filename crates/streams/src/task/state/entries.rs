@@ -45,13 +45,13 @@ impl StoreSlot {
                         start: found.start,
                         end: found.start.saturating_add(size_ms),
                     };
-                    self.entry(found.key, Some(window), &found.row)
+                    self.entry(found.key.to_vec(), Some(window), &found.row)
                 })
                 .collect()
             }
             StoreKind::Session { .. } => {
                 let rows = session::all(self)?.into_iter();
-                rows.map(|found| self.entry(found.key, Some(found.window), &found.row))
+                rows.map(|found| self.entry(found.key.to_vec(), Some(found.window), &found.row))
                     .collect()
             }
             StoreKind::Changes | StoreKind::Joins => Ok(Vec::new()),

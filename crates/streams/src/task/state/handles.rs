@@ -438,11 +438,12 @@ impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
         from: i64,
         to: i64,
     ) -> ProcessResult<Vec<(K, i64, Stamped<V>)>> {
-        let keys = self.0.key_bytes(keys.0)?..=self.0.key_bytes(keys.1)?;
+        let first = self.0.key_bytes(keys.0)?;
+        let last = self.0.key_bytes(keys.1)?;
         let found = window::fetch_all(self.0.slot, (from, to))?;
         found
             .into_iter()
-            .filter(|found| keys.contains(&found.key))
+            .filter(|found| (&first[..]..=&last[..]).contains(&&*found.key))
             .map(|found| self.read(&found))
             .collect()
     }

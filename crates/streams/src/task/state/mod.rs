@@ -26,7 +26,7 @@ mod values;
 mod versions;
 pub(crate) mod window;
 
-pub(crate) use self::blob::Blob;
+pub(crate) use self::blob::{Blob, Scratch};
 pub(crate) use self::buffer::{Buffered, ChangeBuffer, Parts};
 pub use self::builder::StoreBuilder;
 pub(crate) use self::builder::{StoreKind, WindowSettings};

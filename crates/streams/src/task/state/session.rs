@@ -5,6 +5,7 @@
 
 use std::ops::Bound;
 
+use super::blob::Blob;
 use super::rows::Segments;
 use super::slot::{Contents, StoreSlot, storage};
 use crate::error::OperatorError;
@@ -12,13 +13,16 @@ use crate::windows::Window;
 
 /// A row of a session store, taken apart.
 pub(crate) struct Found {
-    pub key: Vec<u8>,
+    pub key: Blob,
     pub window: Window,
-    pub row: Vec<u8>,
+    pub row: Blob,
 }
 
-pub(crate) fn row_key(key: &[u8], window: Window) -> Vec<u8> {
-    [key, &window.end.to_be_bytes(), &window.start.to_be_bytes()].concat()
+pub(crate) fn row_key(key: &[u8], window: Window) -> Blob {
+    let mut suffix = [0; 16];
+    suffix[..8].copy_from_slice(&window.end.to_be_bytes());
+    suffix[8..].copy_from_slice(&window.start.to_be_bytes());
+    Blob::with_suffix(key, suffix)
 }
 
 /// Splits a store's key into the record's key and the session.
@@ -58,7 +62,7 @@ pub(crate) fn find(
     );
     let keys = (Bound::Included(&low[..]), Bound::Included(&high[..]));
     let mut found = scan(slot, (end_min.max(0), i64::MAX), keys, Segments::earliest)?;
-    found.retain(|found| found.key == key && found.window.start <= start_max);
+    found.retain(|found| *found.key == *key && found.window.start <= start_max);
     Ok(found)
 }
 
@@ -109,9 +113,9 @@ fn scan(
                 && (from..=to).contains(&window.end)
             {
                 found.push(Found {
-                    key: key.to_vec(),
+                    key: key.into(),
                     window,
-                    row: row.to_vec(),
+                    row: row.into(),
                 });
             }
         };

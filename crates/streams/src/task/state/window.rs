@@ -5,6 +5,7 @@
 
 use std::ops::Bound;
 
+use super::blob::Blob;
 use super::builder::StoreKind;
 use super::rows::Segments;
 use super::slot::{Contents, StoreSlot, storage};
@@ -13,13 +14,16 @@ use crate::task::Context;
 
 /// A row of a window store, taken apart.
 pub(crate) struct Found {
-    pub key: Vec<u8>,
+    pub key: Blob,
     pub start: i64,
-    pub row: Vec<u8>,
+    pub row: Blob,
 }
 
-pub(crate) fn row_key(key: &[u8], start: i64, sequence: i32) -> Vec<u8> {
-    [key, &start.to_be_bytes(), &sequence.to_be_bytes()].concat()
+pub(crate) fn row_key(key: &[u8], start: i64, sequence: i32) -> Blob {
+    let mut suffix = [0; 12];
+    suffix[..8].copy_from_slice(&start.to_be_bytes());
+    suffix[8..].copy_from_slice(&sequence.to_be_bytes());
+    Blob::with_suffix(key, suffix)
 }
 
 /// Splits a store's key into the record's key and the window's start.
@@ -67,7 +71,7 @@ pub(crate) fn fetch(
     let high = row_key(key, to, i32::MAX);
     let keys = (Bound::Included(&low[..]), Bound::Included(&high[..]));
     let mut found = scan(slot, (from, to), keys, backwards, Segments::earliest)?;
-    found.retain(|found| found.key == key);
+    found.retain(|found| *found.key == *key);
     Ok(found)
 }
 
@@ -112,9 +116,9 @@ fn scan(
                 && (from..=to).contains(&start)
             {
                 found.push(Found {
-                    key: key.to_vec(),
+                    key: key.into(),
                     start,
-                    row: row.to_vec(),
+                    row: row.into(),
                 });
             }
         };
