@@ -54,3 +54,5 @@ pub(crate) const ITEMS_MAX: usize = 100_000;
 pub(crate) const DEMANDS_MAX: usize = 10_000;
 /// Missing rights that a refusal names.
 pub(crate) const NAMED_LACKS_MAX: usize = 10;
+/// The part of a record's key that an error shows.
+pub(crate) const KEY_SHOWN_BYTES_MAX: usize = 100;

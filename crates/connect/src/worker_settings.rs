@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use klamm_client::{ConsumerConfig, NewTopic, ProducerConfig};
-use klamm_text::providers::Providers;
+use klamm_text::providers::{Providers, Unresolved};
 
 use crate::config::{Config, ConfigDef, Setting, Settings};
 use crate::exposure::{self, Opened, TRUSTS_VARIABLES};
@@ -160,6 +160,18 @@ impl WorkerSettings {
     /// Replaces `${provider:path:key}` in the values.
     pub(crate) fn resolve(&self, settings: &Settings) -> Settings {
         resolve(&self.providers, settings)
+    }
+
+    /// Returns the first variable that one of the worker's providers has no value for, as with a
+    /// missing file. A variable of no provider may be a template of the connector.
+    pub(crate) fn unresolved(&self, value: &str) -> Option<Unresolved> {
+        let unresolved = self.providers.resolve(value).err()?;
+        let names = self.config.settings().get("config.providers")?;
+        let is_its_provider = |name: &str| {
+            let start = format!("${{{}:", name.trim());
+            unresolved.variable.starts_with(&start)
+        };
+        names.split(',').any(is_its_provider).then_some(unresolved)
     }
 
     /// `None` unless the worker checks rights, and the value of a variable gives a connector more than its settings

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use klamm_client::TopicPartition;
+use klamm_client::{Admin, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use super::Offsets;
+use super::{Offsets, lost_starts};
 use crate::connector_events::ConnectorEvents;
 use crate::wording::{at_offset, record_cannot_be};
 use crate::{Error, SinkRecord, Warnings};
@@ -48,6 +48,8 @@ pub struct SinkTaskContext {
     connector: Arc<str>,
     task: usize,
     warnings: Warnings,
+    /// It shares the consumer's connections. `None` while there is no consumer.
+    admin: Arc<Mutex<Option<Admin>>>,
 }
 
 /// A task's requests to its consumer. The worker carries them out after each call of the task.
@@ -102,6 +104,7 @@ impl SinkTaskContext {
             connector: connector.into(),
             task,
             warnings: Warnings::default(),
+            admin: Arc::default(),
         }
     }
 
@@ -243,6 +246,22 @@ impl SinkTaskContext {
         self.ask(|reply| Question::TombstoneRetention(topic.into(), reply))
             .await
             .map(Option::flatten)
+    }
+
+    /// Returns the start of each of these partitions whose first records retention has deleted. It
+    /// returns none before the task's partitions are opened, and in a [detached](Self::detached) context.
+    #[doc(hidden)]
+    pub async fn lost_starts(&self, partitions: &[TopicPartition]) -> Result<Offsets, Error> {
+        let admin = self.admin.lock().clone();
+        match admin {
+            Some(admin) if !partitions.is_empty() => lost_starts::find(&admin, partitions).await,
+            _ => Ok(Offsets::new()),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn set_admin(&self, admin: Admin) {
+        *self.admin.lock() = Some(admin);
     }
 
     async fn ask<T>(

@@ -1,6 +1,7 @@
 //! Sink connectors: they take records out of topics.
 
 pub(crate) mod context;
+mod lost_starts;
 mod writer;
 
 use std::collections::BTreeMap;

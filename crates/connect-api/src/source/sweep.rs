@@ -4,6 +4,7 @@
 //! [`Sweep`](SweepStep::Sweep). The worker then sends a delete for each key whose last record lies before the mark.
 //! The worker sends them, because only it knows the converters and the partitions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -48,7 +49,14 @@ pub struct SweepOutcome {
 
 /// The outcomes that a source has not seen yet. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct SweepOutcomes(Arc<Mutex<Vec<SweepOutcome>>>);
+pub struct SweepOutcomes(Arc<Mutex<Unseen>>);
+
+#[derive(Debug, Default)]
+struct Unseen {
+    outcomes: Vec<SweepOutcome>,
+    /// The ids of the sweeps whose only problem is that their topic has lost its start.
+    lost_starts: BTreeSet<String>,
+}
 
 impl SweepOrder {
     /// Returns a record [without a topic](SourceRecord::offset_only) that also carries the orders.
@@ -78,11 +86,25 @@ impl SweepOrder {
 impl SweepOutcomes {
     /// Adds the outcome of a sweep whose deletes are in the topic.
     pub fn add(&self, outcome: SweepOutcome) {
-        self.0.lock().push(outcome);
+        self.0.lock().outcomes.push(outcome);
+    }
+
+    /// Adds the outcome of a sweep whose only problem is that the topic has lost older records than
+    /// those of the snapshot.
+    pub fn add_with_lost_start(&self, outcome: SweepOutcome) {
+        let mut unseen = self.0.lock();
+        unseen.lost_starts.insert(outcome.id.clone());
+        unseen.outcomes.push(outcome);
+    }
+
+    /// Returns whether the outcome with this id was [added with a lost start](Self::add_with_lost_start),
+    /// and forgets that.
+    pub fn take_lost_start(&self, id: &str) -> bool {
+        self.0.lock().lost_starts.remove(id)
     }
 
     /// Returns the outcomes since the last call.
     pub fn take(&self) -> Vec<SweepOutcome> {
-        std::mem::take(&mut self.0.lock())
+        std::mem::take(&mut self.0.lock().outcomes)
     }
 }

@@ -94,6 +94,7 @@ pub(super) async fn run(
             return Err(error);
         }
     };
+    context.set_admin(consumer.admin());
 
     let mut sink = Sink {
         consumer,

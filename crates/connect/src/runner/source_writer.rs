@@ -13,6 +13,7 @@ use super::topic_creation::TopicCreation;
 use super::{Run, Tolerance};
 use crate::clients::{OwnedProducer, broker_error};
 use crate::data::Map;
+use crate::limits::KEY_SHOWN_BYTES_MAX;
 use crate::metrics::Counter;
 use crate::store::offsets::{SourceOffset, map_to_json};
 use crate::unstable::{CommonHeaders, RawRecord, SourceTaskHandle, unpack};
@@ -328,9 +329,13 @@ impl SourceWriter {
         run: &Run,
         record: ProducerRecord<'_>,
     ) -> Result<Option<Delivery>, Error> {
+        let topic = record.topic;
+        let key = record.key;
         match self.producer.send(record).await {
             Ok(delivery) => Ok(Some(delivery)),
-            Err(error) => self.refused(run, send_error(error)).map(|()| None),
+            Err(error) => self
+                .refused(run, send_error(error, topic, key))
+                .map(|()| None),
         }
     }
 
@@ -411,16 +416,35 @@ fn offset_map(offset: i64) -> Map {
     Map::from([("offset", offset.into())])
 }
 
-fn send_error(error: SendError) -> Error {
+fn send_error(error: SendError, topic: &str, key: Option<&[u8]>) -> Error {
     match &error {
         SendError::UnknownTopic {
             topic,
             code: code @ ErrorCode::INVALID_TOPIC_EXCEPTION,
         } => broker_error(*code, format!("Invalid topics: [{topic}]")),
         SendError::UnknownTopic { code, .. } => broker_error(*code, error.to_string()),
-        SendError::TooLarge { .. } => broker_error(ErrorCode::MESSAGE_TOO_LARGE, error.to_string()),
+        SendError::TooLarge { .. } => broker_error(
+            ErrorCode::MESSAGE_TOO_LARGE,
+            format!(
+                "{error} (topic {topic}{}). Raise producer.override.max.request.size, and the topic's \
+                 max.message.bytes",
+                shown_key(key)
+            ),
+        ),
         SendError::NoSuchPartition { .. } => Error::data(error.to_string()),
         _ => Error::retriable(error.to_string()),
+    }
+}
+
+/// Returns the end of a key that is text. JSON has its schema first, and its values last.
+fn shown_key(key: Option<&[u8]>) -> String {
+    let text = key.and_then(|key| str::from_utf8(key).ok());
+    let Some(text) = text.filter(|text| !text.contains(char::is_control)) else {
+        return String::new();
+    };
+    match text.floor_char_boundary(text.len().saturating_sub(KEY_SHOWN_BYTES_MAX)) {
+        0 => format!(", key {text}"),
+        start => format!(", key ...{}", &text[start..]),
     }
 }
 

@@ -48,6 +48,11 @@ const KNOWN: &[(&[&str], &str)] = &[
         "Klamm has no converter for CloudEvents",
     ),
     (
+        &["org.apache.iceberg.connect.", "io.tabular.iceberg.connect."],
+        "Klamm has its own sink for Apache Iceberg, the class iceberg-sink, which takes the same iceberg.catalog \
+         settings; see `klamm manual tables`",
+    ),
+    (
         &["io.apicurio."],
         "Klamm lacks Apicurio's own protocol. Its converters under Confluent's class names speak Confluent's API; see \
          `klamm manual converters`",
@@ -78,6 +83,9 @@ mod tests {
                 .to_string()
         };
         assert!(refusal("io.debezium.connector.oracle.OracleConnector").contains("change capture"));
+        assert!(
+            refusal("org.apache.iceberg.connect.IcebergSinkConnector").contains("iceberg-sink")
+        );
         assert!(
             refusal("example.Unknown")
                 .contains("available connectors are: . Klamm runs no Java plug-ins")

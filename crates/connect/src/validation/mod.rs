@@ -96,6 +96,15 @@ pub(crate) async fn validate(
             .findings
             .hide(name, variable, resolved[name].trim());
     }
+    if lacks.is_empty() {
+        for (name, text) in &written {
+            if let Some(unresolved) = worker.unresolved(text) {
+                validation
+                    .findings
+                    .error(name, format!("{name}: {unresolved}"));
+            }
+        }
+    }
     for lack in lacks {
         validation.findings.error(&lack.setting, &lack.message);
     }

@@ -278,29 +278,37 @@ impl Sweeper {
         }
 
         tracing::info!("{topic} got deletes for {deleted} rows that its snapshot did not have");
-        let problem = if *spared > 0 {
-            Some(format!(
+        if *spared > 0 {
+            let problem = format!(
                 "{spared} of the keys in {topic} were left alone, since they have other fields than today's keys, \
                  differ from one only in case, or belong to no event of this table"
-            ))
+            );
+            self.end(Some(problem));
         } else if round.has_lost_start || !round.deletes.places.is_empty() {
-            Some(format!(
-                "{topic} no longer has its oldest records, so their keys are not known"
-            ))
+            let problem =
+                format!("{topic} no longer has its oldest records, so their keys are not known");
+            if let Some(outcome) = self.outcome(Some(problem)) {
+                self.outcomes.add_with_lost_start(outcome);
+            }
         } else {
-            None
-        };
-        self.end(problem);
+            self.end(None);
+        }
     }
 
     fn end(&mut self, problem: Option<String>) {
-        self.warnings.clear(PROGRESS);
-        if let Some(sweep) = self.queue.pop_front() {
-            self.outcomes.add(SweepOutcome {
-                id: sweep.order.id,
-                problem,
-            });
+        if let Some(outcome) = self.outcome(problem) {
+            self.outcomes.add(outcome);
         }
+    }
+
+    /// Takes the first sweep out of the queue, and returns its outcome.
+    fn outcome(&mut self, problem: Option<String>) -> Option<SweepOutcome> {
+        self.warnings.clear(PROGRESS);
+        let sweep = self.queue.pop_front()?;
+        Some(SweepOutcome {
+            id: sweep.order.id,
+            problem,
+        })
     }
 
     fn consumer(&self) -> Result<Consumer, Error> {

@@ -91,6 +91,15 @@ async fn a_providers_value_reaches_the_task_but_no_config_record_or_error() {
     ]);
     worker.put_connector("c", connector.clone()).await.unwrap();
     wait_for(&worker, ["c", "topics"], "hush").await;
+
+    for (file, key) in [("absent", "topic"), ("secrets", "absent")] {
+        let missing = format!("${{file:{}:{key}}}", broker.path(file));
+        let mut other = connector.clone();
+        other.insert("topic".to_owned(), missing);
+        let error = worker.put_connector("d", other).await.unwrap_err();
+        assert!(error.to_string().contains("has no value"), "{error}");
+    }
+
     connector.insert("batch.size".to_owned(), variable);
     let error = worker.put_connector("c", connector).await.unwrap_err();
     assert!(!format!("{error} {:?}", broker.read("connect-configs").await).contains("hush"));
