@@ -7,5 +7,7 @@
 pub mod adjustment;
 pub mod change;
 pub mod logical;
+pub mod merges;
 pub mod names;
+pub mod plan;
 pub mod types;

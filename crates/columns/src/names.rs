@@ -8,9 +8,14 @@ pub fn topic_name(name: &str) -> String {
     )
 }
 
-/// Fills in `${topic}`, and `${table}`: the topic's name after its last dot.
+/// Fills in `${topic}`; `${table}`, the topic's name after its last dot; and `${schema}`, the part before that.
 pub fn expand(template: &str, topic: &str) -> String {
     template
         .replace("${topic}", topic)
-        .replace("${table}", topic.rsplit('.').next().unwrap_or(topic))
+        .replace("${table}", last_part(topic))
+        .replace("${schema}", topic.rsplit('.').nth(1).unwrap_or_default())
+}
+
+pub(crate) fn last_part(topic: &str) -> &str {
+    topic.rsplit('.').next().unwrap_or(topic)
 }
