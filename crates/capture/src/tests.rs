@@ -37,6 +37,16 @@ const CASES: &[(&str, &str, Option<Harm>)] = &[
     ),
     (
         "PostgresConnector",
+        "database.server.name=a & topic.prefix=b",
+        Some(Unknown),
+    ),
+    (
+        "MySqlConnector",
+        "database.server.name=a & topic.prefix=b",
+        Some(Unknown),
+    ),
+    (
+        "PostgresConnector",
         "table.whitelist=public.t & table.include.list=.*",
         Some(Exposes),
     ),

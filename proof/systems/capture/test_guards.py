@@ -487,6 +487,7 @@ class OfPostgres(Guards.OfSql):
         "ADD w serial",
         "ADD w float DEFAULT random()",
         "DROP n, ADD n int",
+        "RENAME n TO m",
     ]
     keeping: ClassVar = [
         "ALTER v TYPE numeric(12,2)",
@@ -517,7 +518,8 @@ class OfPostgres(Guards.OfSql):
 
     def test_a_renamed_label_a_dropped_partition_and_a_wider_integer_are_noticed(self) -> None:
         self.db.sql("""CREATE TYPE mood AS ENUM ('a'); CREATE TYPE size AS ENUM ('s');
-            CREATE TABLE quiet_moods (id int PRIMARY KEY, moods mood[]); CREATE TABLE quiet_sizes (id int PRIMARY KEY, s size)""")
+            CREATE TABLE quiet_moods (id int PRIMARY KEY, moods mood[]); CREATE TABLE quiet_sizes (id int PRIMARY KEY, s size);
+            INSERT INTO quiet_moods VALUES (1, '{a}'); INSERT INTO quiet_sizes VALUES (1, 's')""")
         for table in ["quiet_parts", "quiet_filled", "quiet_grown"]:
             self.db.sql(f"""CREATE TABLE {table} (id int PRIMARY KEY) PARTITION BY LIST (id);
                 CREATE TABLE one_{table} PARTITION OF {table} FOR VALUES IN (1); INSERT INTO {table} VALUES (1)""")
@@ -580,8 +582,14 @@ class OfMySql(Guards.OfSql):
     sleep = "SLEEP"
     drop_key = "DROP PRIMARY KEY"
     own_class: ClassVar = {"connector.class": "mysql-source"}
-    changing: ClassVar = ["MODIFY v numeric(9,1)", "ADD w int NOT NULL", "ADD w int AS (n + 1)", "DROP n, ADD n int"]
-    keeping: ClassVar = ["MODIFY v numeric(12,3)", "CHANGE n m bigint NOT NULL", "ALTER n SET DEFAULT 5, FORCE"]
+    changing: ClassVar = [
+        "MODIFY v numeric(9,1)",
+        "ADD w int NOT NULL",
+        "ADD w int AS (n + 1)",
+        "DROP n, ADD n int",
+        "CHANGE n m int",
+    ]
+    keeping: ClassVar = ["MODIFY v numeric(12,3)", "CHANGE n n bigint NOT NULL", "ALTER n SET DEFAULT 5, FORCE"]
 
     @classmethod
     def server(cls) -> MySql:

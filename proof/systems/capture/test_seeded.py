@@ -43,6 +43,8 @@ class Seeded:
             self.addCleanup(self.subject.kill)
             self.tables, self.requests = [LARGE, LOSSY, "t_small"], 0
             self.settings = self.subject.settings() | {"topic.prefix": "db", "incremental.snapshot.chunk.size": 200}
+            # `as_today` follows the renames of columns, as that setting says.
+            self.settings |= {"gaps.accept.renames": True}
             self.settings |= {f"{part}.converter": "JsonConverter" for part in ["key", "value"]}
             self.settings |= {f"{part}.converter.schemas.enable": False for part in ["key", "value"]}
             self.settings |= {"topic.creation.default.partitions": 3, "topic.creation.default.replication.factor": 1}

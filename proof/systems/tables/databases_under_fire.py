@@ -52,6 +52,7 @@ class Fire:
         self.gaps_seen: set[str] = set()
         self.counts: Counter[str] = Counter()
         self.source = self.subject.settings() | {"topic.prefix": "db", "incremental.snapshot.chunk.size": 20}
+        self.source |= {"gaps.accept.renames": True}
         for table, rows in ROWS.items():
             self.subject.create(table, rows)
             self.broker.tool("topic", "create", self.topic(table), "--partitions", 1)

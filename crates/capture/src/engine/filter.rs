@@ -43,6 +43,16 @@ impl Filter {
             .position(|pattern| pattern.matches(name).unwrap_or(false))
     }
 
+    /// Whether a pattern of the include list matches `name`, and has `part` of it in its own text.
+    #[cfg(feature = "mysql")]
+    pub(crate) fn spells_out(&self, name: &str, part: &str) -> bool {
+        let part = part.to_lowercase();
+        self.included.0.iter().any(|pattern| {
+            let text = pattern.as_str().replace('\\', "").to_lowercase();
+            text.contains(&part) && pattern.matches(name).unwrap_or(false)
+        })
+    }
+
     /// Returns a number that changes with the include list.
     pub(crate) fn fingerprint(&self) -> i32 {
         let list = Vec::from_iter(self.included.0.iter().map(Pattern::as_str)).join(",");

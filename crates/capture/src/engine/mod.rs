@@ -47,6 +47,8 @@ pub(crate) use self::modes::{DecimalMode, Modes, TimeMode, iso_clock, logical, z
 #[cfg(any(feature = "postgres", feature = "mysql"))]
 pub(crate) use self::packed::{pack, unpack};
 pub(crate) use self::requests::Requests;
+#[cfg(feature = "postgres")]
+pub(crate) use self::rules::SERVER_NAME_RULE;
 pub(crate) use self::rules::{REMOVE, RULES, with_former_names};
 pub(crate) use self::secrets::Secrets;
 pub(crate) use self::settings::{Common, choice, context_headers};

@@ -1,6 +1,6 @@
 //! Debezium's common settings beyond those that [`Common`](super::Common) defines.
 
-use klamm_connect_api::config::Harm::{Exposes, Misleads};
+use klamm_connect_api::config::Harm::{Exposes, Misleads, Unknown};
 use klamm_connect_api::config::{ConfigDef, NameRule};
 
 use super::{CHANNELS_RULE, CONSUMER_RULE};
@@ -30,6 +30,19 @@ pub(crate) fn with_former_names(definition: ConfigDef) -> ConfigDef {
             definition.formerly(name, former_name)
         })
 }
+
+/// Debezium 2 and 3 ignore the former name, which many configurations still have beside the present
+/// one. Without `topic.prefix` it is obeyed, or that setting is reported as missing.
+pub(crate) const SERVER_NAME_RULE: NameRule = NameRule::ignored(
+    &["database.server.name"],
+    Unknown,
+    "topic.prefix has taken its place, so remove it",
+)
+.unless(|value, settings| {
+    settings
+        .get("topic.prefix")
+        .is_some_and(|prefix| prefix.trim() == value)
+});
 
 /// A connector puts its own rules before these.
 pub(crate) const RULES: &[NameRule] = &[
@@ -61,16 +74,7 @@ pub(crate) const RULES: &[NameRule] = &[
         Exposes,
         "its present name ends in include.list or exclude.list",
     ),
-    NameRule::ignored(
-        &["database.server.name"],
-        Misleads,
-        "its present name is topic.prefix",
-    )
-    .unless(|value, settings| {
-        settings
-            .get("topic.prefix")
-            .is_some_and(|prefix| prefix.trim() == value)
-    }),
+    SERVER_NAME_RULE,
     NameRule::ignored(
         &["heartbeat.topics.prefix"],
         Misleads,

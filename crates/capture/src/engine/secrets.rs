@@ -4,7 +4,8 @@
 //! row of it, and halts if more of a column would be published than before. A halt loses no change.
 //!
 //! A column is known by a label: its name, or a number that outlasts a rename. A new label is suspect while a hidden
-//! one has vanished, since a rename looks like that.
+//! one has vanished, since a rename looks like that. So is a new table's column that has the name of a hidden one,
+//! since a copy looks like that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,6 +101,39 @@ impl Secrets {
         if let Some(columns) = self.0.get(from).cloned() {
             self.0.insert(to.to_owned(), columns);
         }
+    }
+
+    /// Holds each column of a new table to the strictest hidden column of its name in any table.
+    /// `columns` are labels with their names.
+    pub(crate) fn suspect_copy<'a>(
+        &mut self,
+        common: &Common,
+        key: &str,
+        columns: impl IntoIterator<Item = (String, &'a str)>,
+    ) -> Result<(), Error> {
+        let mut suspects = Vec::new();
+        for (label, column) in columns {
+            let ending = format!(".{}", column.to_lowercase());
+            let mut namesakes = Vec::new();
+            for hidden in self.0.values().flat_map(Columns::values).flatten() {
+                // The entry of a dropped table outlasts the setting that hid its column.
+                if hidden.name.to_lowercase().ends_with(&ending)
+                    && common.shown_chars(&hidden.name)?.is_some()
+                {
+                    namesakes.push(hidden);
+                }
+            }
+            if let Some(strictest) = namesakes.into_iter().min_by_key(|hidden| hidden.chars) {
+                suspects.push((label, strictest.clone()));
+            }
+        }
+
+        // A table that replaces another keeps what is known of that one's columns.
+        for (label, hidden) in suspects {
+            let known = self.0.entry(key.to_owned()).or_default();
+            known.entry(label).or_insert(Some(hidden));
+        }
+        Ok(())
     }
 
     /// Whether the column with this label was hidden.
@@ -217,7 +251,7 @@ fn exposure(name: &str, former: &str) -> Error {
         )
     } else {
         (
-            format!("it may be the column that they hid as {former}"),
+            format!("it may be the column that they hid as {former}, or a copy of it"),
             "add its name to that mask, truncation or column list, and keep the old name",
         )
     };

@@ -14,6 +14,7 @@ use super::ddl::{Body, Change, Statement};
 use super::definition::Definition;
 use super::position::Position;
 use super::settings::Capture;
+use super::work_tables::WorkCopy;
 use crate::engine::{Name, Secrets, pack, unpack};
 use crate::limits::{DEFINITIONS_BYTES_MAX, DROPPED_TABLES_MAX};
 
@@ -32,6 +33,9 @@ pub(super) struct Catalog {
     /// By the tables' names in SQL.
     #[serde(default)]
     pub(super) secrets: Secrets,
+    /// The copies that tools for migrations are filling, by their names in SQL.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) copies: BTreeMap<String, WorkCopy>,
 }
 
 impl Catalog {
@@ -95,6 +99,7 @@ impl Catalog {
     /// Forgets the tables that the settings no longer choose, and takes over those that they now do.
     pub(super) fn refilter(&mut self, capture: &Capture) -> Result<(), Error> {
         self.others.clear();
+        self.copies.clear();
         self.filters.clone_from(&capture.filters);
         for (name, definition) in std::mem::take(&mut self.tables) {
             self.put(capture, name, definition)?;
@@ -126,15 +131,21 @@ impl Catalog {
                     Body::Like(other) => self.definition(other).cloned(),
                     Body::Query | Body::Unreadable => None,
                 };
+                let definition = self.begin_copy(capture, name, definition)?;
                 self.put(capture, name.clone(), definition)?;
             }
             Statement::Alter { name, changes } => {
                 let old = self.take(name);
                 let charset = self.databases.get(&name.0);
-                let new = old
+                let mut new = old
                     .as_ref()
                     .zip(changes.as_ref())
                     .and_then(|(old, changes)| old.altered(changes, charset));
+                if let Some((old, new)) = old.as_ref().zip(new.as_mut())
+                    && capture.forms.keeps_nulls
+                {
+                    new.follow(old);
+                }
                 self.put(capture, renamed(name, changes.as_deref()).clone(), new)?;
             }
             Statement::Rename(pairs) => {

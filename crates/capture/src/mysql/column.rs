@@ -47,7 +47,7 @@ pub(super) struct Converter {
 impl Converter {
     pub(super) fn new(column: Column, family: Family, charset: Charset, forms: Forms) -> Self {
         let schema = schema(&column, family, forms);
-        let schema = if column.is_nullable {
+        let schema = if column.is_optional() {
             schema.optional()
         } else {
             schema
@@ -64,7 +64,7 @@ impl Converter {
 
         if let Some(Ok(default) | Err(Flaw::Changed(default, _))) = converter.default()
             && !default.is_null()
-            && !(forms.keeps_nulls && converter.column.is_nullable)
+            && !(forms.keeps_nulls && converter.column.is_optional())
         {
             converter.schema = converter.schema.with_default(default);
         }

@@ -13,6 +13,7 @@ use super::settings::Capture;
 use super::table::{Table, qualified};
 use super::wire::{Connection, Malformed, columns, text};
 use crate::engine::Name;
+use crate::limits::CHUNK_LOCK_TIMEOUT;
 
 const VARIABLES: &str = "'log_bin', 'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'gtid_mode', \
                          'binlog_row_value_options', 'lower_case_table_names', 'log_slave_updates', \
@@ -210,6 +211,27 @@ impl<'c> Database<'c> {
             }
         }
         Ok(tables)
+    }
+
+    /// Whether the table has no rows now. False if the server does not say so at once.
+    pub(super) async fn is_empty(&mut self, name: &Name) -> Result<bool, Error> {
+        let timeout_s = CHUNK_LOCK_TIMEOUT.as_secs();
+        self.connection
+            .query(&format!("SET SESSION lock_wait_timeout = {timeout_s}"))
+            .await?;
+
+        let query = format!("SELECT 1 FROM {} LIMIT 1", qualified(name));
+        let is_empty = match self.connection.query(&query).await {
+            Err(_) if self.connection.error_code != 0 => false,
+            rows => rows?.is_empty(),
+        };
+
+        // Without autocommit the query has begun a transaction, whose lock would hold migrations up.
+        self.connection.query("ROLLBACK").await?;
+        self.connection
+            .query("SET SESSION lock_wait_timeout = DEFAULT")
+            .await?;
+        Ok(is_empty)
     }
 
     /// Returns the default character set of each database.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::binlog::{MappedColumn, Storage, TableMap};
 use super::cell::code;
 use super::charset::Charsets;
+use super::lineage::Past;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Definition {
@@ -38,6 +39,8 @@ pub(crate) struct Column {
     pub(super) default: Option<String>,
     /// It has AUTO_INCREMENT or ON UPDATE.
     pub(super) is_automatic: bool,
+    #[serde(default, skip_serializing_if = "Past::is_same")]
+    pub(super) past: Past,
 }
 
 /// Types whose values are read and converted alike.
@@ -233,6 +236,7 @@ impl Definition {
                 column.type_name.clone_from(&own.type_name);
             }
         }
+        proven.adopt_past(self);
         proven
     }
 

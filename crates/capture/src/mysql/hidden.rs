@@ -41,6 +41,17 @@ impl Catalog {
         self.learn(capture, names.iter())
     }
 
+    /// Notes the columns of a new table that may be copies of hidden ones.
+    pub(super) fn suspect_copy(&mut self, capture: &Capture, name: &Name) -> Result<(), Error> {
+        let definition = self.definition(name).cloned().unwrap_or_default();
+        let columns = definition
+            .columns
+            .iter()
+            .map(|column| (label(&column.name), column.name.as_str()));
+        self.secrets
+            .suspect_copy(&capture.common, &qualified(name), columns)
+    }
+
     /// Follows a statement that the definitions have followed.
     pub(super) fn follow_hidden(
         &mut self,
@@ -55,6 +66,8 @@ impl Catalog {
             } => {
                 self.secrets.inherit(&qualified(other), &qualified(name));
             }
+            // The binlog spells out the columns of a table that AS SELECT has made.
+            Statement::Create { name, .. } => self.suspect_copy(capture, name)?,
             Statement::Alter {
                 name,
                 changes: Some(changes),
@@ -116,6 +129,8 @@ impl Catalog {
                     .relabel(&qualified(&name), &relabelings_between(before, &now));
             } else if let Some(old) = gone.iter().copied().find(has_hidden_column) {
                 self.secrets.inherit(&qualified(old), &qualified(&name));
+            } else if !earlier.tables.contains_key(&name) {
+                self.suspect_copy(capture, &name)?;
             }
             self.check_hidden(capture, &name, &now, Some(&now))?;
         }

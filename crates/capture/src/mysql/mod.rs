@@ -22,6 +22,7 @@ mod ddl;
 mod definition;
 mod hidden;
 mod identity;
+mod lineage;
 mod lookup;
 mod position;
 mod rules;
@@ -30,6 +31,7 @@ mod snapshot;
 mod stream;
 mod table;
 mod wire;
+mod work_tables;
 
 use std::marker::PhantomData;
 use std::sync::LazyLock;
@@ -168,6 +170,7 @@ async fn prepare<'c>(
         .as_ref()
         .and_then(|(_, catalog)| catalog.clone())
         .unwrap_or_default();
+    capture.keep_captured(earlier.tables.keys());
 
     let mut database = open(capture).await?;
     let (mut position, catalog) = match resume(&mut database, stored, &mut backlog).await? {
@@ -182,7 +185,8 @@ async fn prepare<'c>(
             )
             .await?;
             if position.is_in_snapshot && capture.snapshot_mode != SnapshotMode::NoData {
-                let snapshot = Snapshot::begin(&mut database).await?;
+                let mut snapshot = Snapshot::begin(&mut database).await?;
+                snapshot.follow(capture, &catalog);
                 // Its definitions are only checked, since the stream continues from the older ones.
                 snapshot.catalog(capture, &catalog)?;
                 snapshot.read(&mut database, &mut position, outbox).await?;
@@ -223,6 +227,7 @@ async fn open(capture: &Capture) -> Result<Database<'_>, Error> {
     if let Some(message) = check::cascades(&mut database).await? {
         capture.warnings.set("foreign keys", &message);
     }
+    work_tables::warn_of_orphans(&mut database).await?;
     Ok(database)
 }
 
@@ -299,6 +304,9 @@ async fn resume(
         }
 
         catalog.tables.extend(proven.tables);
+        for name in &names {
+            catalog.suspect_copy(capture, name)?;
+        }
         if !is_known {
             catalog.databases = proven.databases;
         }
@@ -315,7 +323,8 @@ async fn begin(
     outbox: &mut Outbox,
 ) -> Result<(Position, Catalog), Error> {
     let capture = database.capture;
-    let snapshot = Snapshot::begin(database).await?;
+    let mut snapshot = Snapshot::begin(database).await?;
+    snapshot.follow(capture, earlier);
     let catalog = snapshot.catalog(capture, earlier)?;
     let has_rows = capture.snapshot_mode != SnapshotMode::NoData;
     let mut position = Position {

@@ -1,5 +1,8 @@
 //! The connector's settings, and the `source` block of its events.
 
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
+
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::{Schema, Struct, Value};
 use klamm_connect_api::{Error, Warnings};
@@ -9,6 +12,7 @@ use super::booleans::Booleans;
 use super::column::Forms;
 use super::table::dotted;
 use super::wire::Server;
+use super::work_tables;
 use crate::engine::{
     Common, Filter, Name, Phase, Style, Taken, Topics, choice, chosen, source_schema, source_values,
 };
@@ -83,6 +87,8 @@ pub(super) struct Capture {
     pub(super) source: Schema,
     pub(super) warnings: Warnings,
     databases: Filter,
+    /// The captured tables that are named like work tables. It is set before any table is chosen.
+    kept: OnceLock<BTreeSet<Name>>,
     ignores_built_in: bool,
 }
 
@@ -191,6 +197,7 @@ impl Capture {
                 .collect::<Result<Vec<_>, _>>()?
                 .join(";"),
             warnings: Warnings::default(),
+            kept: OnceLock::new(),
             databases: Filter::new(config, "database")?,
             ignores_built_in: config.get("table.ignore.builtin")?,
             common,
@@ -206,7 +213,25 @@ impl Capture {
 
     /// Whether the table's changes go to a topic.
     pub(super) fn includes(&self, name: &Name) -> Result<bool, Error> {
+        Ok(self.lists(name)? && !self.is_work_table(name))
+    }
+
+    /// Whether the lists of databases and tables choose this table.
+    pub(super) fn lists(&self, name: &Name) -> Result<bool, Error> {
         Ok(self.includes_database(&name.0)? && self.common.tables.includes(&dotted(name))?)
+    }
+
+    /// Whether the table is left out as one that a tool for migrations works with.
+    pub(super) fn is_work_table(&self, name: &Name) -> bool {
+        work_tables::is_work_table(name)
+            && !self.kept.get().is_some_and(|kept| kept.contains(name))
+            && !self.common.tables.spells_out(&dotted(name), &name.1)
+    }
+
+    /// Keeps the tables that the last task has captured, even if they are named like work tables.
+    pub(super) fn keep_captured<'n>(&self, names: impl Iterator<Item = &'n Name>) {
+        let alike = names.filter(|name| work_tables::is_work_table(name));
+        self.kept.get_or_init(|| alike.cloned().collect());
     }
 
     /// Whether changes of the table's definition go to the topic of the prefix.

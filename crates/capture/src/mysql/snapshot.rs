@@ -118,6 +118,19 @@ impl Snapshot {
         Ok(catalog)
     }
 
+    /// Gives the columns the past that they have in the `earlier` definitions, so that the snapshot's
+    /// schemas can read the events before it.
+    pub(super) fn follow(&mut self, capture: &Capture, earlier: &Catalog) {
+        if !capture.forms.keeps_nulls {
+            return;
+        }
+        for (name, shown) in &mut self.tables {
+            if let Some((now, old)) = shown.definition.as_mut().zip(earlier.definition(name)) {
+                now.follow(old);
+            }
+        }
+    }
+
     pub(super) async fn announcements(
         &self,
         database: &mut Database<'_>,

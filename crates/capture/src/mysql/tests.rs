@@ -22,16 +22,23 @@ const CREATE: &str = "CREATE TABLE t (id int unsigned, a varchar(9) DEFAULT 'x,)
                       b enum('i''t', \"k\") /*!50000 NOT NULL*/ /* after id */, PRIMARY KEY (ID), KEY (a)) CHARSET=latin1";
 
 fn capture() -> Capture {
+    capture_with(&[
+        ("table.include.list", "d.t,d.u"),
+        ("column.mask.with.3.chars", "d.t.a"),
+    ])
+}
+
+pub(super) fn capture_with(further: &[(&str, &str)]) -> Capture {
     let settings = [
         ("database.hostname", "h"),
         ("database.user", "u"),
         ("topic.prefix", "p"),
-        ("table.include.list", "d.t,d.u"),
-        ("column.mask.with.3.chars", "d.t.a"),
     ];
     let settings = settings
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .into();
+        .iter()
+        .chain(further)
+        .map(|(name, value)| (name.to_string(), value.to_string()))
+        .collect();
     Capture::new(
         &Config::new(Capture::config("disabled"), settings).unwrap(),
         "mysql",
@@ -39,11 +46,11 @@ fn capture() -> Capture {
     .unwrap()
 }
 
-fn name(table: &str) -> Name {
+pub(super) fn name(table: &str) -> Name {
     ("d".to_owned(), table.to_owned())
 }
 
-fn parse(statement: &str) -> Statement {
+pub(super) fn parse(statement: &str) -> Statement {
     ddl::parse(
         statement,
         &Session {
@@ -334,6 +341,22 @@ fn a_masked_column_is_followed_through_renames() {
     ] {
         assert!(!exposes(statements, "t"), "{statements:?}");
     }
+}
+
+#[test]
+fn a_new_table_with_a_masked_columns_name_may_be_a_copy() {
+    for statements in [
+        &["CREATE TABLE u (id int, A text, saved datetime)"][..],
+        &["CREATE TABLE n (a text)", "RENAME TABLE n TO u"],
+        &["CREATE TABLE u (a text)", "ALTER TABLE u CHANGE a z text"],
+    ] {
+        assert!(exposes(statements, "u"), "{statements:?}");
+    }
+    assert!(!exposes(&["CREATE TABLE u (id int, b text)"], "u"));
+
+    let mut snapshot = catalog(&["CREATE TABLE u (a text)"]);
+    let outcome = snapshot.check_hidden_since(&capture(), &catalog(&[]));
+    assert!(outcome.is_err());
 }
 
 #[test]

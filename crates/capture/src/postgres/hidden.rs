@@ -3,6 +3,8 @@
 //! The catalog has the numbers of columns, which follow any rename, but only as of today. The stream has the names of
 //! its time, but no numbers. So a table is remembered three times: by id and numbers, by id and the stream's names, and
 //! by its own name, for a table that replaces it.
+//!
+//! Nothing tells that `AS SELECT` has made a table, so each table is checked as a copy when it is first seen.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +17,7 @@ use super::connection::Connection;
 use super::pgoutput::{Relation, Row, malformed};
 use super::settings::Capture;
 use crate::engine::{Name, Secrets, pack, unpack};
+use crate::limits::DROPPED_TABLES_MAX;
 
 const PART: &str = "columns";
 
@@ -22,6 +25,10 @@ const PART: &str = "columns";
 pub(super) struct Hidden {
     secrets: Secrets,
     stored: Secrets,
+    /// The ids of the tables that have passed a check. `None` before the first check of all tables,
+    /// at which none counts as new.
+    passed: Option<BTreeSet<u32>>,
+    stored_passed: Option<BTreeSet<u32>>,
 }
 
 /// A table as the catalog has it today.
@@ -86,9 +93,15 @@ impl Hidden {
         .ok_or_else(|| {
             Error::halt("the stored state of hidden columns is malformed; remove that offset")
         })?;
+        let passed = offset.get("tables").and_then(Value::as_str);
+        // No table is checked while nothing is hidden, so the ids are outdated then.
+        let passed: Option<BTreeSet<u32>> = passed.and_then(unpack).filter(|_| !secrets.is_empty());
+
         Ok(Self {
             stored: secrets.clone(),
             secrets,
+            stored_passed: passed.clone(),
+            passed,
         })
     }
 
@@ -99,12 +112,16 @@ impl Hidden {
 
     /// Returns the record that stores the state, if that has changed.
     pub(super) fn record(&mut self, capture: &Capture) -> Option<SourceRecord> {
-        if self.secrets == self.stored {
+        if self.secrets == self.stored && self.passed == self.stored_passed {
             return None;
         }
 
         self.stored = self.secrets.clone();
-        let offset = Map::from([("hidden", pack(&self.secrets).into())]);
+        self.stored_passed = self.passed.clone();
+        let offset = Map::from([
+            ("hidden", pack(&self.secrets).into()),
+            ("tables", self.passed.as_ref().map(pack).into()),
+        ]);
         Some(SourceRecord::offset_only(
             capture.common.partition_of(PART),
             offset,
@@ -114,12 +131,14 @@ impl Hidden {
     /// Checks all captured tables. `layouts` are those of all published tables.
     pub(super) fn check_all(&mut self, capture: &Capture, layouts: &[Layout]) -> Result<(), Error> {
         let mut live = BTreeSet::new();
+        let mut ids = BTreeSet::new();
         let mut columns = Vec::new();
         for layout in layouts {
             let (schema, table) = &layout.name;
             if capture.includes(schema, table)? {
                 self.check(capture, &layout.name, layout)?;
                 live.extend(keys(layout.id, &layout.name));
+                ids.insert(layout.id);
                 columns.extend(
                     layout
                         .columns
@@ -128,6 +147,13 @@ impl Hidden {
                 );
             }
         }
+
+        // A stream that is behind still has the changes of dropped tables.
+        let passed = self.passed.get_or_insert_default();
+        if passed.difference(&ids).count() > DROPPED_TABLES_MAX {
+            passed.clear();
+        }
+        passed.extend(ids);
 
         self.secrets.prune(&live);
         capture
@@ -149,15 +175,19 @@ impl Hidden {
             .columns
             .iter()
             .map(|(number, column)| (number.to_string(), column.as_str()));
+        let by_name = columns
+            .clone()
+            .map(|(_, column)| (column.to_owned(), column));
+
+        // A new partition has the columns of its table, and is held to that table below.
+        if self.is_new(layout.id) && layout.root.is_none() {
+            self.secrets.suspect_copy(common, &named, by_name.clone())?;
+        }
         self.secrets
-            .check(common, &numbered, name, columns.clone(), |_| true)?;
-        self.secrets.check(
-            common,
-            &named,
-            name,
-            columns.map(|(_, column)| (column.to_owned(), column)),
-            |_| true,
-        )?;
+            .check(common, &numbered, name, columns, |_| true)?;
+        self.secrets
+            .check(common, &named, name, by_name, |_| true)?;
+        self.pass(layout.id);
 
         if !self.secrets.has(&streamed) {
             self.secrets.inherit(&named, &streamed);
@@ -202,8 +232,26 @@ impl Hidden {
         let columns = columns
             .iter()
             .map(|column| (column.name.clone(), column.name.as_str()));
+        if self.is_new(*id) {
+            self.secrets
+                .suspect_copy(&capture.common, &streamed, columns.clone())?;
+        }
         self.secrets
-            .check(&capture.common, &streamed, name, columns, exists)
+            .check(&capture.common, &streamed, name, columns, exists)?;
+        self.pass(*id);
+        Ok(())
+    }
+
+    fn is_new(&self, id: u32) -> bool {
+        self.passed
+            .as_ref()
+            .is_some_and(|passed| !passed.contains(&id))
+    }
+
+    fn pass(&mut self, id: u32) {
+        if let Some(passed) = &mut self.passed {
+            passed.insert(id);
+        }
     }
 }
 

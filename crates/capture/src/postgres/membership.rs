@@ -46,23 +46,22 @@ pub(super) fn note_gaps(capture: &Capture, identity: &Identity, publication: &Pu
         let Some(earlier) = identity.memberships.get(name) else {
             continue;
         };
-        let reason = match publication.tables.get(name) {
-            None if !earlier.is_gone => {
-                "it was dropped or renamed, and its rows have no delete events"
-            }
-            // Any other table that is replaced is stopped, and gets its gap when it is resumed.
-            Some(now) if now.id != *id && now.is_implied => {
-                "it was replaced, and its old rows have no delete events"
-            }
-            _ => continue,
-        };
+        if !capture.includes(schema, table).unwrap_or(true) {
+            continue;
+        }
 
-        if capture.includes(schema, table).unwrap_or(true) {
-            capture.common.coverage.open_gap(
-                &format!("{schema}.{table}"),
-                &earlier.since_lsn.to_string(),
-                reason,
-            );
+        let coverage = &capture.common.coverage;
+        let dotted = format!("{schema}.{table}");
+        let place = earlier.since_lsn.to_string();
+        match publication.tables.get(name) {
+            None if !earlier.is_gone => coverage.note_dropped(&dotted, &place),
+            // Any other table that is replaced is stopped, and gets its gap when it is resumed.
+            Some(now) if now.id != *id && now.is_implied => coverage.open_gap(
+                &dotted,
+                &place,
+                "it was replaced, and its old rows have no delete events",
+            ),
+            _ => {}
         }
     }
 }

@@ -21,6 +21,7 @@ mod connection;
 mod defaults;
 mod flaws;
 mod forms;
+mod generated;
 mod hidden;
 mod identity;
 mod literals;

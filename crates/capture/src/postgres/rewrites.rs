@@ -4,13 +4,17 @@
 //! `ALTER COLUMN TYPE` gives the table a new file, and so do `VACUUM FULL` and `TRUNCATE`. A column was rewritten only
 //! if its row in the catalog has changed too. With the same type as before, it must be the same transaction that has
 //! done both. The catalog does not keep a `USING` clause, so a rewrite that needs none gets only a warning.
+//!
+//! Each rewrite also changes the rows of the columns that had a missing value. `ALTER COLUMN TYPE` does that before it
+//! writes the new file, and `VACUUM FULL` after it, which the numbers of the transaction's commands show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_connect_api::data::{Map, Value};
 use klamm_connect_api::{Error, SourceRecord, SourceTaskContext};
 use serde::{Deserialize, Serialize};
 
+use super::catalog;
 use super::connection::Connection;
 use super::identity::Publication;
 use super::pgoutput::malformed;
@@ -57,6 +61,9 @@ struct Column {
     has_missing: bool,
     /// It has a default, or is `NOT NULL`.
     is_filled: bool,
+    /// The command of `writer` that has changed it. Only today's is needed, so it is not stored.
+    #[serde(default, skip_serializing)]
+    command: u32,
 }
 
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -64,6 +71,9 @@ struct File {
     number: u32,
     /// The transaction that has last built the primary key's index, as each rewrite does.
     writer: u32,
+    /// The command of `writer` that has built it. It is not stored either.
+    #[serde(default, skip_serializing)]
+    command: u32,
 }
 
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -80,6 +90,17 @@ enum Values {
     Changed,
 }
 
+/// What has happened to a table's rows between two checks.
+struct Difference {
+    table: Name,
+    has_lost_partition: bool,
+    /// The names of the captured columns, by their [`Values`].
+    changed: Vec<String>,
+    rewritten: Vec<String>,
+    /// The new names of the other captured columns that were renamed.
+    renamed: Vec<String>,
+}
+
 /// Reads everything in one statement, so that a rewrite shows as a whole. It takes no lock on any
 /// table.
 pub(super) async fn read(
@@ -91,16 +112,17 @@ pub(super) async fn read(
     let query = format!(
         "SELECT 'column', attrelid, attnum::oid, json_build_array(attname, atttypid::int8, atttypmod,
              coalesce(nullif(typelem, 0), nullif(typbasetype, 0), t.oid)::int8, a.xmin::text::int8,
-             atthasmissing OR relkind = 'p' AND (atthasdef OR attnotnull), atthasdef OR attnotnull)
+             atthasmissing OR relkind = 'p' AND (atthasdef OR attnotnull), atthasdef OR attnotnull,
+             a.cmin::text::int8)
          FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid JOIN pg_class c ON c.oid = attrelid
          WHERE attrelid = ANY ('{{{ids}}}'::oid[]) AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
          UNION ALL
-         SELECT 'file', t.id, c.oid, json_build_array(relfilenode::int8, coalesce((
-             SELECT x.xmin FROM pg_index JOIN pg_class x ON x.oid = indexrelid WHERE indrelid = c.oid AND indisprimary),
-             c.xmin)::text::int8)
-         FROM pg_class c CROSS JOIN LATERAL (
+         SELECT 'file', t.id, c.oid, json_build_array(c.relfilenode::int8, coalesce(x.xmin, c.xmin)::text::int8,
+             coalesce(x.cmin, c.cmin)::text::int8)
+         FROM pg_class c LEFT JOIN pg_index ON indrelid = c.oid AND indisprimary LEFT JOIN pg_class x ON x.oid = indexrelid
+         CROSS JOIN LATERAL (
              SELECT c.oid UNION SELECT relid::oid FROM pg_partition_ancestors(c.oid) WHERE c.relispartition) t(id)
-         WHERE relkind = 'r' AND t.id = ANY ('{{{ids}}}'::oid[])
+         WHERE c.relkind = 'r' AND t.id = ANY ('{{{ids}}}'::oid[])
          UNION ALL
          SELECT 'label', 0::oid, oid, json_build_array(enumtypid::int8, hashname(enumlabel)) FROM pg_enum"
     );
@@ -139,6 +161,26 @@ pub(super) async fn read(
     Ok(storage)
 }
 
+/// Returns those of the tables that have no rows. One that cannot be read at once is left out.
+pub(super) async fn empty_among(connection: &mut Connection, tables: Vec<Name>) -> BTreeSet<Name> {
+    let mut empty = BTreeSet::new();
+    for name in tables {
+        // With a policy that hides rows, the query fails instead of finding none.
+        let query = format!(
+            "SET LOCAL lock_timeout = '1s'; SET LOCAL row_security = off; SELECT 1 FROM {} LIMIT 1",
+            catalog::qualified(&name)
+        );
+        if connection
+            .query(&query)
+            .await
+            .is_ok_and(|rows| rows.is_empty())
+        {
+            empty.insert(name);
+        }
+    }
+    empty
+}
+
 impl Rewrites {
     pub(super) async fn load(
         capture: &Capture,
@@ -162,10 +204,51 @@ impl Rewrites {
         })
     }
 
-    /// Opens the gaps that have arisen since the last check.
-    pub(super) fn check(&mut self, capture: &Capture, publication: &Publication, now: Storage) {
+    /// Returns the tables whose rows may have got other values since the last check.
+    pub(super) fn suspects(
+        &self,
+        capture: &Capture,
+        publication: &Publication,
+        now: &Storage,
+    ) -> Vec<Name> {
+        let mut differences = self.differences(capture, publication, now);
+        differences.retain(|found| {
+            [&found.changed, &found.rewritten, &found.renamed]
+                .iter()
+                .any(|columns| !columns.is_empty())
+        });
+        differences.into_iter().map(|found| found.table).collect()
+    }
+
+    /// Opens the gaps that have arisen since the last check. `empty` are those of the
+    /// [suspects](Self::suspects) that had no rows after `now` was read.
+    pub(super) fn check(
+        &mut self,
+        capture: &Capture,
+        publication: &Publication,
+        now: Storage,
+        empty: &BTreeSet<Name>,
+    ) {
         if now == self.known {
             return;
+        }
+
+        for difference in self.differences(capture, publication, &now) {
+            difference.report(capture, empty.contains(&difference.table));
+        }
+        self.known = now;
+        self.is_unstored = true;
+    }
+
+    fn differences(
+        &self,
+        capture: &Capture,
+        publication: &Publication,
+        now: &Storage,
+    ) -> Vec<Difference> {
+        let mut differences = Vec::new();
+        if *now == self.known {
+            return differences;
         }
 
         let is_renamed = |(id, label): &(&u32, &Label)| {
@@ -186,12 +269,10 @@ impl Rewrites {
                 .zip(now.tables.get(&chosen.id))
                 && capture.includes(&name.0, &name.1).unwrap_or(true)
             {
-                compare(capture, name, old, new, &renamed);
+                differences.push(compare(capture, name, old, new, &renamed));
             }
         }
-
-        self.known = now;
-        self.is_unstored = true;
+        differences
     }
 
     /// Returns the record that stores the state, if that has changed. The gaps must be taken after it, and sent before.
@@ -213,27 +294,26 @@ impl Rewrites {
     }
 }
 
-/// Opens the gaps between two states of a table. `renamed` are the enums of which a label was
-/// renamed.
-fn compare(capture: &Capture, (schema, table): &Name, old: &Table, new: &Table, renamed: &[u32]) {
+/// Compares two states of a table. `renamed` are the enums of which a label was renamed.
+fn compare(
+    capture: &Capture,
+    name: &Name,
+    old: &Table,
+    new: &Table,
+    renamed: &[u32],
+) -> Difference {
     let common = &capture.common;
-    let dotted = format!("{schema}.{table}");
-    if old.files.keys().any(|id| !new.files.contains_key(id)) {
-        common.coverage.open_gap_now(
-            &dotted,
-            "a partition was dropped or detached, and its rows have no delete events",
-        );
-    }
-
+    let (schema, table) = name;
     let is_new = |(id, file): &(&u32, &File)| {
         old.files
             .get(id)
             .is_some_and(|old| old.number != file.number)
     };
-    let writers = Vec::from_iter(new.files.iter().filter(is_new).map(|(_, file)| file.writer));
+    let new_files = Vec::from_iter(new.files.iter().filter(is_new).map(|(_, file)| file));
 
     let mut changed = Vec::new();
     let mut rewritten = Vec::new();
+    let mut new_names = Vec::new();
     for (number, column) in &new.columns {
         // Earlier records have another column's values under this name.
         let has_taken_name = old
@@ -244,43 +324,78 @@ fn compare(capture: &Capture, (schema, table): &Name, old: &Table, new: &Table, 
         let values = if is_changed {
             Values::Changed
         } else {
-            column.since(old.columns.get(number), &writers)
+            column.since(old.columns.get(number), &new_files)
         };
 
-        if values != Values::Kept
-            && common
+        let earlier = old.columns.get(number);
+        let has_new_name = earlier.is_some_and(|old| old.name != column.name);
+        let is_captured = || {
+            common
                 .includes_column(schema, table, &column.name)
                 .unwrap_or(true)
-        {
-            if values == Values::Changed {
-                changed.push(column.name.clone());
-            } else {
-                rewritten.push(column.name.clone());
-            }
+        };
+        if (values == Values::Kept && !has_new_name) || !is_captured() {
+            continue;
+        }
+
+        match values {
+            Values::Changed => changed.push(column.name.clone()),
+            Values::Rewritten => rewritten.push(column.name.clone()),
+            Values::Kept => {}
+        }
+        if has_new_name && values != Values::Changed {
+            new_names.push(column.name.clone());
         }
     }
 
-    common
-        .coverage
-        .note_changed_values(&dotted, &jiff::Timestamp::now().to_string(), &changed);
-    if changed.is_empty() && !rewritten.is_empty() {
-        let message = format!(
-            "{dotted} was rewritten while the definition of {} changed; if that gave existing rows other values, as \
-             USING may, request a snapshot of it",
-            rewritten.join(", ")
-        );
-        capture
-            .warnings
-            .set(&format!("rewrite of {dotted}"), &message);
+    Difference {
+        table: name.clone(),
+        has_lost_partition: old.files.keys().any(|id| !new.files.contains_key(id)),
+        changed,
+        rewritten,
+        renamed: new_names,
+    }
+}
+
+impl Difference {
+    /// Opens the gaps, or warns.
+    fn report(&self, capture: &Capture, is_empty: bool) {
+        let coverage = &capture.common.coverage;
+        let dotted = format!("{}.{}", self.table.0, self.table.1);
+        if self.has_lost_partition {
+            coverage.open_gap_now(
+                &dotted,
+                "a partition was dropped or detached, and its rows have no delete events",
+            );
+        }
+        // The rows that it had have delete events, or a gap of their own.
+        if is_empty {
+            return;
+        }
+
+        // Both have one id, so the table gets one gap at most.
+        let place = jiff::Timestamp::now().to_string();
+        coverage.note_changed_values(&dotted, &place, &self.changed);
+        coverage.note_renames(&dotted, &place, &self.renamed);
+        if self.changed.is_empty() && !self.rewritten.is_empty() {
+            let message = format!(
+                "{dotted} was rewritten while the definition of {} changed; if that gave existing rows other values, as \
+                 USING may, request a snapshot of it",
+                self.rewritten.join(", ")
+            );
+            capture
+                .warnings
+                .set(&format!("rewrite of {dotted}"), &message);
+        }
     }
 }
 
 impl Column {
     /// Returns what has happened to the column's values since `old`, which is `None` for a new
-    /// column. `writers` are the transactions that wrote the table's new files.
-    fn since(&self, old: Option<&Self>, writers: &[u32]) -> Values {
+    /// column. `new_files` are the files that the table has got since.
+    fn since(&self, old: Option<&Self>, new_files: &[&File]) -> Values {
         let Some(old) = old else {
-            return match writers {
+            return match new_files {
                 _ if self.has_missing => Values::Changed,
                 [] => Values::Kept,
                 _ if self.is_filled => Values::Changed,
@@ -288,14 +403,23 @@ impl Column {
                 _ => Values::Rewritten,
             };
         };
-        if writers.is_empty() || self.writer == old.writer {
+        if new_files.is_empty() || self.writer == old.writer {
             return Values::Kept;
         }
 
-        let is_explained = if (self.type_id, self.modifier) == (old.type_id, old.modifier) {
-            !writers.contains(&self.writer)
-                || self.name != old.name
-                || self.has_missing != old.has_missing
+        let has_same_type = (self.type_id, self.modifier) == (old.type_id, old.modifier);
+        let own_file = new_files.iter().find(|file| file.writer == self.writer);
+        let is_only_stored = has_same_type
+            && old.has_missing
+            && !self.has_missing
+            && self.is_filled == old.is_filled
+            && own_file.is_some_and(|file| file.command < self.command);
+        if is_only_stored {
+            return Values::Kept;
+        }
+
+        let is_explained = if has_same_type {
+            own_file.is_none() || self.name != old.name || self.has_missing != old.has_missing
         } else {
             INTEGERS
                 .iter()

@@ -46,16 +46,7 @@ pub(super) const SOURCE: &[NameRule] = &[
         Exposes,
         "a snapshot has all published rows, so filter them in the publication",
     ),
-    NameRule::ignored(
-        &["database.server.name"],
-        Misleads,
-        "its present name is topic.prefix",
-    )
-    .unless(|value, settings| {
-        settings
-            .get("topic.prefix")
-            .is_some_and(|prefix| prefix.trim() == value)
-    }),
+    crate::engine::SERVER_NAME_RULE,
     NameRule::ignored(
         &["time.precision.mode"],
         Misleads,

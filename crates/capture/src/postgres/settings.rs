@@ -224,7 +224,8 @@ impl Capture {
 
     /// Whether the table's changes go to a topic.
     pub(super) fn includes(&self, schema: &str, table: &str) -> Result<bool, Error> {
-        Ok(self.schemas.includes(schema)?
+        Ok(!is_of_repack(schema, table)
+            && self.schemas.includes(schema)?
             && self.common.tables.includes(&format!("{schema}.{table}"))?)
     }
 
@@ -305,4 +306,13 @@ fn full_identities(config: &Config) -> Result<Patterns, Error> {
         .map(pattern)
         .collect();
     Patterns::new(AUTOSET, &patterns?)
+}
+
+/// Whether pg_repack works with this table. It has another table's rows, under a name that no mask
+/// knows.
+fn is_of_repack(schema: &str, table: &str) -> bool {
+    let id = table
+        .strip_prefix("log_")
+        .or_else(|| table.strip_prefix("table_"));
+    schema == "repack" && id.is_some_and(|id| id.parse::<u32>().is_ok())
 }

@@ -104,11 +104,10 @@ pub(super) async fn run(
     } else {
         Rewrites::default()
     };
-    rewrites.check(
-        capture,
-        &prepared,
-        rewrites::read(connection, &prepared).await?,
-    );
+    let storage = rewrites::read(connection, &prepared).await?;
+    let suspects = rewrites.suspects(capture, &prepared, &storage);
+    let empty = rewrites::empty_among(connection, suspects).await;
+    rewrites.check(capture, &prepared, storage, &empty);
     records.extend(rewrites.record(capture));
 
     let mut hidden = Hidden::load(capture, context).await?;

@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 
 use klamm_connect_api::Error;
 
-use super::catalog::LOG_END;
+use super::catalog::{LOG_END, qualified};
 use super::connection::{Connection, SHUTTING_DOWN};
 use super::hidden::{self, Hidden};
 use super::identity::{Chosen, Identity};
 use super::rewrites::{self, Rewrites};
 use super::settings::Capture;
-use super::{membership, publication};
+use super::{generated, membership, publication};
 use crate::engine::{Backlog, Name};
 
 const SUBJECT: &str = "watch";
@@ -94,6 +94,7 @@ pub(super) async fn run(capture: &Capture, shared: &SharedWatch, is_stalled: &At
         check_due: Instant::now(),
         newest_id: u32::MAX,
         omitted: Vec::new(),
+        chosen: Vec::new(),
     };
     loop {
         if Instant::now() >= watch.check_due || is_stalled.load(Ordering::Relaxed) {
@@ -125,6 +126,8 @@ struct Watch<'w> {
     newest_id: u32,
     /// The operations that the publication left out at the last check.
     omitted: Vec<&'static str>,
+    /// The tables that the settings chose at the last check.
+    chosen: Vec<Name>,
 }
 
 impl Watch<'_> {
@@ -150,7 +153,16 @@ impl Watch<'_> {
                 self.shared.lock().hidden.check_all(capture, &layouts)?;
             }
 
+            generated::warn(&mut connection, capture, &found).await?;
+
             let storage = rewrites::read(&mut connection, &found).await?;
+            let suspects = self
+                .shared
+                .lock()
+                .rewrites
+                .suspects(capture, &found, &storage);
+            let empty = rewrites::empty_among(&mut connection, suspects).await;
+
             let time_ms = jiff::Timestamp::now().as_millisecond();
             let end = connection.query(&format!("SELECT {LOG_END}")).await?.pop();
             let end = end
@@ -163,7 +175,7 @@ impl Watch<'_> {
             // reach one.
             watched.log_end = watched.log_end.take().or(end);
             membership::note_gaps(capture, &watched.identity, &found);
-            watched.rewrites.check(capture, &found, storage);
+            watched.rewrites.check(capture, &found, storage, &empty);
             if self.omitted != found.omitted {
                 publication::note_omitted(capture, &found);
                 self.omitted.clone_from(&found.omitted);
@@ -189,6 +201,14 @@ impl Watch<'_> {
                     watched.join_whole(id, name);
                 } else {
                     watched.fresh.push(name);
+                }
+            }
+
+            // The warning of a table's flaw must not outlive the table.
+            let chosen = found.tables.keys().cloned().collect();
+            for name in std::mem::replace(&mut self.chosen, chosen) {
+                if !found.tables.contains_key(&name) {
+                    capture.warnings.clear(&qualified(&name));
                 }
             }
 

@@ -7,10 +7,13 @@
 //!
 //! A gap that opens after the mark ends the attempt, since the rows lost in that gap may have
 //! records after the mark.
+//!
+//! A topic that has lost its start no longer has all keys, so lost rows may remain in the copies.
+//! The snapshot then closes only the gaps in which no row was lost.
 
 use klamm_connect_api::unstable::{SweepOrder, SweepOutcome, SweepStep};
 
-use super::{ACCEPTED_IDS, ALL_TABLES, Coverage, FURTHER_TABLES, GapLedger};
+use super::{ACCEPTED_IDS, ALL_TABLES, Coverage, FURTHER_TABLES, Gap, GapLedger, Harm};
 use crate::engine::Job;
 
 pub(crate) const NO_TOMBSTONES: &str = "the connector sends no tombstones";
@@ -84,6 +87,7 @@ impl Coverage {
     /// Closes the gaps of each table whose sweep the worker has finished, or warns if it failed.
     pub(super) fn close_gaps(&self, state: &mut GapLedger) {
         for SweepOutcome { id, problem } in self.sweeps.take() {
+            let lacks_only_old_keys = self.sweeps.take_lost_start(&id);
             let Some((table, _)) = state
                 .closing
                 .extract_if(.., |_, order| order.id == id)
@@ -93,16 +97,17 @@ impl Coverage {
             };
 
             state.is_unstored = true;
-            if let Some(problem) = problem {
-                self.warn_of_remains(&table, &problem);
-                continue;
+            let is_closed = |gap: &mut Gap| {
+                let is_proven =
+                    problem.is_none() || (lacks_only_old_keys && gap.harm == Harm::Values);
+                gap.table == table && !gap.is_lasting && is_proven
+            };
+            for gap in state.gaps.extract_if(.., is_closed) {
+                tracing::info!(target: "klamm_connectors::capture::coverage::closing", "a snapshot has closed gap {} in {table}", gap.id);
             }
 
-            for gap in state
-                .gaps
-                .extract_if(.., |gap| gap.table == table && !gap.is_lasting)
-            {
-                tracing::info!(target: "klamm_connectors::capture::coverage::closing", "a snapshot has closed gap {} in {table}", gap.id);
+            if let Some(problem) = problem.filter(|_| state.has_gap(&table)) {
+                self.warn_of_remains(&table, &problem);
             }
             self.show(state);
         }
@@ -248,6 +253,32 @@ mod tests {
                 matches!(&messages[..], [only] if only.contains("cascading")),
                 "{messages:?}"
             );
+        }
+    }
+
+    #[cfg(any(feature = "postgres", feature = "mysql"))]
+    #[tokio::test]
+    async fn a_topic_without_its_start_keeps_only_the_gaps_that_may_have_lost_rows() {
+        for (is_truncated, expected) in [(false, 0), (true, 2)] {
+            let (first, _) = start(&[], None).await;
+            first.note_changed_values("d.t", "7", &["active".to_owned()]);
+            if is_truncated {
+                first.open_gap("d.t", "8", "it was truncated");
+            }
+            assert!(first.begin_closing(&job(true), output()));
+            first.end_closing(&job(true), &output());
+
+            let (second, context) = start(&[], first.take_record()).await;
+            let sweep = orders(second.take_record().as_ref()).remove(0);
+            context.sweeps().add_with_lost_start(SweepOutcome {
+                id: sweep.id,
+                problem: Some("it no longer has its oldest records".to_owned()),
+            });
+            second.take_record();
+
+            let messages = context.warnings().messages();
+            assert_eq!(messages.len(), expected, "{messages:?}");
+            assert_eq!(context.gauges().gaps(), Some(usize::from(is_truncated)));
         }
     }
 

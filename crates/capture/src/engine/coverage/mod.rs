@@ -33,6 +33,7 @@ use super::Patterns;
 use crate::limits::{GAPS_MAX, GAPS_SHOWN_MAX, KEYED_TABLES_MAX};
 
 const ACCEPTED_TABLES: &str = "gaps.accept.tables";
+const ACCEPTED_RENAMES: &str = "gaps.accept.renames";
 /// Stands for the table of a gap in all of them.
 pub(crate) const ALL_TABLES: &str = "all tables";
 /// Stands for the tables of the gaps beyond [`GAPS_MAX`].
@@ -43,6 +44,8 @@ pub(crate) struct Coverage {
     partition: Map,
     accepted_ids: Vec<String>,
     accepted_tables: Patterns,
+    #[cfg(any(feature = "postgres", feature = "mysql"))]
+    accepts_renames: bool,
     warnings: Warnings,
     gauges: SourceGauges,
     sweeps: SweepOutcomes,
@@ -77,6 +80,27 @@ struct Gap {
     /// No snapshot of one table closes it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_lasting: bool,
+    #[serde(default, skip_serializing_if = "Harm::is_rows")]
+    harm: Harm,
+}
+
+/// What a gap has done to the copies of its table. This is a stored format.
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Harm {
+    /// They may lack rows, and keep rows that the table has lost.
+    #[default]
+    Rows,
+    /// They have the right rows, with outdated values.
+    Values,
+    /// They have outlived the table.
+    Table,
+}
+
+impl Harm {
+    fn is_rows(&self) -> bool {
+        *self == Self::Rows
+    }
 }
 
 impl Coverage {
@@ -91,6 +115,11 @@ impl Coverage {
                 ACCEPTED_TABLES,
                 "Patterns for tables whose gaps are only logged.",
             ))
+            .define(
+                Setting::boolean(ACCEPTED_RENAMES).default("false").doc(
+                    "A table's renamed column is no gap, since the topics' readers follow it.",
+                ),
+            )
     }
 
     pub(crate) fn new(config: &Config) -> Result<Self, Error> {
@@ -103,6 +132,8 @@ impl Coverage {
             prefix,
             accepted_ids: config.get(ACCEPTED_IDS)?,
             accepted_tables: Patterns::of_setting(config, ACCEPTED_TABLES)?,
+            #[cfg(any(feature = "postgres", feature = "mysql"))]
+            accepts_renames: config.get(ACCEPTED_RENAMES)?,
             warnings: Warnings::default(),
             gauges: SourceGauges::default(),
             sweeps: SweepOutcomes::default(),
@@ -155,15 +186,22 @@ impl Coverage {
 
     /// Notes a gap. `place` is its position in the log, which gives it the same id when the log is read again.
     pub(crate) fn open_gap(&self, table: &str, place: &str, reason: &str) {
-        self.add_gap(table, place, reason, table == ALL_TABLES);
+        self.add_gap(table, place, reason, Harm::Rows, table == ALL_TABLES);
     }
 
     /// Notes a gap that a snapshot does not close, since its cause remains.
     pub(crate) fn open_lasting_gap(&self, table: &str, place: &str, reason: &str) {
-        self.add_gap(table, place, reason, true);
+        self.add_gap(table, place, reason, Harm::Rows, true);
     }
 
-    fn add_gap(&self, table: &str, place: &str, reason: &str, is_lasting: bool) {
+    /// Notes that a table has given up its name.
+    #[cfg(any(feature = "postgres", feature = "mysql"))]
+    pub(crate) fn note_dropped(&self, table: &str, place: &str) {
+        let reason = "it was dropped or renamed, and its rows have no delete events";
+        self.add_gap(table, place, reason, Harm::Table, false);
+    }
+
+    fn add_gap(&self, table: &str, place: &str, reason: &str, harm: Harm, is_lasting: bool) {
         self.state().give_up_closing(table);
 
         let hash = twox_hash::XxHash3_64::oneshot(format!("{table} {place}").as_bytes());
@@ -174,13 +212,20 @@ impl Coverage {
             table: table.to_owned(),
             reason: format!("{reason:.400}"),
             is_lasting,
+            harm,
         };
         if self.accepts(&gap) {
             return tracing::warn!(target: "klamm_connectors::capture::coverage", "an accepted gap in {table}: {reason}");
         }
 
         let state = &mut *self.state();
-        if state.gaps.iter().any(|known| known.id == gap.id) {
+        if let Some(known) = state.gaps.iter_mut().find(|known| known.id == gap.id) {
+            // One statement may change values and lose rows too.
+            if known.harm == Harm::Values && harm != Harm::Values {
+                *known = gap;
+                state.is_unstored = true;
+                self.show(state);
+            }
             return;
         }
         if state.gaps.len() >= GAPS_SHOWN_MAX {
@@ -253,7 +298,19 @@ impl Coverage {
                 "a change of its definition may have given existing rows other values without events, in {}",
                 columns.join(", ")
             );
-            self.open_gap(table, place, &reason);
+            self.add_gap(table, place, &reason, Harm::Values, false);
+        }
+    }
+
+    /// Notes that columns have got these names. The earlier records have their values under the old ones.
+    #[cfg(any(feature = "postgres", feature = "mysql"))]
+    pub(crate) fn note_renames(&self, table: &str, place: &str, columns: &[String]) {
+        if !columns.is_empty() && !self.accepts_renames {
+            let reason = format!(
+                "its earlier rows have no value under the new name of {}",
+                columns.join(", ")
+            );
+            self.add_gap(table, place, &reason, Harm::Values, false);
         }
     }
 
@@ -326,16 +383,22 @@ impl Coverage {
                 table,
                 reason,
                 is_lasting,
+                harm,
             }) = state.gaps.get(index)
             else {
                 self.warnings.clear(&subject);
                 continue;
             };
 
-            let advice = if *is_lasting {
-                "Bring the copies up to date, and then"
-            } else {
-                "Request a snapshot of the table, which also deletes the rows that it has lost; or"
+            let advice = match harm {
+                _ if *is_lasting => "Bring the copies up to date, and then",
+                Harm::Rows => {
+                    "Request a snapshot of the table, which also deletes the rows that it has lost; or"
+                }
+                Harm::Values => "Request a snapshot of the table, or",
+                Harm::Table => {
+                    "If a table has that name again, request its snapshot. Otherwise keep or remove its copies, and"
+                }
             };
             self.warnings.set(
                 &subject,

@@ -12,8 +12,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use bson::{RawArrayBuf, rawdoc};
+use klamm_columns::merges::Merges;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
-use klamm_connect_api::{Error, Problem, SinkRecord, Writer};
+use klamm_connect_api::{Error, Problem, SinkRecord, SinkTaskContext, Writer};
 
 use self::fence::Fences;
 pub(super) use self::originals::{DebeziumSink, VendorSink};
@@ -34,6 +35,8 @@ pub(super) struct Sink {
     server: Server,
     database: String,
     collection: String,
+    merges: Merges,
+    context: SinkTaskContext,
     format: Format,
     session: Session,
     fences: Fences,
@@ -56,6 +59,7 @@ impl Writer for Sink {
                 .doc("Documents are structs or maps, or Extended JSON text."),
             choice("timestamp.handling.mode", &["date", "truncate", "string"])
                 .doc("date refuses a timestamp that is finer than milliseconds."),
+            Merges::setting(),
         ]
         .into_iter()
         .fold(Server::config(), ConfigDef::define)
@@ -67,10 +71,13 @@ impl Writer for Sink {
             "string" => Timestamps::Text,
             _ => Timestamps::Date,
         };
+        let collection: String = config.get("collection")?;
         Ok(Self {
             server: Server::new(config)?,
             database: config.get("database")?,
-            collection: config.get("collection")?,
+            merges: Merges::new(config, &collection)?,
+            collection,
+            context: SinkTaskContext::detached(),
             format: Format {
                 is_json: is_set_to(config, "document.format", "json")?,
                 timestamps,
@@ -100,6 +107,10 @@ impl Writer for Sink {
         ))
     }
 
+    fn attach(&mut self, context: &SinkTaskContext) {
+        self.context = context.clone();
+    }
+
     async fn connect(&mut self) -> Result<(), Error> {
         let mut connection = self.server.connect().await?.connection;
         self.create(&mut connection, FENCES).await?;
@@ -109,6 +120,9 @@ impl Writer for Sink {
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
+        let collection_of = |topic: &str| expand(&self.collection, topic);
+        self.merges.note_all(&self.context, records, collection_of);
+
         let write = |record: &SinkRecord| {
             Ok((
                 expand(&self.collection, &record.topic),

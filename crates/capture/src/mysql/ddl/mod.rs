@@ -13,7 +13,7 @@ pub(super) use self::alter::Change;
 pub(super) use self::column::NOW;
 pub(super) use self::tokens::Session;
 use self::tokens::Tokens;
-pub(super) use self::values::changed_columns;
+pub(super) use self::values::{changed_columns, renamed_columns};
 pub(super) use self::writes::Target;
 use crate::engine::Name;
 
@@ -84,6 +84,21 @@ pub(super) fn has_cascade(text: &str) -> bool {
             "ON DELETE SET NULL",
             "ON UPDATE CASCADE",
             "ON UPDATE SET NULL",
+        ],
+    )
+}
+
+/// Whether an ALTER TABLE may add a constraint that existing rows violate.
+pub(super) fn may_refuse_rows(text: &str) -> bool {
+    has_any(
+        text,
+        &[
+            "UNIQUE",
+            "PRIMARY KEY",
+            "CHECK",
+            "REFERENCES",
+            "PARTITION",
+            "COLLATE",
         ],
     )
 }

@@ -65,6 +65,19 @@ pub(crate) fn changed_columns(
         .collect()
 }
 
+/// Returns the new names of the columns that are renamed. Events have the names in their own case.
+pub(crate) fn renamed_columns(changes: &[Change]) -> Vec<String> {
+    let new_name = |change: &Change| {
+        let (old, new) = match change {
+            Change::RenameColumn { old, new } => (old, new),
+            Change::Replace { old, declared, .. } => (old, &declared.column.name),
+            _ => return None,
+        };
+        (old != new).then(|| new.clone())
+    };
+    changes.iter().filter_map(new_name).collect()
+}
+
 /// Returns the column that a clause may change in a table whose definition is not known.
 fn suspect(change: &Change) -> Option<String> {
     match change {

@@ -61,19 +61,19 @@ impl Stream<'_> {
             }
             Statement::Rename(_) | Statement::Alter { .. } => {
                 for name in &new {
-                    self.on_renamed_to(name)?;
+                    self.on_renamed_to(statement, name)?;
                 }
             }
             _ => {}
         }
-        for name in gone
-            .iter()
-            .filter(|name| self.catalog.tables.contains_key(name))
-        {
-            self.note_loss(
-                name,
-                "it was dropped or renamed, and its rows have no delete events",
-            )?;
+        for name in &gone {
+            if self.catalog.tables.contains_key(name)
+                && self.capture.includes(name)?
+                && !self.catalog.is_retired(statement, name)
+            {
+                let coverage = &self.capture.common.coverage;
+                coverage.note_dropped(&dotted(name), &self.gap_place());
+            }
         }
 
         if let Statement::Alter {
@@ -87,10 +87,15 @@ impl Stream<'_> {
         }
 
         if let Statement::Create { name, .. } | Statement::Alter { name, .. } = statement
-            && !self.database.logs_cascades()
             && ddl::has_cascade(text)
-            && self.capture.includes(name)?
         {
+            self.note_cascade(name)?;
+        }
+        Ok(())
+    }
+
+    fn note_cascade(&self, name: &Name) -> Result<(), Error> {
+        if !self.database.logs_cascades() && self.capture.includes(name)? {
             let reason =
                 "it has got a cascading foreign key, whose changes the binlog lacks from now on";
             self.capture
@@ -103,8 +108,8 @@ impl Stream<'_> {
 
     /// Opens a gap if an ALTER TABLE may change the values of existing rows. Must be called before
     /// the definitions follow the statement.
-    pub(super) fn find_changed_values(
-        &self,
+    pub(super) async fn find_changed_values(
+        &mut self,
         statement: &Statement,
         sql_mode: u64,
     ) -> Result<(), Error> {
@@ -121,19 +126,39 @@ impl Stream<'_> {
             return Ok(());
         }
 
-        let common = &self.capture.common;
         let old = self.catalog.definition(name);
         let new = old.and_then(|old| old.altered(changes, self.catalog.databases.get(&name.0)));
-        let mut columns = ddl::changed_columns(old.zip(new.as_ref()), changes, sql_mode);
-        columns.retain(|column| {
+        let columns = ddl::changed_columns(old.zip(new.as_ref()), changes, sql_mode);
+        let renamed = ddl::renamed_columns(changes);
+
+        if columns.is_empty() && renamed.is_empty() {
+            return Ok(());
+        }
+
+        // The rows of a table that is empty by now have delete events, or a gap of their own.
+        if !self.database.is_empty(name).await? {
+            self.note_changed_values(name, columns, renamed);
+        }
+        Ok(())
+    }
+
+    fn note_changed_values(&self, name: &Name, mut changed: Vec<String>, mut renamed: Vec<String>) {
+        let common = &self.capture.common;
+        let is_captured = |column: &String| {
             common
                 .includes_column(&name.0, &name.1, column)
                 .unwrap_or(true)
-        });
+        };
+        changed.retain(is_captured);
+        renamed.retain(is_captured);
+
+        // Both have one id, so the table gets one gap at most.
+        let table = dotted(name);
+        let place = self.gap_place();
         common
             .coverage
-            .note_changed_values(&dotted(name), &self.gap_place(), &columns);
-        Ok(())
+            .note_changed_values(&table, &place, &changed);
+        common.coverage.note_renames(&table, &place, &renamed);
     }
 
     fn names(&self, statement: &Statement) -> Names {
@@ -171,7 +196,7 @@ impl Stream<'_> {
 
     /// Tools for migrations swap in a copy with the same rows, so the table is read again only if the first snapshot
     /// may have missed some: it does not see the rows that were copied after it began.
-    fn on_renamed_to(&mut self, name: &Name) -> Result<(), Error> {
+    fn on_renamed_to(&mut self, statement: &Statement, name: &Name) -> Result<(), Error> {
         let common = &self.capture.common;
         let is_in_snapshot = self
             .position
@@ -181,10 +206,29 @@ impl Stream<'_> {
             self.chunks.backlog.add(name.clone(), None);
             self.batch.has_new_backlog = true;
         }
-        self.note_loss(
+
+        let Some(copy) = self.catalog.swapped_in(statement, name) else {
+            return self.note_loss(
+                name,
+                "a table was renamed to it, and the rows in which the two differ have no events",
+            );
+        };
+        // All gaps of one statement have one id, so the gravest comes first.
+        if copy.has_cascade {
+            self.note_cascade(name)?;
+        }
+        if copy.may_lack_rows {
+            self.note_loss(
+                name,
+                "a tool has copied it into a table with a new constraint, and leaves out the rows that violate that",
+            )?;
+        }
+        self.note_changed_values(
             name,
-            "a table was renamed to it, and the rows in which the two differ have no events",
-        )
+            copy.changed_columns.clone(),
+            copy.renamed_columns.clone(),
+        );
+        Ok(())
     }
 
     fn find_moves(&self, name: &Name, change: &Change) -> Result<(), Error> {

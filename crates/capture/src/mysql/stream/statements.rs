@@ -61,7 +61,10 @@ impl Stream<'_> {
         }
 
         self.find_losses(&text, &statement)?;
-        self.find_changed_values(&statement, query.sql_mode)?;
+        self.find_changed_values(&statement, query.sql_mode).await?;
+        if self.catalog.follow_copies(self.capture, &text, &statement) {
+            self.batch.has_new_definitions = true;
+        }
         if self.catalog.apply(self.capture, &statement)? {
             self.batch.has_new_definitions = true;
             self.checks.forget(&lookup::redefined(&statement));
