@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use klamm_columns::merges::Merges;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::Value;
 use klamm_connect_api::{Context, Error, Problem, SinkRecord, SinkTaskContext, Writer};
@@ -32,6 +33,7 @@ pub(crate) struct RedisSink {
     login: RedisConnectionInfo,
     is_stream: bool,
     key_format: String,
+    merges: Merges,
     length_max: Option<u64>,
     checks_types: bool,
     connection: Option<MultiplexedConnection>,
@@ -67,6 +69,7 @@ impl Writer for RedisSink {
                     .at_least(1)
                     .doc("Trims a stream to about this length."),
             )
+            .define(Merges::setting())
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
@@ -89,13 +92,15 @@ impl Writer for RedisSink {
         } else {
             "${topic}:${key}"
         };
+        let key_format = config
+            .get::<Option<String>>("redis.key")?
+            .unwrap_or_else(|| default_key.to_owned());
         Ok(Self {
             address: Address { host, port, tls },
             login: info.redis_settings().clone(),
             is_stream,
-            key_format: config
-                .get::<Option<String>>("redis.key")?
-                .unwrap_or_else(|| default_key.to_owned()),
+            merges: Merges::new(config, &key_format)?,
+            key_format,
             length_max: config.get("redis.stream.max.length")?,
             checks_types: false,
             connection: None,
@@ -116,6 +121,11 @@ impl Writer for RedisSink {
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
+        if !self.is_stream {
+            let keys_of = |topic: &str| expand(&self.key_format, topic);
+            self.merges.note_all(&self.context, records, keys_of);
+        }
+
         let mut commands = redis::pipe();
         let mut keys = BTreeSet::new();
         let mut kept_keys = Vec::new();

@@ -59,8 +59,8 @@ impl Layout for Confluent {
             ))
             .define(choice(
                 "parquet.codec",
-                &["snappy", "none", "zstd"],
-                "snappy, none or zstd.",
+                &["snappy", "none", "gzip", "zstd"],
+                "snappy, none, gzip or zstd.",
             ))
             .define(choice(
                 "json.decimal.format",
@@ -251,6 +251,7 @@ fn format(config: &Config) -> Result<Format, Error> {
             use ::parquet::basic::Compression;
             let (compression, extension) = match chosen(config, "parquet.codec")?.as_str() {
                 "none" => (Compression::UNCOMPRESSED, ".parquet"),
+                "gzip" => (Compression::GZIP(Default::default()), ".gz.parquet"),
                 "zstd" => (Compression::ZSTD(Default::default()), ".zstd.parquet"),
                 _ => (Compression::SNAPPY, ".snappy.parquet"),
             };

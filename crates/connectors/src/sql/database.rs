@@ -10,7 +10,7 @@ use sqlx::{AssertSqlSafe, Column, ConnectOptions, Executor, Row, TypeInfo};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::dialect::{Dialect, OVERFLOW};
+use super::dialect::{COLLATION_QUERY, Dialect, OVERFLOW, PADDED_COLLATION};
 use crate::limits::{CONNECT_TIMEOUT, REQUEST_TIMEOUT};
 
 /// MySQL's errors for a bad row whose SQLSTATE is the general one: no default, a wrong value, a wrong string,
@@ -243,6 +243,21 @@ impl Database {
         };
         self.session = is_usable.then_some(session);
         outcome
+    }
+
+    /// Gives the type of a MySQL text key a collation in which blanks at the end count.
+    pub(super) async fn unpadded(&mut self, column_type: &str) -> Result<String, Error> {
+        let Some(start) = column_type.strip_suffix(PADDED_COLLATION) else {
+            return Ok(column_type.to_owned());
+        };
+        let rows = self.query(COLLATION_QUERY.to_owned()).await?.rows;
+        let found = rows.iter().flatten().flatten().next();
+        Ok(format!(
+            "{start}{}",
+            found.map_or(PADDED_COLLATION.into(), |name| String::from_utf8_lossy(
+                name
+            ))
+        ))
     }
 
     /// Converts a driver's error. Only a refused value or a violated constraint is the fault of a

@@ -135,21 +135,25 @@ impl Dialect {
                     )
                 )
             }
+            (_, _, kind) => self.type_of(kind, is_key),
+        })
+    }
+
+    /// Returns the type for a column that is no array.
+    pub(super) fn type_of(self, kind: Kind, is_key: bool) -> String {
+        match (self, kind) {
             (
                 Self::Postgres,
-                _,
                 Kind::Decimal {
                     precision: Some(precision),
                     scale,
                 },
-            ) => {
-                format!("numeric({precision},{scale})")
-            }
-            (Self::MySql, _, Kind::Decimal { precision, scale }) => {
+            ) => format!("numeric({precision},{scale})"),
+            (Self::MySql, Kind::Decimal { precision, scale }) => {
                 format!("DECIMAL({},{scale})", precision.unwrap_or(65).min(65))
             }
-            (_, _, kind) => self.type_name(kind, is_key).to_owned(),
-        })
+            _ => self.type_name(kind, is_key).to_owned(),
+        }
     }
 
     fn type_name(self, kind: Kind, is_key: bool) -> &'static str {
@@ -233,6 +237,21 @@ impl Dialect {
             Self::Sqlite => {
                 format!("SELECT name, type, `notnull` OR pk > 0, pk = 1 AND upper(type) = 'INTEGER' FROM pragma_table_info({})", self.string(&table.1))
             }
+        }
+    }
+
+    /// Returns the query for a table's comment. `None` for SQLite, which has none.
+    pub(super) fn comment_query(self, table: &TableName) -> Option<String> {
+        match self {
+            Self::Postgres => Some(format!(
+                "SELECT obj_description(to_regclass({}), 'pg_class')",
+                self.string(&self.table(table))
+            )),
+            Self::MySql => Some(format!(
+                "SELECT table_comment FROM information_schema.tables WHERE {}",
+                self.is_table(table)
+            )),
+            Self::Sqlite => None,
         }
     }
 

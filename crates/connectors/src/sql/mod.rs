@@ -13,6 +13,7 @@ mod script;
 mod sink;
 mod source;
 mod table;
+mod widening;
 
 pub(crate) use self::jdbc::{DebeziumSink, JdbcSink, JdbcSource};
 pub(crate) use self::sink::SqlSink;

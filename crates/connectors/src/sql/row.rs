@@ -16,6 +16,8 @@ pub(super) struct Cell {
     pub(super) literal: String,
     /// `None` for a null without a schema, which cannot create a column.
     pub(super) column_type: Option<String>,
+    /// The kind that its schema declares. A value alone never widens a column, since it may be a bad one.
+    pub(super) kind: Option<Kind>,
     pub(super) is_key: bool,
     /// Other literals of the value, each for an existing column that holds that form.
     pub(super) forms: Vec<(Holder, String)>,
@@ -30,6 +32,8 @@ pub(super) enum Holder {
     Json,
     Binary,
     Bits,
+    /// An array of PostgreSQL.
+    Array,
     /// A timestamp without a zone.
     LocalTime,
 }
@@ -237,10 +241,11 @@ impl Layout {
         let dialect = self.dialect;
         dialect.check_name(name)?;
         let is_unchanged = !is_key && field.is_unchanged();
-        let cell = |field| Cell {
+        let cell = |field: Typed<'_>| Cell {
             name: self.name(name),
             literal: dialect.literal(field),
             column_type: dialect.column_type(field, is_key),
+            kind: field.schema.filter(|_| !is_unchanged).map(Kind::of_schema),
             is_key,
             forms: Vec::new(),
             is_unchanged,
@@ -255,7 +260,11 @@ impl Layout {
         let Some(logical) =
             logical::read(field).map_err(|error| Error::data(format!("field {name}: {error}")))?
         else {
-            return self.for_jdbc_tables(cell(field), field);
+            let plain = Cell {
+                forms: Vec::from_iter(other_form(dialect, field)),
+                ..cell(field)
+            };
+            return self.for_jdbc_tables(plain, field);
         };
 
         let kind = logical.kind;
@@ -270,6 +279,10 @@ impl Layout {
             schema: None,
             value: field.value,
         });
+        // These are texts only in form, and a column of numbers takes their raw value.
+        if kind == Kind::Text {
+            cell.kind = None;
+        }
         match form {
             Form::Iso => {}
             Form::ScaleAndBytes => cell.forms.push((Holder::Json, raw)),
@@ -323,5 +336,34 @@ impl Layout {
             ));
         }
         Ok(cell)
+    }
+}
+
+/// Returns a value as a column of PostgreSQL takes it whose type is not the one that the sink would choose.
+fn other_form(dialect: Dialect, field: Typed<'_>) -> Option<(Holder, String)> {
+    if dialect != Dialect::Postgres {
+        return None;
+    }
+    match field.value {
+        // MySQL's BOOLEAN is a number in a snapshot, and a boolean after a statement that names it so.
+        Value::Boolean(truth) => Some((Holder::Integer, u8::from(*truth).to_string())),
+        // Debezium's numbers without a scale are structs, so a new column for an array of them is JSON.
+        Value::Array(items) => {
+            let schema = field.schema?.value_schema()?;
+            if schema.kind().is_primitive() {
+                return None;
+            }
+            let number = |item| {
+                let logical = logical::read(field.item(item)).ok()??;
+                Some(match logical.value.as_str() {
+                    Some(digits) => format!("\"{digits}\""),
+                    None => "NULL".to_owned(),
+                })
+            };
+            let numbers: Vec<_> = items.iter().map(number).collect::<Option<_>>()?;
+            let array = format!("{{{}}}", numbers.join(","));
+            Some((Holder::Array, dialect.string(&array)))
+        }
+        _ => None,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use klamm_columns::merges::Merges;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::Value;
 use klamm_connect_api::unstable::{choice, chosen, given};
@@ -9,13 +10,17 @@ use klamm_connect_api::{Context, Error, Problem, SinkRecord, SinkTaskContext, Wr
 
 use super::check;
 use super::database::Database;
-use super::dialect::{COLLATION_QUERY, Dialect, PADDED_COLLATION, TableName};
+use super::dialect::{Dialect, TableName};
 use super::jdbc::Manner;
 use super::row::{Cell, JdbcLayout, KeyMode, Layout};
 use super::script::Script;
 use super::table::Table;
-use crate::change::Change;
+use super::widening::{self, Widening};
+use crate::change::{Change, key_text};
 use crate::names::expand;
+
+/// The characters of a record's key in an error.
+const KEY_SHOWN_CHARS_MAX: usize = 100;
 
 pub(crate) struct SqlSink {
     database: Database,
@@ -27,6 +32,7 @@ pub(crate) struct SqlSink {
     pub(super) catalog: Option<String>,
     /// Set under the class name of Debezium's sink.
     pub(super) debezium: Option<Manner>,
+    pub(super) merges: Merges,
     upserts: bool,
     updates: bool,
     deletes: bool,
@@ -35,6 +41,8 @@ pub(crate) struct SqlSink {
     rounds: bool,
     /// The existing tables. Any error clears it.
     tables: HashMap<TableName, Table>,
+    /// Names the last column of this write that was too narrow, and that the sink may not widen.
+    advice: Option<String>,
     context: SinkTaskContext,
 }
 
@@ -45,7 +53,7 @@ impl Writer for SqlSink {
                 Setting::string("table.name.format")
                     .default("${topic}")
                     .non_empty()
-                    .doc("The table; it may hold ${topic} or ${table}."),
+                    .doc("The table; it may hold ${topic}, ${schema} and ${table}."),
             )
             .define(choice(
                 "insert.mode",
@@ -73,15 +81,16 @@ impl Writer for SqlSink {
                     .doc("Creates missing tables."),
             )
             .define(
-                Setting::boolean("auto.evolve")
-                    .default("false")
-                    .doc("Adds missing columns."),
+                Setting::boolean("auto.evolve").default("false").doc(
+                    "Adds missing columns, and widens those of the tables that it has created.",
+                ),
             )
             .define(
                 Setting::boolean("rounding.enabled")
                     .default("false")
                     .doc("Lets columns round numbers and cut times."),
             )
+            .define(Merges::setting())
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
@@ -147,6 +156,7 @@ impl Writer for SqlSink {
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
+        self.advice = None;
         let outcome = async {
             let mut script = Script::default();
             for record in records {
@@ -156,7 +166,13 @@ impl Writer for SqlSink {
                 .transact(&script.finish(), &self.context)
                 .await
         };
-        outcome.await.inspect_err(|_| self.tables.clear())
+
+        let outcome = outcome.await.inspect_err(|_| self.tables.clear());
+        // A batch with a bad record is halved until that one is alone.
+        outcome.map_err(|error| match records {
+            [record] if error.is_data() => self.explain(record, error),
+            _ => error,
+        })
     }
 }
 
@@ -182,10 +198,12 @@ impl SqlSink {
             )));
         }
 
+        let table_format: String = config.get("table.name.format")?;
         Ok(Self {
             database,
             layout,
-            table_format: config.get("table.name.format")?,
+            merges: Merges::new(config, &table_format)?,
+            table_format,
             topics: match given(config, "transforms")? {
                 None => config.get::<Option<_>>("topics")?.unwrap_or_default(),
                 Some(_) => Vec::new(),
@@ -199,6 +217,7 @@ impl SqlSink {
             evolves: config.get("auto.evolve")?,
             rounds: config.get("rounding.enabled")?,
             tables: HashMap::new(),
+            advice: None,
             context: SinkTaskContext::detached(),
         })
     }
@@ -215,6 +234,7 @@ impl SqlSink {
                 .map(Some),
             None => {
                 let TableName(schema, name) = TableName::parse(&self.table_format);
+                let schema = schema.map(|schema| expand(&schema, topic));
                 Ok(Some(TableName(schema, expand(&name, topic))))
             }
         }
@@ -246,7 +266,11 @@ impl SqlSink {
             return Ok(());
         };
         dialect.check_name(&table.1)?;
+        self.note_route(record, &table);
         let exists = self.look_up(&table).await?;
+        if !exists && self.upserts {
+            self.check_start(record, &table).await?;
+        }
         let truncates = self.debezium.as_ref().map(|manner| manner.truncates);
 
         match Change::of(record) {
@@ -254,6 +278,7 @@ impl SqlSink {
                 let mut cells = self.layout.cells(record, Some(row))?;
                 cells.retain(|cell| !cell.is_unchanged);
                 self.fit(&table, &mut cells).await?;
+                self.widen(&table, &cells).await?;
                 self.update(&table, &mut cells, script)?;
             }
             Change::Put(row) => {
@@ -263,6 +288,7 @@ impl SqlSink {
                     |cell: &Cell| self.tables.get(&table).is_some_and(|known| known.requires(&cell.name));
                 cells.retain(|cell| !(self.upserts && cell.is_unchanged) || is_required(cell));
                 self.fit(&table, &mut cells).await?;
+                self.widen(&table, &cells).await?;
                 self.insert(&table, &mut cells, script)?;
             }
             Change::Truncate if truncates == Some(false) => self.context.warnings().set(
@@ -285,6 +311,7 @@ impl SqlSink {
             _ if !exists => {}
             Change::Delete => {
                 let mut key = self.layout.cells(record, None)?;
+                self.widen(&table, &key).await?;
                 self.tables[&table].adapt(&mut key);
                 let conditions = self.equations(&key, true);
                 script.statement(&format!(
@@ -294,6 +321,48 @@ impl SqlSink {
                 ));
             }
             Change::Truncate => script.statement(&format!("DELETE FROM {}", dialect.table(&table))),
+        }
+        Ok(())
+    }
+
+    /// Warns if another topic goes to the record's table.
+    fn note_route(&mut self, record: &SinkRecord, table: &TableName) {
+        if !self.merges.needs(record) {
+            return;
+        }
+
+        let dialect = self.database.dialect;
+        let shown = |table: &TableName| match dialect {
+            Dialect::Sqlite => dialect.folded(&dialect.table(table)),
+            _ => dialect.table(table),
+        };
+        let mut assigned = HashMap::new();
+        for partition in self.context.assignment() {
+            if let Ok(Some(table)) = self.table(&partition.topic, &Value::Null) {
+                assigned.insert(partition.topic, shown(&table));
+            }
+        }
+        self.merges
+            .note(&self.context, record, shown(table), |topic| {
+                assigned.get(topic).cloned()
+            });
+    }
+
+    /// Warns if a new table cannot get the rows that retention has deleted from its topic.
+    async fn check_start(&mut self, record: &SinkRecord, table: &TableName) -> Result<(), Error> {
+        let mut partitions = self.context.assignment();
+        partitions.retain(|partition| partition.topic == record.original_topic);
+
+        let starts = self.context.lost_starts(&partitions).await?;
+        if let Some((partition, start)) = starts.first_key_value() {
+            let name = self.database.dialect.table(table);
+            let message = format!(
+                "the new table {name} may lack rows: it begins at offset {start} of {partition}, whose earlier records \
+                 were deleted. Have the source send all rows again, as a snapshot does, and then restart this task"
+            );
+            self.context
+                .warnings()
+                .set(&format!("start of {name}"), &message);
         }
         Ok(())
     }
@@ -347,6 +416,7 @@ impl SqlSink {
         let mut columns = Vec::new();
         for cell in missing {
             let column_type = self
+                .database
                 .unpadded(cell.column_type.as_deref().unwrap_or_default())
                 .await?;
             columns.push(format!("{} {column_type}", dialect.name(&cell.name)));
@@ -365,8 +435,9 @@ impl SqlSink {
                 columns.push(format!("PRIMARY KEY ({})", keys.join(", ")));
             }
             format!(
-                "; CREATE TABLE IF NOT EXISTS {name} ({})",
-                columns.join(", ")
+                "; CREATE TABLE IF NOT EXISTS {name} ({}){}",
+                columns.join(", "),
+                widening::marking(dialect, table)
             )
         } else if self.evolves {
             columns
@@ -398,6 +469,64 @@ impl SqlSink {
         }
     }
 
+    /// Widens the columns that cannot hold their cells, if the sink has created the table.
+    async fn widen(&mut self, table: &TableName, cells: &[Cell]) -> Result<(), Error> {
+        let dialect = self.database.dialect;
+        let needed = Widening::needed(dialect, &self.tables[table], cells, self.rounds);
+        let Some(first) = needed.first() else {
+            return Ok(());
+        };
+
+        let advice = first.advice(dialect, table);
+        if !self.evolves || !self.is_own(table).await? {
+            // The database may still take the value, so this is no error yet.
+            self.advice = Some(advice);
+            return Ok(());
+        }
+
+        widening::widen(&mut self.database, table, cells, self.rounds)
+            .await
+            .retriable(format!("could not widen a column. {advice}"))?;
+        self.tables.remove(table);
+        if self.look_up(table).await? {
+            Ok(())
+        } else {
+            Err(Error::retriable(format!(
+                "{} was dropped",
+                dialect.table(table)
+            )))
+        }
+    }
+
+    /// Whether the sink has created this known table. The database is asked once.
+    async fn is_own(&mut self, table: &TableName) -> Result<bool, Error> {
+        if let Some(is_own) = self.tables[table].is_own {
+            return Ok(is_own);
+        }
+        let is_own = widening::is_marked(&mut self.database, table).await?;
+        if let Some(known) = self.tables.get_mut(table) {
+            known.is_own = Some(is_own);
+        }
+        Ok(is_own)
+    }
+
+    /// Adds a bad record's table and key to its error, and the column that is too narrow for it.
+    fn explain(&self, record: &SinkRecord, error: Error) -> Error {
+        let Ok(Some(table)) = self.table(&record.topic, &record.value.value) else {
+            return error;
+        };
+
+        let mut message = format!("{error} (table {}", self.database.dialect.table(&table));
+        if let Some(key) = key_text(record) {
+            message += &format!(", key {key:.KEY_SHOWN_CHARS_MAX$}");
+        }
+        message.push(')');
+        if let Some(advice) = &self.advice {
+            message += &format!(". {advice}");
+        }
+        Error::data(message)
+    }
+
     /// Returns the setting that turns on `auto.create` or `auto.evolve` under this class name.
     fn switch(&self, name: &str) -> String {
         if self.debezium.is_some() {
@@ -405,21 +534,6 @@ impl SqlSink {
         } else {
             format!("{name}=true")
         }
-    }
-
-    /// Gives the type of a MySQL text key a collation in which blanks at the end count.
-    async fn unpadded(&mut self, column_type: &str) -> Result<String, Error> {
-        let Some(start) = column_type.strip_suffix(PADDED_COLLATION) else {
-            return Ok(column_type.to_owned());
-        };
-        let rows = self.database.query(COLLATION_QUERY.to_owned()).await?.rows;
-        let found = rows.iter().flatten().flatten().next();
-        Ok(format!(
-            "{start}{}",
-            found.map_or(PADDED_COLLATION.into(), |name| String::from_utf8_lossy(
-                name
-            ))
-        ))
     }
 
     /// Adds a row to the script. It joins the open `INSERT` if that has the same columns.

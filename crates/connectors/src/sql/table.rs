@@ -8,20 +8,33 @@ use super::capacity::Capacity;
 use super::database::{Database, cell_text as text};
 use super::dialect::{Dialect, TableName};
 use super::row::{Cell, Holder};
+use super::widening;
+use crate::types::Kind;
 
 #[derive(PartialEq)]
 pub(super) struct Table {
     dialect: Dialect,
-    /// By folded name, each with its type as the database prints it.
-    columns: HashMap<String, (String, Capacity)>,
+    /// By folded name.
+    columns: HashMap<String, Column>,
     /// The folded names of the columns that are `NOT NULL`.
     required: BTreeSet<String>,
     /// It has a column that is `GENERATED ALWAYS AS IDENTITY`.
     pub(super) has_identity: bool,
     /// The first column that counts up by itself.
     pub(super) counter: Option<String>,
+    /// Whether the sink has created it. `None` until a column is too narrow.
+    pub(super) is_own: Option<bool>,
     /// MySQL's unique keys by name. The other databases check an upsert's key themselves.
     unique_keys: HashMap<String, BTreeSet<String>>,
+}
+
+#[derive(PartialEq)]
+struct Column {
+    /// As the database prints it.
+    column_type: String,
+    capacity: Capacity,
+    /// `None` for a type that is never widened.
+    kind: Option<Kind>,
 }
 
 impl Table {
@@ -37,16 +50,19 @@ impl Table {
             required: BTreeSet::new(),
             has_identity: false,
             counter: None,
+            is_own: None,
             unique_keys: HashMap::new(),
         };
 
         for row in database.query(dialect.columns_query(name)).await?.rows {
             let column = text(&row, 0);
             let column_type = text(&row, 1);
-            let capacity = Capacity::new(dialect, &column_type);
-            table
-                .columns
-                .insert(dialect.folded(&column), (column_type, capacity));
+            let known = Column {
+                capacity: Capacity::new(dialect, &column_type),
+                kind: widening::kind_of(dialect, &column_type),
+                column_type,
+            };
+            table.columns.insert(dialect.folded(&column), known);
 
             if text(&row, 2) == "1" {
                 table.required.insert(dialect.folded(&column));
@@ -81,13 +97,29 @@ impl Table {
     pub(super) fn column_type(&self, column: &str) -> Option<&str> {
         self.columns
             .get(&self.dialect.folded(column))
-            .map(|(column_type, _)| column_type.as_str())
+            .map(|known| known.column_type.as_str())
+    }
+
+    /// Returns the kind of a cell's column, if that may be widened.
+    pub(super) fn kind(&self, cell: &Cell) -> Option<Kind> {
+        self.column(cell)?.kind
+    }
+
+    /// Whether a cell's column would round or cut its value.
+    pub(super) fn rounds(&self, cell: &Cell) -> bool {
+        self.column(cell)
+            .is_some_and(|column| column.capacity.changes(&cell.literal))
     }
 
     /// Writes each literal in the form that its column stores exactly.
     pub(super) fn adapt(&self, cells: &mut [Cell]) {
         for cell in cells {
-            let Some((column_type, capacity)) = self.column(cell) else {
+            let Some(Column {
+                column_type,
+                capacity,
+                ..
+            }) = self.column(cell)
+            else {
                 continue;
             };
             let holds = |holder: Holder| match holder {
@@ -97,6 +129,7 @@ impl Table {
                 Holder::Binary => ["bytea", "binary", "blob", "BLOB"]
                     .iter()
                     .any(|name| column_type.contains(name)),
+                Holder::Array => column_type.ends_with("[]"),
                 Holder::Bits => column_type.starts_with("bit"),
                 Holder::LocalTime => {
                     column_type.starts_with("datetime")
@@ -114,7 +147,11 @@ impl Table {
 
     pub(super) fn check_values(&self, cells: &[Cell]) -> Result<(), Error> {
         for cell in cells {
-            if let Some((column_type, capacity)) = self.column(cell)
+            if let Some(Column {
+                column_type,
+                capacity,
+                ..
+            }) = self.column(cell)
                 && capacity.changes(&cell.literal)
             {
                 return Err(Error::data(format!(
@@ -149,7 +186,7 @@ impl Table {
         )))
     }
 
-    fn column(&self, cell: &Cell) -> Option<&(String, Capacity)> {
+    fn column(&self, cell: &Cell) -> Option<&Column> {
         self.columns.get(&self.dialect.folded(&cell.name))
     }
 }

@@ -6,6 +6,7 @@ mod confluent;
 mod mapping;
 mod nodes;
 
+use klamm_columns::merges::Merges;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::{Value, json};
 use klamm_connect_api::{Error, Problem, SinkRecord, SinkTaskContext, Writer};
@@ -20,6 +21,7 @@ use crate::names::expand;
 pub(crate) struct SearchSink {
     bulk: Bulk,
     index: String,
+    merges: Merges,
     ignores_keys: bool,
     ignores_schemas: bool,
 }
@@ -43,12 +45,15 @@ impl Writer for SearchSink {
                     .default("false")
                     .doc("Leaves the mapping of a new index to the server."),
             )
+            .define(Merges::setting())
     }
 
     fn new(config: &Config) -> Result<Self, Error> {
+        let index: String = config.get("index")?;
         Ok(Self {
             bulk: Bulk::new(vec![Endpoint::new(config)?], Dates::Text),
-            index: config.get("index")?,
+            merges: Merges::new(config, &index)?,
+            index,
             ignores_keys: config.get("key.ignore")?,
             ignores_schemas: config.get("schema.ignore")?,
         })
@@ -63,6 +68,12 @@ impl Writer for SearchSink {
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
+        // Without keys, each id names its topic.
+        if !self.ignores_keys {
+            let index_of = |topic: &str| expand(&self.index, topic).to_lowercase();
+            self.merges.note_all(&self.bulk.context, records, index_of);
+        }
+
         let actions = records
             .iter()
             .filter_map(|record| self.action(record).transpose());

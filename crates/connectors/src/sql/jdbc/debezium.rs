@@ -1,5 +1,6 @@
 //! The SQL sink with the settings and the tables' names of Debezium's JDBC sink.
 
+use klamm_columns::merges::Merges;
 use klamm_connect_api::config::{Config, ConfigDef, Setting, Settings};
 use klamm_connect_api::data::Value;
 use klamm_connect_api::unstable::{choice, chosen, given};
@@ -42,6 +43,7 @@ impl Original for Debezium {
         let flag = |name, doc| Setting::boolean(name).default("false").doc(doc);
         let list = |name, doc| Setting::list(name).default("").doc(doc);
         ConfigDef::new()
+            .define(Merges::setting())
             .define(
                 Setting::password("connection.url")
                     .doc("A JDBC URL of PostgreSQL, MySQL, MariaDB or SQLite."),
@@ -139,8 +141,10 @@ impl Original for Debezium {
 
         let mut sink = SqlSink::with(&own, database, Some(layout))?;
         sink.catalog = url.database;
+        let format: String = config.get(FORMAT)?;
+        sink.merges = Merges::new(config, &format)?;
         sink.debezium = Some(Manner {
-            format: config.get(FORMAT)?,
+            format,
             truncates: config.get("truncate.enabled")?,
         });
         Ok(sink)
