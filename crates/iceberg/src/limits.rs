@@ -89,3 +89,5 @@ pub(crate) const SNAPSHOT_AGE_MIN: Duration = Duration::from_secs(60);
 pub(crate) const SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(3600);
 /// Older metadata files that a folder catalog keeps.
 pub(crate) const OLD_VERSIONS: u64 = 10;
+/// The characters of a record's key in an error.
+pub(crate) const KEY_SHOWN_CHARS_MAX: usize = 100;

@@ -7,6 +7,7 @@ use klamm_connect_api::config;
 use klamm_connect_api::{Context, Error};
 
 use crate::catalog::{Catalog, Dropped, TableName};
+use crate::sink::outgrown::{self, Needs};
 use crate::sink::settings::Settings;
 use crate::table::Target;
 use crate::table::mark::{self, Mark};
@@ -57,6 +58,16 @@ impl Tables {
                 ))
             });
             marks.collect::<Result<Marks, Error>>().map(Some)
+        };
+        Job::start(work).outcome().await?
+    }
+
+    /// Returns the types that the table's records have outgrown its columns for.
+    pub(crate) async fn needs(&self, table: &str) -> Result<Needs, Error> {
+        let target = self.target(table)?;
+        let work = move || {
+            let table = target.open_unchecked()?;
+            Ok(table.map_or_else(Needs::new, |table| outgrown::stored(&table.metadata)))
         };
         Job::start(work).outcome().await?
     }

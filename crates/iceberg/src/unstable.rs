@@ -6,7 +6,8 @@ use crate::format::metadata::Metadata;
 use crate::format::{manifest, manifest_list};
 pub use crate::procedures::{
     Answer, ConnectApi, DEFAULT_TABLE, Error, Progress, Rebuild, RebuildOptions, Removal, Removed,
-    Sink, Sinks, cleanup_policy, create_connector, delete_connector, partition_count,
+    Sink, Sinks, cleanup_policy, create_connector, delete_connector, has_lost_start,
+    partition_count,
 };
 use crate::records::names::Names;
 

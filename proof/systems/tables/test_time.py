@@ -104,6 +104,38 @@ class Time(unittest.TestCase):
         self.has([1, 2, 3])
         self.is_well()
 
+    def test_a_table_that_begins_after_retention_warns_until_that_is_accepted(self) -> None:
+        self.node.tool("topic", "create", "t")
+        self.node.send("t", change(1, "a"), change(2, "a"))
+        self.node.tool("topic", "delete-records", "t", "--before=1", "--execute", "--yes")
+        self.node.create_table("t", "--mode=upsert")
+        self.has([2])
+        self.node.stop_table("t")
+        self.node.resume_table("t")
+        self.warns("may lack rows: it began at offset 1 of t-0")
+        self.node.at_worker("connect", "edit", "table-t", "-slost.start.accept.list=t")
+        self.is_well()
+
+    def test_a_rebuild_takes_the_types_that_the_schema_has_grown_to(self) -> None:
+        def row(key: int, **values: object) -> dict[str, object]:
+            kinds = {name: "string" if isinstance(value, str) else "int32" for name, value in values.items()}
+            fields = [{"field": name, "type": kind} for name, kind in {"id": "int32", **kinds}.items()]
+            return {"schema": {"type": "struct", "fields": fields}, "payload": {"id": key, **values}}
+
+        self.node.tool("topic", "create", "t")
+        self.node.send("t", row(1, a=1, b=1))
+        self.node.create_table("t")
+        self.has([1])
+        self.node.send("t", row(2, a="x", b=2), row(3, a="y", b="z"))
+        self.assertIn("Its schema needs `a` string", self.node.failure("t"))
+
+        # The first rebuild meets the second change.
+        with self.assertRaisesRegex(OSError, "needs `b` string"):
+            self.node.rebuild_table("t")
+        self.node.rebuild_table("t")
+        rows = sorted((row["a"], row["b"]) for row in by_pyiceberg(self.node.url, "t"))
+        self.assertEqual(rows, [("1", "1"), ("x", "2"), ("y", "z")])
+
     def test_appends_to_a_table_of_upserts_leave_a_warning(self) -> None:
         self.create_upserts()
         self.node.at_worker("connect", "edit", "table-t", "-smode=append")

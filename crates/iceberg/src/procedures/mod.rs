@@ -15,4 +15,4 @@ pub use self::error::Error;
 pub use self::rebuild::{Progress, Rebuild, RebuildOptions};
 pub use self::removal::{Removal, Removed};
 pub use self::sinks::{DEFAULT_TABLE, Sink, Sinks};
-pub use self::topic::{cleanup_policy, partition_count};
+pub use self::topic::{cleanup_policy, has_lost_start, partition_count};

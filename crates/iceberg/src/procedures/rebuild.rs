@@ -15,6 +15,8 @@ use super::removal::Doomed;
 use super::topic::{self, Offsets};
 use super::{Error, Sink, Sinks};
 use crate::manage::Tables;
+use crate::records::declared;
+use crate::sink::outgrown::{self, Needs};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// A rebuild gives up if the new table gains nothing for this long plus two commit intervals.
@@ -78,7 +80,7 @@ impl<'a> Rebuild<'a> {
         admin: &'a Admin,
         all: &'a Sinks,
         old: &'a Sink,
-        options: RebuildOptions,
+        mut options: RebuildOptions,
     ) -> Result<Self, Error> {
         check_fixed_settings(&old.settings, &options.settings)?;
 
@@ -96,6 +98,14 @@ impl<'a> Rebuild<'a> {
 
         check_topic(admin, topic, &options).await?;
 
+        // An earlier rebuild may have come further than the old table, and met a later change of a type.
+        let interrupted = all.of_connector(&old.rebuild_connector());
+        let mut needs = tables.needs(&table).await?;
+        if let Some(interrupted) = interrupted {
+            needs.extend(tables.needs(&interrupted.table()).await?);
+        }
+        declare(&mut options.settings, &old.settings, needs)?;
+
         let time = time_in_name(now_ms());
         Ok(Self {
             api,
@@ -103,7 +113,7 @@ impl<'a> Rebuild<'a> {
             tables,
             options,
             old,
-            interrupted: all.of_connector(&old.rebuild_connector()),
+            interrupted,
             successor: format!("{table}_{time}"),
             kept: format!("{table}_before_{time}"),
             has_old_table: marks.is_some(),
@@ -256,6 +266,28 @@ fn check_fixed_settings(old: &Settings, new: &Settings) -> Result<(), Error> {
     Ok(())
 }
 
+/// Adds the needed types to the setting `columns`, for the columns that the user has not declared.
+fn declare(settings: &mut Settings, old: &Settings, mut needs: Needs) -> Result<(), Error> {
+    let given = settings.get("columns").cloned().unwrap_or_default();
+    let earlier = old.get("columns").map_or("", String::as_str);
+    // A declaration that the user has taken out must not come back as a need.
+    for column in declared::columns(earlier).unwrap_or_default() {
+        if needs.get(&column.name) == Some(&column.of.to_string()) {
+            needs.remove(&column.name);
+        }
+    }
+    for column in declared::columns(&given)? {
+        needs.retain(|name, _| !name.eq_ignore_ascii_case(&column.name));
+    }
+
+    if !needs.is_empty() {
+        let all = format!("{given}, {}", outgrown::declarations(&needs));
+        let all = all.trim_start_matches([',', ' ']).to_owned();
+        settings.insert("columns".to_owned(), all);
+    }
+    Ok(())
+}
+
 /// Fails if the new table would have no rows, or lack some without the user knowing.
 async fn check_topic(admin: &Admin, topic: &str, options: &RebuildOptions) -> Result<(), Error> {
     let extent = Extent {
@@ -341,6 +373,22 @@ mod tests {
             ends: [(0, 10), (1, 0)].into(),
             wanted: wanted.iter().copied().collect(),
         }
+    }
+
+    #[test]
+    fn needed_types_are_declared_unless_the_user_has_decided() {
+        let columns = |text: &str| Settings::from([("columns".to_owned(), text.to_owned())]);
+        let declared = |old: &str, given: &str| {
+            let needs = [("n", "string"), ("p", "decimal(12, 4)")];
+            let needs = needs.map(|(name, of)| (name.to_owned(), of.to_owned()));
+            let mut settings = columns(given);
+            declare(&mut settings, &columns(old), needs.into()).unwrap();
+            settings["columns"].clone()
+        };
+
+        assert_eq!(declared("", ""), "`n` string, `p` decimal(12, 4)");
+        assert_eq!(declared("", "p double"), "p double, `n` string");
+        assert_eq!(declared("n string", ""), "`p` decimal(12, 4)");
     }
 
     #[test]

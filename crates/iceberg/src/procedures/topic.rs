@@ -38,6 +38,18 @@ pub async fn cleanup_policy(admin: &Admin, topic: &str) -> Result<String, Error>
         .unwrap_or_else(|| "delete".to_owned()))
 }
 
+/// Whether a new table would lack records that retention has deleted. A topic whose settings cannot
+/// be read counts as not compacted.
+pub async fn has_lost_start(admin: &Admin, topic: &str) -> Result<bool, Error> {
+    let starts = offsets(admin, topic, OffsetSpec::Earliest).await?;
+    if starts.values().all(|start| *start == 0) {
+        return Ok(false);
+    }
+    // Compaction alone moves the start too, and keeps each key's latest record.
+    let policy = cleanup_policy(admin, topic).await;
+    Ok(policy.map_or(true, |policy| policy.contains("delete")))
+}
+
 /// A sink reads only committed records, so the end is the last stable offset.
 pub(super) async fn offsets(
     admin: &Admin,

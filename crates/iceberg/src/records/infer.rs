@@ -124,7 +124,7 @@ fn of_schema(schema: &data::Schema, depth: usize) -> Result<Type, Error> {
     })
 }
 
-fn primitive(kind: Kind) -> Primitive {
+pub(crate) fn primitive(kind: Kind) -> Primitive {
     match kind {
         Kind::Boolean => Primitive::Boolean,
         Kind::Int16 | Kind::Int32 => Primitive::Int,

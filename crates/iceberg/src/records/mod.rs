@@ -7,7 +7,7 @@ pub(crate) mod declared;
 mod encode;
 pub(crate) mod envelope;
 pub(crate) mod evolve;
-mod infer;
+pub(crate) mod infer;
 mod input;
 mod misfit;
 pub(crate) mod names;

@@ -7,16 +7,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use klamm_columns::change::key_text;
 use klamm_connect_api::{Error, SinkRecord, SinkTaskContext, TopicPartition};
 use serde_json::{Value, json};
 
 use super::expiry::Expiry;
+use super::outgrown::{self, Needs};
 use super::resume::{self, Resume};
 use super::rows::{Added, Rows};
 use super::settings::Settings;
-use super::unmet;
+use super::{beginning, unmet};
 use crate::limits::{
-    BACKOFF_MAX, CHECK_INTERVAL, CLOCK_SKEW_MAX, FIRST_COMMIT, REJECTED_MAX, REPORTED_ERROR_BYTES,
+    BACKOFF_MAX, CHECK_INTERVAL, CLOCK_SKEW_MAX, FIRST_COMMIT, KEY_SHOWN_CHARS_MAX, REJECTED_MAX,
+    REPORTED_ERROR_BYTES,
 };
 use crate::table::Target;
 use crate::table::mark::{self, Mark, Offsets};
@@ -50,6 +53,8 @@ pub(super) struct Feed {
     /// The oldest timestamp among the records of the running commit, and among those after it.
     waiting_since_ms: [Option<i64>; 2],
     has_rescued: bool,
+    /// The types that this task has last stored for a rebuild.
+    stored_needs: Needs,
     figures: Figures,
     error: Option<String>,
 }
@@ -87,6 +92,7 @@ impl Feed {
             rejected: BTreeSet::new(),
             waiting_since_ms: [None; 2],
             has_rescued: false,
+            stored_needs: Needs::new(),
             figures: Figures::default(),
             error: None,
         }
@@ -172,6 +178,8 @@ impl Feed {
                 Err(error) if !error.is_data() => return Err(error),
                 Err(_) if self.rejected.contains(&(record.original_partition, record.offset)) => {}
                 Err(error) => {
+                    let needs = rows.needs(record);
+                    let error = self.explain(record, &error, needs).await;
                     self.context.reject(record, error).await?;
                     if self.rejected.len() < REJECTED_MAX {
                         self.rejected.insert((record.original_partition, record.offset));
@@ -181,6 +189,39 @@ impl Feed {
             records = rest;
         }
         Ok(())
+    }
+
+    /// Adds a bad record's table and key to its error. If its schema needs other types, it stores
+    /// them for a rebuild.
+    async fn explain(&mut self, record: &SinkRecord, error: &Error, needs: Needs) -> Error {
+        let mut message = format!("{error} (table {}", self.target.name);
+        if let Some(key) = key_text(record).filter(|_| self.settings.shaping.is_upsert) {
+            message += &format!(", key {key:.KEY_SHOWN_CHARS_MAX$}");
+        }
+        message.push(')');
+        if needs.is_empty() {
+            return Error::data(message);
+        }
+
+        message += &format!(
+            ". Its schema needs {}; klamm table rebuild {} applies that, unless the setting columns has other types",
+            outgrown::declarations(&needs),
+            self.target.topic
+        );
+        if needs != self.stored_needs {
+            let target = self.target.clone();
+            let settings = Arc::clone(&self.settings);
+            let to_store = needs.clone();
+            let storing = move || outgrown::store(&target, &settings.declared.columns, &to_store);
+            match Job::start(storing).outcome().await.flatten() {
+                Ok(()) => self.stored_needs = needs,
+                Err(error) => {
+                    message +=
+                        &format!(". Give it --columns, since they could not be stored: {error}");
+                }
+            }
+        }
+        Error::data(message)
     }
 
     /// Whether the consumer has gone back without a seek, as it may in a topic that was created again on brokers
@@ -312,9 +353,8 @@ impl Feed {
                     Some(message) => self.context.warnings().set(&subject, &message),
                     None => self.context.warnings().clear(&subject),
                 }
-                match resume::check_epochs(&self.context, self.assigned(), &mark).await {
-                    Ok(epoch_ends) => self.go_on(columns, mark, &epoch_ends),
-                    Err(error) => return self.recover(error),
+                if let Err(error) = self.check_and_go_on(columns, mark).await {
+                    return self.recover(error);
                 }
             }
             Ok(Done::Checked) => self.note_health(),
@@ -368,6 +408,27 @@ impl Feed {
         }
     }
 
+    /// Compares the topic with the table that was just loaded, before any record is read.
+    async fn check_and_go_on(
+        &mut self,
+        columns: Option<Arc<Columns>>,
+        mut mark: Mark,
+    ) -> Result<(), Error> {
+        let context = &self.context;
+        let epoch_ends = resume::check_epochs(context, self.assigned(), &mark).await?;
+        beginning::check(
+            context,
+            &self.settings,
+            &self.target,
+            self.assigned(),
+            &mut mark,
+        )
+        .await?;
+
+        self.go_on(columns, mark, &epoch_ends);
+        Ok(())
+    }
+
     /// Continues reading at the offsets of the table that was just loaded.
     fn go_on(&mut self, columns: Option<Arc<Columns>>, mark: Mark, epoch_ends: &Offsets) {
         self.warn_of_appends(columns.as_deref());
@@ -388,6 +449,7 @@ impl Feed {
             from: offsets.clone(),
             to: offsets,
             witnesses,
+            lost_starts: mark.lost_starts,
         };
 
         self.rows = Some(Rows::new(Arc::clone(&self.settings), topic, columns));

@@ -1,8 +1,10 @@
 //! The connector `iceberg-sink`. Each task commits the records of its own partitions, and the table
 //! alone says at which offset a partition continues.
 
+mod beginning;
 mod expiry;
 mod feed;
+pub(crate) mod outgrown;
 mod proposal;
 mod resume;
 mod rows;

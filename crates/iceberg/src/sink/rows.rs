@@ -5,6 +5,7 @@ use std::sync::Arc;
 use klamm_connect_api::{Error, SinkRecord, data};
 use klamm_formats::json::Tape;
 
+use super::outgrown::{self, Needs};
 use super::proposal::Proposal;
 use super::settings::Settings;
 use crate::format::metadata::NewTable;
@@ -164,6 +165,21 @@ impl Rows {
         self.memory +=
             end as usize - start + ROW_OVERHEAD * if settings.shaping.is_upsert { 3 } else { 1 };
         Ok(added)
+    }
+
+    /// Returns the types that a new table would need for the schema of a record that does not fit.
+    pub(super) fn needs(&mut self, record: &SinkRecord) -> Needs {
+        let Some(Columns { shape, .. }) = self.columns.as_deref() else {
+            return Needs::new();
+        };
+        let shaping = &self.settings.shaping;
+        match shaping.change(record, shape.has_events, &mut self.tapes) {
+            // A value without a schema may simply be a bad one.
+            Ok(Some(change)) if change.schemas()[1].is_some() && !change.is_document() => {
+                outgrown::find(shape, &change.columns().unwrap_or_default())
+            }
+            _ => Needs::new(),
+        }
     }
 
     /// Creates or changes the table, and returns its columns. Other tasks may do the same at the

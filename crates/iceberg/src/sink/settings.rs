@@ -18,6 +18,8 @@ use crate::records::{EXTRAS, Extra, Shaping, declared};
 use crate::table::Target;
 use crate::waiter::Waiter;
 
+pub(super) const ACCEPTED_STARTS: &str = "lost.start.accept.list";
+
 const TOPIC: &str = "${topic}";
 
 pub(super) const RULES: &[NameRule] = &[
@@ -78,6 +80,8 @@ pub(crate) struct Settings {
     location: Option<String>,
     /// By partition. Earlier records make no rows.
     pub(super) start_offsets: BTreeMap<i32, i64>,
+    /// The topics whose tables may have begun after their first records were deleted.
+    pub(super) accepted_starts: Vec<String>,
     pub(super) nulls_unavailable: bool,
     pub(super) commit_interval: Duration,
     pub(super) buffer_bytes: usize,
@@ -138,6 +142,9 @@ pub(super) fn definition() -> ConfigDef {
             "A column for the values that fit no other, as JSON. Without it, their record is bad.",
         ),
         text("start.offsets", "PARTITION:OFFSET, with commas between them. Earlier records make no rows."),
+        Setting::list(ACCEPTED_STARTS)
+            .default("")
+            .doc("Topics whose tables need no warning that they began after the first records were deleted."),
         text("table.location", "A folder for new tables, if the catalog does not choose one."),
         text("columns", "Columns with their types, such as: id long, price decimal(9,2), tags list<string>."),
         Setting::list("kafka.columns")
@@ -203,6 +210,7 @@ impl Settings {
             given_properties: config.with_prefix("table.property.").into_iter().collect(),
             location: filled("table.location")?,
             start_offsets: start_offsets(&text("start.offsets")?)?,
+            accepted_starts: config.get(ACCEPTED_STARTS)?,
             nulls_unavailable: is("unavailable.values", "null")?,
             commit_interval: config.get("commit.interval.ms")?,
             buffer_bytes: config.get("buffer.bytes")?,

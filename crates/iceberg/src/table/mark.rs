@@ -46,6 +46,9 @@ pub(crate) struct Mark {
     /// By partition. Summaries lack them, and so do the marks that an operator or release 75f4ba5 has set.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) witnesses: BTreeMap<i32, Witness>,
+    /// The offsets at which an upsert's table began, since retention had deleted the earlier records.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) lost_starts: Offsets,
 }
 
 impl Mark {
@@ -61,6 +64,7 @@ impl Mark {
     pub(super) fn in_summary(&self) -> String {
         serde_json::json!(Self {
             witnesses: BTreeMap::new(),
+            lost_starts: Offsets::new(),
             ..self.clone()
         })
         .to_string()

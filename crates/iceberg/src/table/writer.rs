@@ -53,6 +53,7 @@ pub(crate) struct Span {
     pub(crate) from: Offsets,
     pub(crate) to: Offsets,
     pub(crate) witnesses: BTreeMap<i32, Witness>,
+    pub(crate) lost_starts: Offsets,
 }
 
 pub(crate) enum Progress {
@@ -277,6 +278,7 @@ fn advanced(table: &Table, span: &Span) -> Result<Option<Mark>, Error> {
 
     mark.offsets.extend(&span.to);
     mark.witnesses.extend(&span.witnesses);
+    mark.lost_starts.extend(&span.lost_starts);
     Ok(Some(Mark {
         topic_id: span.topic_id.clone().or(mark.topic_id),
         ..mark

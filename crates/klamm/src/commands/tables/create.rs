@@ -2,11 +2,11 @@
 
 use clap::Args;
 use klamm_iceberg::table_name;
-use klamm_iceberg::unstable::create_connector;
+use klamm_iceberg::unstable::{create_connector, has_lost_start};
 use serde_json::json;
 
 use super::options::Options;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 
 const EXAMPLES: &str = "\
@@ -42,7 +42,17 @@ impl Create {
             .await?;
         self.options.validate(&settings).await?;
         let admin = self.options.connection.admin()?;
+        // If this lookup fails, the task's own one still warns of missing keys.
+        let lacks_records = !settings.contains_key("start.offsets")
+            && has_lost_start(&admin, &self.topic).await.unwrap_or(false);
         create_connector(&self.options.api, &admin, &settings).await?;
+        if lacks_records {
+            note(&format!(
+                "warning: the first records of {} have been deleted, so the table lacks their rows until the \
+                 source sends them again, as a snapshot does",
+                self.topic
+            ));
+        }
 
         let rows = if settings["mode"] == "upsert" {
             "each key's latest row"
