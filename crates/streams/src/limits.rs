@@ -86,6 +86,8 @@ pub(crate) const URGENT_SURVEY_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Without exactly-once, a task whose watermark others wait for commits at least this often.
 pub(crate) const WATERMARK_COMMIT_INTERVAL: Duration = Duration::from_millis(500);
+/// A task without records commits its watermark at most this often.
+pub(crate) const NOTES_INTERVAL: Duration = Duration::from_secs(1);
 /// An input notes its time after at least so many records, to tell how far ahead it is.
 pub(crate) const RECORDS_PER_TIME_SAMPLE: u64 = 256;
 /// A repartition topic's reader keeps so many watermarks whose records it has not read.
@@ -94,8 +96,8 @@ pub(crate) const WAITING_MARKS_MAX: usize = 1024;
 pub(crate) const NOTED_MARKS_MAX: usize = 12;
 /// The notes beside an offset. In Base64 they stay below Kafka's `offset.metadata.max.bytes` of 4,096.
 pub(crate) const NOTES_BYTES_MAX: usize = 2400;
-/// A store's description names at most so many input topics.
-pub(crate) const DESCRIBED_INPUTS_MAX: usize = 8;
+/// A store's description names at most so many input topics, and as many output topics.
+pub(crate) const DESCRIBED_TOPICS_MAX: usize = 8;
 
 /// A wait counts as a stall after this time.
 pub(crate) const STALL_PATIENCE: Duration = Duration::from_secs(10);

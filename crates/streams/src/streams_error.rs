@@ -28,7 +28,7 @@ pub enum StreamsError {
     MissingTopics(String),
     /// Topics do not have the partition counts that the topology needs.
     #[error(
-        "{0} Give joined topics the same number of partitions; `klamm streams reset` deletes internal topics"
+        "{0} Give joined topics the same number of partitions. Internal topics keep theirs until the application is reset, which deletes its state"
     )]
     PartitionCount(String),
     /// The coordinator has not created the internal topics within `task.timeout.ms`.
@@ -84,7 +84,7 @@ pub enum StreamsError {
     #[error("{0}")]
     ShutdownRequested(String),
     /// Topics or offsets cannot be looked up or committed.
-    #[error(transparent)]
+    #[error("{0}{hint}", hint = admin_hint(.0))]
     Admin(#[from] AdminError),
     /// Records cannot be read.
     #[error(transparent)]
@@ -142,11 +142,25 @@ pub enum FailureResponse {
 fn join_hint(error: &AdminError) -> &'static str {
     match error {
         AdminError::Refused { refusal, .. } if refusal.code == ErrorCode::INVALID_REQUEST => {
-            "; if the topology's topics have changed, stop all instances and run `klamm streams reset --topology-only` \
+            "; if the topology's topics have changed, stop all instances and run `klamm streams reset APPLICATION --topology-only --execute` \
              (Klamm's coordinator rolls out a topology that only adds topics, and Apache Kafka's accepts no change)"
         }
         AdminError::Request(klamm_client::RequestError::Unsupported { .. }) => {
             "; Streams needs Klamm or Apache Kafka 4.2 or newer"
+        }
+        _ => "",
+    }
+}
+
+const METADATA_HINT: &str =
+    "; Streams needs Kafka's default of 4096 for the brokers' offset.metadata.max.bytes";
+
+fn admin_hint(error: &AdminError) -> &'static str {
+    match error {
+        AdminError::Refused { refusal, .. }
+            if refusal.code == ErrorCode::OFFSET_METADATA_TOO_LARGE =>
+        {
+            METADATA_HINT
         }
         _ => "",
     }
@@ -159,6 +173,9 @@ fn transaction_hint(error: &TransactionError) -> &'static str {
             if *code == ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED =>
         {
             "; exactly-once needs WRITE on the transactional ids that begin with the application.id"
+        }
+        TransactionError::Refused { code } if *code == ErrorCode::OFFSET_METADATA_TOO_LARGE => {
+            METADATA_HINT
         }
         _ => "",
     }

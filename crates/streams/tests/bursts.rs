@@ -254,7 +254,8 @@ async fn a_task_that_waits_for_its_calls_says_so_and_holds_up_nothing_else() -> 
     })
     .await;
     assert!(metric(&streams, "stalled-seconds") >= 10.0);
-    assert_eq!(service.begun.load(Ordering::Relaxed), IN_FLIGHT);
+    // The first commit may come after fewer records than there is room for calls.
+    assert!((1..=IN_FLIGHT).contains(&service.begun.load(Ordering::Relaxed)));
 
     site.send("nothing", None, ("", "another task"), 0).await?;
     assert_eq!(site.results(1).await?, ["another task"]);

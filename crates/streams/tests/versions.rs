@@ -177,6 +177,45 @@ async fn unnamed_stores_that_swap_their_inputs_are_refused() -> Outcome {
 }
 
 #[tokio::test]
+async fn shifted_stores_of_one_input_roll_out_only_if_their_outputs_tell_them_apart() -> Outcome {
+    let site = Site::with(&[("orders", 1), ("a", 1), ("b", 1), ("c", 1)]).await?;
+    let version = |is_filtered: bool, outputs: [&str; 2]| {
+        build(|builder| {
+            let mut orders = builder.stream::<String, String>(site.topic("orders"));
+            if is_filtered {
+                orders = orders.filter(|_, _| true);
+            }
+            for output in outputs {
+                orders
+                    .group_by_key()
+                    .count(unnamed())
+                    .to_stream()
+                    .to(site.topic(output));
+            }
+        })
+    };
+    let old = site.start(version(false, ["a", "b"]), &[]).await?;
+    until_async("it has committed", async || {
+        site.committed("orders", 0).await
+    })
+    .await;
+    old.close().await?;
+
+    for outputs in [["b", "c"], ["a", "a"]] {
+        let reason = refusal(&site, version(true, outputs)).await?;
+        assert!(
+            reason.contains("do not prove that it is the former store"),
+            "{reason}"
+        );
+    }
+    Ok(site
+        .start(version(true, ["a", "b"]), &[])
+        .await?
+        .close()
+        .await?)
+}
+
+#[tokio::test]
 async fn an_aggregate_that_is_added_to_a_table_with_rows_is_refused() -> Outcome {
     let site = Site::with(&[("people", 1), ("carts", 1)]).await?;
     site.send("people", None, ("c7", "Ada"), 0).await?;

@@ -1,11 +1,14 @@
 //! Idle, dead and fast inputs, late records, and members that commit no watermarks.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_client::partition_for_key;
 use klamm_harness::waiting::{becomes, until_async};
 use klamm_streams::{
-    EmitStrategy, JoinWindows, KStream, ProcessResult, Processor, ProcessorContext, Record,
-    Streams, StreamsBuilder, StreamsConfig, TestRecord, TimeWindows, Topology, TopologyTestDriver,
+    Consumed, EmitStrategy, JoinWindows, KStream, ProcessResult, Processor, ProcessorContext,
+    Record, Streams, StreamsBuilder, StreamsConfig, TestRecord, TimeWindows, TimestampExtractor,
+    Topology, TopologyTestDriver,
 };
 
 use crate::embedded::Outcome;
@@ -213,6 +216,71 @@ async fn a_restore_keeps_the_windows_that_a_watermark_has_closed_until_they_are_
     let second = Streams::start(counting(&site), site.config("b", &[])?).await?;
     assert_eq!(site.results(1).await?, ["home 0 1"]);
     Ok(second.close().await?)
+}
+
+/// Counts clicks whose key is their minute. A click with another key is skipped.
+fn counting_by_key(site: &Site) -> Topology {
+    let start_ms = site.start_ms;
+    let minute = move |record: &Record<'_, String, String>, _| {
+        let minute = record.key.and_then(|key| key.parse::<i64>().ok());
+        minute.map_or(-1, |minute| start_ms + minute * MINUTE_MS)
+    };
+    let consumed = Consumed::new().timestamps(TimestampExtractor::Custom(Arc::new(minute)));
+    let builder = StreamsBuilder::new();
+    count_pages(site, &builder.stream_with(site.topic("clicks"), consumed));
+    builder.build().unwrap()
+}
+
+#[tokio::test]
+async fn a_timestamp_from_the_future_closes_only_the_windows_of_the_task_that_gets_it() -> Outcome {
+    let site = Site::with(&[("clicks", 2)]).await?;
+    let streams = site
+        .start(counting(&site), &[("klamm.input.idle.ms", "100")])
+        .await?;
+    let [wrong, right] = [0, 1].map(|partition| {
+        let mut pages = ('a'..='z').map(String::from);
+        pages
+            .find(|page| partition_for_key(page.as_bytes(), 2) == partition)
+            .unwrap()
+    });
+
+    // The site's times begin four hours ago.
+    click(&site, 0, &wrong, 0).await?;
+    click(&site, 0, &wrong, 280).await?;
+    assert_eq!(
+        site.results(1).await?,
+        [format!("{wrong} 0 1")],
+        "the idle input has followed"
+    );
+
+    for minute in [1, 2] {
+        click(&site, 1, &right, minute).await?;
+    }
+    assert_eq!(site.results(1).await?, [format!("{right} 1 1")]);
+    Ok(streams.close().await?)
+}
+
+#[tokio::test]
+async fn an_input_whose_records_are_all_skipped_is_idle() -> Outcome {
+    let site = Site::with(&[("clicks", 2)]).await?;
+    for minute in ["0", "1"] {
+        site.send("clicks", Some(0), (minute, "home"), 0).await?;
+    }
+    let streams = site
+        .start(counting_by_key(&site), &[("klamm.input.idle.ms", "1000")])
+        .await?;
+
+    let pings = async {
+        loop {
+            site.send("clicks", Some(1), ("ping", ""), 0).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(300)).await;
+        }
+    };
+    tokio::select! {
+        results = site.results(1) => assert_eq!(results?, ["home 0 1"]),
+        () = pings => {}
+    }
+    Ok(streams.close().await?)
 }
 
 /// Gives each record the minute that its key names.

@@ -291,6 +291,14 @@ where
     }
 
     fn passes(&self, _: &Context<'_>, time: i64) -> i64 {
+        let oldest = self
+            .slot
+            .as_ref()
+            .and_then(|(slot, ..)| match &*slot.contents.borrow() {
+                Contents::Joins(buffer) => buffer.due(time).map(|(.., record)| record.timestamp),
+                _ => None,
+            });
         time.saturating_sub(self.grace_ms)
+            .min(oldest.unwrap_or(i64::MAX))
     }
 }

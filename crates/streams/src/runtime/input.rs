@@ -107,9 +107,6 @@ impl Input {
         self.at_end_since = None;
         self.buffered_bytes += records.size();
         self.batches.push_back(records);
-        if let Some(InputClock::Source(clock)) = &mut self.clock {
-            clock.wake();
-        }
     }
 
     /// Takes the id that its topic has now. Returns whether the topic was replaced since the task's
@@ -275,8 +272,7 @@ impl Input {
         };
         match &mut self.clock {
             Some(InputClock::Source(clock)) => {
-                let processed = self.consumed_records - queue.len() as u64;
-                clock.advance(processed, queue.partition_time(), queue.head_time());
+                clock.advance(queue.processed(), queue.partition_time(), queue.head_time());
             }
             Some(InputClock::Repartition(clock)) if task.graph.ignores_upstream.get() => {
                 clock.follow_records(queue.partition_time());
@@ -300,10 +296,9 @@ impl Input {
             }
             (Some(InputClock::Source(clock)), Some(front)) => {
                 clock.follow(front.slowest);
-                if !is_at_end || end > self.fetched_to {
-                    clock.wake();
-                } else {
-                    clock.wait_at_end(front, end.is_some());
+                if is_at_end {
+                    let is_confirmed = end.is_some() && end <= self.fetched_to;
+                    clock.wait_at_end(front, is_confirmed);
                 }
             }
             (Some(InputClock::Repartition(clock)), _) => {

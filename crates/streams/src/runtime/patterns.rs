@@ -87,7 +87,7 @@ impl PatternSource {
         }
         Err(StreamsError::PartitionCount(format!(
             "Topic {topic} matches the pattern {} and has {partitions} partitions, but the group has {tasks} tasks \
-             for it. To get more tasks, stop all instances and run `klamm streams reset --topology-only`.",
+             for it. To get more tasks, stop all instances and run `klamm streams reset APPLICATION --topology-only --execute`.",
             self.pattern
         )))
     }

@@ -27,6 +27,9 @@ pub(crate) struct Clock {
     /// counts. Otherwise its own records are in their partition's order, and count too.
     is_behind_repartition: bool,
     arrived: Cell<i64>,
+    /// The time that the wall clock had when a watermark from the future arrived. Such a one may stem
+    /// from a single wrong timestamp, so beyond this it closes only what the operator's own records close.
+    present: Cell<i64>,
     passed: Cell<i64>,
     /// The highest timestamp that a processor here has made up, as a heartbeat does.
     invented: Cell<i64>,
@@ -43,6 +46,7 @@ impl Clock {
             writers,
             is_behind_repartition,
             arrived: Cell::new(NO_TIME),
+            present: Cell::new(NO_TIME),
             passed: Cell::new(NO_TIME),
             invented: Cell::new(NO_TIME),
         }
@@ -75,7 +79,12 @@ impl TaskGraph {
         let time = if self.is_backdated.get() {
             observed
         } else {
-            observed.max(clock.time())
+            let is_future = clock.time() > self.wall_clock.get();
+            observed.max(if is_future {
+                clock.present.get()
+            } else {
+                clock.time()
+            })
         };
         time.min(self.time_limit(node))
     }
@@ -120,6 +129,14 @@ impl TaskGraph {
         let writers = clock.writers.iter().filter_map(|&other| self.clock(other));
         let times = parents.map(|parent| parent.passed.get());
         if let Some(slowest) = times.chain(writers.map(Clock::time)).min() {
+            // A watermark from the future tells that the present has come only if each input has reached
+            // it by its own records. One that the task resumes after a restart is no news either.
+            let now = self.wall_clock.get();
+            let is_credible =
+                slowest <= now || (self.has_ticked && self.followed_time.get() <= now);
+            if slowest > clock.time() && is_credible {
+                clock.present.set(slowest.min(now));
+            }
             clock.advance_to(slowest);
         }
     }

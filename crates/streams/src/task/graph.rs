@@ -115,6 +115,8 @@ pub(crate) struct TaskGraph {
     pub calls_max: Cell<Option<usize>>,
     /// Whether operators may stop in a burst. The caller then has to tick until they have finished.
     pub may_pause: bool,
+    /// Whether a tick has given all operators the watermarks that the task has resumed.
+    pub has_ticked: bool,
     /// Whether an operator has stopped in a burst since the last tick began.
     pub has_paused: Cell<bool>,
     /// Where those with a store have stopped; committed with the offsets.
@@ -125,6 +127,8 @@ pub(crate) struct TaskGraph {
     pub repeats_punctuation: Cell<bool>,
     /// Whether a processor here or upstream has given a record an earlier timestamp.
     pub is_backdated: Cell<bool>,
+    /// The highest time that an idle input has taken from the others.
+    pub followed_time: Cell<i64>,
     /// Whether upstream tasks tell no watermarks, so that windows close by their own records.
     pub ignores_upstream: Cell<bool>,
     pub pulse: Arc<Pulse>,
@@ -166,11 +170,13 @@ impl TaskGraph {
             calls_ended: Cell::new(0),
             calls_max: Cell::new(None),
             may_pause: false,
+            has_ticked: false,
             has_paused: Cell::new(false),
             unfinished: RefCell::default(),
             punctuating: Cell::new(None),
             repeats_punctuation: Cell::new(false),
             is_backdated: Cell::new(false),
+            followed_time: Cell::new(-1),
             ignores_upstream: Cell::new(false),
             pulse: Arc::default(),
         }

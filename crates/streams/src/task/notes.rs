@@ -86,6 +86,9 @@ pub(crate) struct StoreDescription {
     /// The input topics that fill it. Only a store without a name of its own has them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub source: Vec<NameHash>,
+    /// The output topics that its results reach, likewise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sinks: Vec<NameHash>,
     /// The leading bytes of its keys, which name their schema.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<Vec<u8>>,

@@ -112,6 +112,9 @@ pub(crate) trait Queue {
     /// The highest timestamp that was processed; −1 before the first.
     fn partition_time(&self) -> i64;
 
+    /// The number of records that were processed. Those that were skipped do not count.
+    fn processed(&self) -> u64;
+
     /// The timestamp of the record that `head` has read, if it still waits.
     fn head_time(&self) -> Option<i64>;
 
@@ -183,6 +186,7 @@ impl<K: 'static, V: 'static> Reader for TypedReader<K, V> {
             waiting: VecDeque::new(),
             head: None,
             partition_time: -1,
+            processed: 0,
         })
     }
 
@@ -218,6 +222,7 @@ struct TypedQueue<K, V> {
     head: Option<Head<K, V>>,
     /// The highest timestamp that was processed. The head does not count yet.
     partition_time: i64,
+    processed: u64,
 }
 
 impl<K: 'static, V: 'static> TypedQueue<K, V> {
@@ -328,6 +333,7 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
             return Ok(());
         };
         self.partition_time = self.partition_time.max(timestamp);
+        self.processed += 1;
 
         let RawRecord {
             topic,
@@ -366,6 +372,10 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
 
     fn partition_time(&self) -> i64 {
         self.partition_time
+    }
+
+    fn processed(&self) -> u64 {
+        self.processed
     }
 
     fn head_time(&self) -> Option<i64> {

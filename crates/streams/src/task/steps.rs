@@ -46,6 +46,7 @@ impl Task {
             }
         }
 
+        self.graph.has_ticked = true;
         self.graph.limit_stores();
         self.call(PunctuationType::StreamTime)
     }

@@ -137,6 +137,26 @@ impl Topology {
         inputs
     }
 
+    /// Returns the output topics that a node's records reach.
+    pub(crate) fn outputs_below(&self, flow: &RecordFlow, node: usize) -> BTreeSet<&str> {
+        let outputs = self
+            .nodes
+            .iter()
+            .enumerate()
+            .filter_map(|(sink, found)| match &found.kind {
+                NodeKind::Sink {
+                    topic: Some(topic), ..
+                } => Some((sink, topic)),
+                _ => None,
+            });
+        outputs
+            .filter(|(sink, topic)| {
+                !self.internal_topics.contains_key(*topic) && flow.leads(node, *sink)
+            })
+            .map(|(_, topic)| topic.as_str())
+            .collect()
+    }
+
     /// Returns the topics of the tables that a node's table is computed from. A stream in between ends
     /// the search, since it is only the changes of its table.
     pub(crate) fn tables_above(&self, flow: &RecordFlow, node: usize) -> Vec<&str> {
@@ -162,6 +182,11 @@ impl RecordFlow {
             .iter()
             .chain(&self.writers[node])
             .copied()
+    }
+
+    /// Returns whether the records of one node reach another.
+    pub(crate) fn leads(&self, from: usize, to: usize) -> bool {
+        reach([to], |node| self.senders[node].clone()).contains(&from)
     }
 
     pub(super) fn writers(&self, node: usize) -> &[usize] {

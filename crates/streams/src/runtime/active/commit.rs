@@ -6,7 +6,9 @@ use klamm_client::{Consumer, GroupOffset, TopicPartition};
 use tokio::time::Instant;
 
 use super::{Active, Wait};
-use crate::limits::{CALL_ROUNDS_PER_STEP, WATERMARK_COMMIT_INTERVAL};
+use crate::limits::{
+    CALL_ROUNDS_PER_STEP, HOUSEKEEPING_INTERVAL, NOTES_INTERVAL, WATERMARK_COMMIT_INTERVAL,
+};
 use crate::runtime::StreamsError;
 use crate::runtime::input::Input;
 use crate::task::{NameHash, Notes, Outputs, Task};
@@ -31,6 +33,11 @@ pub(super) struct Steps {
     changes: usize,
     pub is_full: bool,
     committed_at: Instant,
+    /// When notes were last committed for their own sake. The time of an idle input changes with every
+    /// survey, and a commit for each change would flood the offsets topic.
+    noted_at: Option<Instant>,
+    /// Whether the commit that is under way includes inputs of which only the notes have changed.
+    commits_notes: bool,
     /// The records that the task had processed at its last commit.
     processed_before: u64,
 }
@@ -45,6 +52,8 @@ impl Steps {
             changes: 0,
             is_full: false,
             committed_at: Instant::now(),
+            noted_at: None,
+            commits_notes: false,
             processed_before: 0,
         }
     }
@@ -95,12 +104,24 @@ impl Active {
             || fills.any(|fill| !fill.is_noted)
     }
 
-    /// Stops taking input. Returns false if the task has done so already.
-    pub(in crate::runtime) fn begin_commit(&mut self) -> bool {
+    /// Stops taking input. Returns false if the task has done so already. `is_last` says that the task
+    /// closes after this commit.
+    pub(in crate::runtime) fn begin_commit(&mut self, is_last: bool) -> bool {
         let is_working = self.phase == Phase::Working;
         if is_working {
             self.phase = Phase::Settling;
             self.set_clocks();
+
+            let interval = if self.part.tells_time() {
+                NOTES_INTERVAL
+            } else {
+                HOUSEKEEPING_INTERVAL
+            };
+            let is_due = self
+                .steps
+                .noted_at
+                .is_none_or(|at| at.elapsed() >= interval);
+            self.steps.commits_notes = is_due || is_last || self.is_filling();
         }
         is_working
     }
@@ -166,7 +187,7 @@ impl Active {
             let is_idle = |notes: &Notes| notes.input.map(|input| input.idle);
             self.renews_offsets || committed.and_then(is_idle) != is_idle(notes)
         } else {
-            self.has_sent || committed != Some(notes)
+            self.has_sent || (self.steps.commits_notes && committed != Some(notes))
         };
         has_news || Some(offset) != input.committed
     }
@@ -194,18 +215,21 @@ impl Active {
     /// Goes back to work after a commit. Returns whether that has covered any records or results.
     pub(in crate::runtime) fn note_committed(&mut self) -> bool {
         let has_moved = self.has_sent || self.processed > self.steps.processed_before;
-        self.phase = Phase::Working;
-        self.has_sent = false;
-        self.renews_offsets = false;
-        self.steps.begin_next(self.processed);
-
         let of_task = self.notes();
-        for input in &mut self.inputs {
-            let Some(position) = input.position(&self.task) else {
+        for index in 0..self.inputs.len() {
+            let input = &self.inputs[index];
+            let notes = input.notes(&of_task);
+            let position = input.position(&self.task);
+            let Some(position) = position.filter(|at| self.is_due(input, *at, &notes)) else {
                 continue;
             };
+            if self.steps.commits_notes {
+                self.steps.noted_at = Some(Instant::now());
+            }
+
+            let input = &mut self.inputs[index];
             input.committed = Some(position);
-            input.committed_notes = Some(input.notes(&of_task));
+            input.committed_notes = Some(notes);
             if let Some(fill) = &mut input.fill {
                 fill.is_noted = true;
             }
@@ -217,6 +241,11 @@ impl Active {
                 }
             }
         }
+
+        self.phase = Phase::Working;
+        self.has_sent = false;
+        self.renews_offsets = false;
+        self.steps.begin_next(self.processed);
         has_moved
     }
 }

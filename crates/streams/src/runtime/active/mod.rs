@@ -266,9 +266,11 @@ impl Active {
     pub(super) fn hear(&mut self, survey: &Survey, unsupported: &BTreeSet<usize>) {
         let pipelines = || self.inputs.iter().filter_map(|input| input.pipeline);
         let graph = &self.task.graph;
-        let mut fronts = pipelines().filter_map(|pipeline| survey.fronts.get(&pipeline));
-        if fronts.any(|front| front.is_backdated) {
-            graph.is_backdated.set(true);
+        for front in pipelines().filter_map(|pipeline| survey.fronts.get(&pipeline)) {
+            graph
+                .is_backdated
+                .update(|is_backdated| is_backdated | front.is_backdated);
+            graph.followed_time.update(|time| time.max(front.followed));
         }
 
         // Windows that have closed by their records' time must stay closed when watermarks come back.

@@ -14,7 +14,7 @@ use klamm_client::{Admin, Subtopology};
 use super::StreamsError;
 use super::application::Application;
 use crate::config::StreamsConfig;
-use crate::limits::DESCRIBED_INPUTS_MAX;
+use crate::limits::DESCRIBED_TOPICS_MAX;
 use crate::task::state::StoreKind;
 use crate::task::{NameHash, Progress, StoreDescription};
 use crate::topology::{RecordFlow, StoreEntry, Topology};
@@ -56,15 +56,16 @@ pub(super) async fn take_over(
     {
         let name = store.spec.name();
         let description = StoreDescription {
-            source: source(topology, &flow, store),
             key: prefixes.get(name).cloned(),
-            holds: holds(store.spec.kind),
+            ..describe(topology, &flow, store)
         };
 
-        let conflict = match earlier.description(topology, store) {
+        let before = earlier.description(topology, store);
+        let conflict = match before {
             Some(before) => difference(before, &description),
             None => earlier.missing_rows(topology, config, &flow, store),
         };
+        let conflict = conflict.or_else(|| names::doubt(topology, &flow, store, before));
         if let Some(conflict) = conflict {
             refuse(config, name, &conflict)?;
         }
@@ -188,17 +189,27 @@ fn holds(kind: StoreKind) -> String {
     }
 }
 
-/// Returns the input topics of a store with a generated name. An application that has chosen a name may
-/// move that store to another input.
-fn source(topology: &Topology, flow: &RecordFlow, store: &StoreEntry) -> Vec<NameHash> {
-    let is_generated = names::generated_kind(store.spec.name()).is_some();
-    let Some(&writer) = topology.users_of(store).first().filter(|_| is_generated) else {
-        return Vec::new();
+/// Describes a store, except for its key.
+fn describe(topology: &Topology, flow: &RecordFlow, store: &StoreEntry) -> StoreDescription {
+    let mut description = StoreDescription {
+        holds: holds(store.spec.kind),
+        ..StoreDescription::default()
     };
 
-    let inputs = topology.inputs_above(flow, writer);
-    if inputs.len() > DESCRIBED_INPUTS_MAX {
-        return Vec::new();
+    // Its topics tell a store with a generated name from others. An application that has chosen a name
+    // may move that store to other topics.
+    let is_generated = names::generated_kind(store.spec.name()).is_some();
+    if let Some(&writer) = topology.users_of(store).first().filter(|_| is_generated) {
+        let hashes = |topics: BTreeSet<&str>| {
+            let are_few = topics.len() <= DESCRIBED_TOPICS_MAX;
+            topics
+                .into_iter()
+                .filter(|_| are_few)
+                .map(NameHash::of)
+                .collect()
+        };
+        description.source = hashes(topology.inputs_above(flow, writer));
+        description.sinks = hashes(topology.outputs_below(flow, writer));
     }
-    inputs.into_iter().map(NameHash::of).collect()
+    description
 }

@@ -1,17 +1,17 @@
 //! Finds the earlier names of stores and repartition topics that the application has not named.
 //!
 //! A generated name has the number of its operator, so a filter in front of it renames it. Such names
-//! keep their order though. If a version has as many of a kind as its predecessor, they are the same
-//! ones. The stores' descriptions are compared afterwards, in case they are not.
+//! keep their order though. If a version has as many of a kind as its predecessor, they are probably the
+//! same ones. A store takes its earlier rows only if its description leaves no [`doubt`] about that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::Subtopology;
 
-use super::Earlier;
+use super::{Earlier, describe};
 use crate::config::StreamsConfig;
-use crate::task::NameHash;
-use crate::topology::Topology;
+use crate::task::{NameHash, StoreDescription};
+use crate::topology::{RecordFlow, StoreEntry, Topology};
 
 /// The digits of a generated name's number.
 const DIGITS: usize = 10;
@@ -60,6 +60,53 @@ pub(super) fn former(
         names.insert(store(now), store(before));
     }
     names
+}
+
+/// Returns why a store whose name has shifted may be another one than that whose rows it would get.
+/// One store may have been removed and another added, which leaves their count as it was.
+pub(super) fn doubt(
+    topology: &Topology,
+    flow: &RecordFlow,
+    store: &StoreEntry,
+    before: Option<&StoreDescription>,
+) -> Option<String> {
+    let name = store.spec.name();
+    let former = topology.stored_name(name);
+    // The name of a table's store has its topic in it.
+    if former == name || topology.table_of(store).is_some() {
+        return None;
+    }
+
+    let now = describe(topology, flow, store);
+    let writer = |store: &StoreEntry| topology.users_of(store).first().copied();
+    let may_be_confused = |other: &StoreEntry| {
+        if other.spec.name() == name || generated_kind(other.spec.name()) != generated_kind(name) {
+            return false;
+        }
+        // Stores that feed each other cannot change places. Without descriptions, all others can.
+        let are_chained = writer(store)
+            .zip(writer(other))
+            .is_some_and(|(own, other)| flow.leads(own, other) || flow.leads(other, own));
+        !are_chained && (before.is_none() || is_alike(&now, &describe(topology, flow, other)))
+    };
+
+    let is_certain = before.is_none_or(|before| is_alike(before, &now))
+        && !topology.logged_stores().any(may_be_confused);
+    (!is_certain).then(|| {
+        format!(
+            "its generated name has shifted, and its topics do not prove that it is the former store \
+             {former}. If it is, give it that name"
+        )
+    })
+}
+
+fn is_alike(left: &StoreDescription, right: &StoreDescription) -> bool {
+    let overlap = |left: &[NameHash], right: &[NameHash]| {
+        left.is_empty() || right.is_empty() || left.iter().any(|topic| right.contains(topic))
+    };
+    left.holds == right.holds
+        && overlap(&left.source, &right.source)
+        && overlap(&left.sinks, &right.sinks)
 }
 
 /// Pairs the generated names that differ, for each kind of which both versions have as many.

@@ -434,7 +434,7 @@ impl StreamThread {
                 task = %active.task.id(),
                 store = store.spec.name(),
                 "the task has state but no committed offset, as after offsets.retention.minutes; its stores may now \
-                 count records twice or miss some. `klamm streams reset` computes them again from the input"
+                 count records twice or miss some. `klamm streams reset APPLICATION --execute` computes them again from the input"
             );
         }
     }

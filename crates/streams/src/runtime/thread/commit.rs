@@ -203,7 +203,7 @@ impl StreamThread {
         let began = Instant::now();
         let mut newly_settling = BTreeSet::new();
         for (id, active) in &mut self.active {
-            if is_wanted(active) && active.begin_commit() {
+            if is_wanted(active) && active.begin_commit(is_needed(*id)) {
                 newly_settling.insert(*id);
             }
         }

@@ -104,7 +104,7 @@ impl StreamThread {
                     thread = self.name,
                     "the group has a newer topology, whose added stores and topics this instance does not \
                      process; finish the deployment, or stop all instances and run \
-                     `klamm streams reset --topology-only` to stay with this version"
+                     `klamm streams reset APPLICATION --topology-only --execute` to stay with this version"
                 ),
                 _ => tracing::info!(
                     thread = self.name,

@@ -67,7 +67,7 @@ impl StreamThread {
             stalls.extend(stall("watermark", holder.since, &|| {
                 format!(
                     "partition {} holds time back, so no window behind a repartition topic closes; its task \
-                     is not running, or its records have no later timestamps",
+                     is not running, it has an open transaction, or its records have no later timestamps",
                     holder.partition
                 )
             }));
@@ -107,7 +107,10 @@ impl StreamThread {
             ),
             Wait::Ahead(pipeline) => {
                 let holder = &self.watermarks.holders.get(pipeline)?.partition;
-                let reason = format!("it is klamm.max.records.ahead ahead of partition {holder}");
+                let reason = format!(
+                    "it is too far ahead of partition {holder}; klamm.max.records.ahead=-1 lets it go on, with \
+                     ever more open windows"
+                );
                 ("ahead", reason)
             }
         };

@@ -60,8 +60,7 @@ impl SourceClock {
         }
     }
 
-    /// Notes that the partition has records.
-    pub(in crate::runtime) fn wake(&mut self) {
+    fn wake(&mut self) {
         self.is_idle = false;
         self.behind_since = None;
         self.level_since = None;
@@ -69,6 +68,10 @@ impl SourceClock {
 
     /// Notes how many records are processed, their highest timestamp, and that of the next record.
     pub(in crate::runtime) fn advance(&mut self, processed: u64, highest: i64, next: Option<i64>) {
+        // Records that are skipped tell no time, so they do not keep the partition from being idle.
+        if processed > self.processed || next.is_some() {
+            self.wake();
+        }
         self.processed = processed;
         self.time = self.time.max(highest).max(next.unwrap_or(NO_TIME));
 
@@ -152,6 +155,7 @@ mod tests {
             oldest: 0,
             slowest: time,
             latest: time,
+            followed: NO_TIME,
             is_backdated: false,
         }
     }

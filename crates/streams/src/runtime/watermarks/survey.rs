@@ -51,6 +51,8 @@ pub(in crate::runtime) struct Front {
     /// The oldest time of those that are not idle.
     pub slowest: i64,
     pub latest: i64,
+    /// The highest time that an idle one has taken from the others.
+    pub followed: i64,
     pub is_backdated: bool,
 }
 
@@ -230,7 +232,9 @@ impl Questions {
         let (holder, oldest) = times.iter().min_by_key(|(_, input)| input.time)?;
         let latest = times.iter().map(|(_, input)| input.time).max()?;
         let busy = times.iter().filter(|(_, input)| !input.idle);
+        let idle = times.iter().filter(|(_, input)| input.idle);
         Some(Front {
+            followed: idle.map(|(_, input)| input.time).max().unwrap_or(NO_TIME),
             holder: (*holder).clone(),
             oldest: oldest.time,
             slowest: busy.map(|(_, input)| input.time).min().unwrap_or(latest),
