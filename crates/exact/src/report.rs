@@ -15,6 +15,7 @@ use super::error::Error;
 use super::groups::Group;
 use super::plan::{Pair, Step, Surveys};
 use super::requests::Bound;
+use super::shares::Gap;
 use super::site::{Answers, PartitionView, TopicView, set};
 use super::tail::has_records;
 use crate::{FlowStatus, GroupStatus, Skipped, TopicStatus};
@@ -483,7 +484,7 @@ impl Mirror {
                 if gaps.is_empty() {
                     continue;
                 }
-                super::shares::status(&source, &gaps, active.contains(&source.name))
+                share_group_status(&source, &gaps, active.contains(&source.name))
             } else {
                 readings.group_status(&source, copies.remove(&source.name).as_ref())
             };
@@ -600,6 +601,29 @@ impl Readings {
 
 fn known(answers: &Answers<i64>, name: &TopicPartition) -> Option<i64> {
     answers.get(name)?.as_ref().ok().copied()
+}
+
+/// Returns a share group's row in a report.
+fn share_group_status(
+    source: &Group,
+    gaps: &BTreeMap<TopicPartition, Gap>,
+    is_active_on_target: bool,
+) -> GroupStatus {
+    let state = if is_active_on_target {
+        "active on the target"
+    } else if gaps.values().any(|gap| !gap.is_copied) {
+        NOT_COPIED
+    } else if !source.has_members && gaps.values().any(|gap| gap.is_ahead) {
+        AHEAD
+    } else {
+        "copied"
+    };
+    GroupStatus {
+        group: source.name.clone(),
+        repeated_records: Some(gaps.values().map(|gap| gap.repeated).sum()),
+        state: state.to_owned(),
+        ..GroupStatus::default()
+    }
 }
 
 #[cfg(test)]

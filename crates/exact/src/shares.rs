@@ -10,13 +10,12 @@ use klamm_client::{AdminError, ErrorCode, TopicPartition};
 use klamm_operations::shares::{self, Carried, Destination, PartitionState, States};
 use tokio::time::sleep;
 
+use super::Mirror;
 use super::error::{Context, Error};
 use super::groups::{Commit, Group};
 use super::limits::SHARES_INTERVAL_MIN;
 use super::offsets::Ends;
-use super::report::{AHEAD, NOT_COPIED};
 use super::site::{PartitionView, Site};
-use super::{GroupStatus, Mirror};
 
 /// A group's states as the source last had them.
 type Seen = BTreeMap<TopicPartition, Carried>;
@@ -27,7 +26,7 @@ pub(super) struct Gap {
     /// The finished records that the target would deliver again, and that a mirror can tell it of.
     pub(super) missing: i64,
     /// Those, and the ones that the source counts without naming them.
-    repeated: i64,
+    pub(super) repeated: i64,
     pub(super) is_copied: bool,
     /// Whether the target has finished records that the source has not.
     pub(super) is_ahead: bool,
@@ -218,29 +217,6 @@ impl Mirror {
             Some((partition, gap))
         });
         Ok(gaps.collect())
-    }
-}
-
-/// Returns a share group's row in a report.
-pub(super) fn status(
-    source: &Group,
-    gaps: &BTreeMap<TopicPartition, Gap>,
-    is_active_on_target: bool,
-) -> GroupStatus {
-    let state = if is_active_on_target {
-        "active on the target"
-    } else if gaps.values().any(|gap| !gap.is_copied) {
-        NOT_COPIED
-    } else if !source.has_members && gaps.values().any(|gap| gap.is_ahead) {
-        AHEAD
-    } else {
-        "copied"
-    };
-    GroupStatus {
-        group: source.name.clone(),
-        repeated_records: Some(gaps.values().map(|gap| gap.repeated).sum()),
-        state: state.to_owned(),
-        ..GroupStatus::default()
     }
 }
 

@@ -44,9 +44,7 @@ enum BuryError {
     Prefix(String),
     #[error("the topic's partition has no leader")]
     NoLeader,
-    #[error(
-        "the letter has {size} bytes even compressed, and the topic's max.message.bytes is {size_max}"
-    )]
+    #[error("the letter has {size} bytes, and the topic's max.message.bytes is {size_max}")]
     TooLarge { size: usize, size_max: usize },
     #[error(transparent)]
     Stopped(#[from] ExecutorStopped),

@@ -115,7 +115,7 @@ impl SharedPartition {
 
     /// Lets a member acquire what it may. Nothing while the state is being loaded.
     pub(crate) fn take(
-        &self,
+        self: &Arc<Self>,
         wish: &Wish<'_>,
         mut available: Option<Available>,
         settings: &ShareSettings,
@@ -144,7 +144,7 @@ impl SharedPartition {
                 break Taken::default();
             }
             let taken = self.take_from(offset, fetched, machine, wish, settings, now_ms);
-            // If everything that was read belongs to aborted transactions, there may be more after
+            // If everything that was read is aborted records and markers, there may be more after
             // it.
             if taken.is_urgent() || machine.next_fetch_offset() == Some(offset) {
                 break taken;
@@ -193,7 +193,7 @@ impl SharedPartition {
     }
 
     fn take_from(
-        &self,
+        self: &Arc<Self>,
         fetch_offset: i64,
         fetched: FetchedPartition,
         machine: &mut SharePartition,
@@ -253,6 +253,11 @@ impl SharedPartition {
         if acquired.is_empty() {
             return Taken::default();
         }
+        if let Some(write) = machine.pass_markers(&acquired, &batches, now_ms) {
+            drop(self.store(wish.shares, write));
+            return Taken::default();
+        }
+
         let slice = Some(narrow(slice, &batches, &acquired));
         Taken {
             slice,

@@ -14,7 +14,8 @@ const STRIPPED_HEADER: &str = "klamm-dlq-value-refused";
 /// Letters for one batch, in the order of their records' offsets. There is at least one.
 pub(super) struct Letters {
     records: Vec<Original>,
-    compression: Compression,
+    /// The codec of their records. `None` unless the group is lossless: as in Kafka, its letters are never compressed.
+    compression: Option<Compression>,
     is_stripped: bool,
 }
 
@@ -53,7 +54,7 @@ impl SharedPartition {
 
         (!records.is_empty()).then_some(Letters {
             records,
-            compression: originals.compression,
+            compression: is_lossless.then_some(originals.compression),
             is_stripped: false,
         })
     }
@@ -97,7 +98,8 @@ impl Letters {
 
     /// Returns whether [`Self::batch`] is likely to compress, which takes too long for the control thread.
     pub(super) fn needs_compression(&self, size_max: usize) -> bool {
-        self.compression != Compression::None || self.plain_size() > size_max
+        self.compression
+            .is_some_and(|codec| codec != Compression::None || self.plain_size() > size_max)
     }
 
     /// Takes the later half away. There must be two letters or more.
@@ -122,11 +124,14 @@ impl Letters {
         has_changed
     }
 
-    /// Returns their batch, compressed as their records were. If that is too large it tries gzip, which every client
-    /// reads.
+    /// Returns their batch. If their records' codec leaves it too large it tries gzip, which every client reads.
     pub(super) fn batch(&self, size_max: usize, now_ms: i64) -> Vec<u8> {
-        let batch = self.encode(self.compression, now_ms);
-        if batch.len() <= size_max || self.compression == Compression::Gzip {
+        let batch = self.encode(self.compression.unwrap_or(Compression::None), now_ms);
+        if batch.len() <= size_max
+            || self
+                .compression
+                .is_none_or(|codec| codec == Compression::Gzip)
+        {
             return batch;
         }
         self.encode(Compression::Gzip, now_ms)

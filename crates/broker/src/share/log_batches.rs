@@ -94,6 +94,7 @@ fn read_head(bytes: &[u8], offset: i64) -> Option<(LogBatch, usize)> {
             .attributes
             .is_transactional()
             .then_some(header.producer_id),
+        is_marker: header.attributes.is_control(),
         is_abort_marker: header.attributes.is_control() && is_abort(&AnyBatch::parse(bytes).ok()?),
         ..LogBatch::default()
     };

@@ -361,7 +361,7 @@ fn a_topic_that_begins_with_a_hyphen_is_no_option() {
 
 #[test]
 fn unsafe_brokers_are_found() {
-    let table: [(&str, &[&str]); 7] = [
+    let table: [(&str, &[&str]); 6] = [
         (
             "listeners=PLAINTEXT://127.0.0.1:1 log.dirs=/var/tmp/k offsets.topic.replication.factor=3",
             &[],

@@ -24,7 +24,6 @@ use tokio::time::sleep;
 
 use super::state::{Carried, PartitionState, Range, Standing};
 use crate::error::all;
-use crate::offsets::look_up;
 use crate::{Error, Operation};
 
 /// How often a request is sent while leaders or coordinators move. The pause doubles each time.
@@ -293,17 +292,18 @@ async fn estimate(
     partitions: &[TopicPartition],
 ) -> Result<States, Error> {
     // The ends come first, so that a lag of 0 covers all records below them.
-    let ends = look_up(
-        admin,
-        partitions,
-        OffsetSpec::Latest,
-        IsolationLevel::ReadUncommitted,
-    )
-    .await?;
+    let specs = partitions
+        .iter()
+        .map(|name| (name.clone(), OffsetSpec::Latest))
+        .collect();
+    let ends = admin
+        .list_offsets(&specs, IsolationLevel::ReadUncommitted)
+        .await?;
+    let ends = all(ends, ToString::to_string)?;
     let summaries = summaries(admin, group).await?;
 
-    let states = ends.into_iter().filter_map(|(name, end_offset)| {
-        let state = estimated(*summaries.get(&name)?, end_offset)?;
+    let states = ends.into_iter().filter_map(|(name, end)| {
+        let state = estimated(*summaries.get(&name)?, end.offset?)?;
         Some((name, state))
     });
     Ok(states.collect())

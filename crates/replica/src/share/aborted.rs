@@ -13,6 +13,8 @@ pub struct LogBatch {
     pub position: usize,
     /// The producer, if the batch belongs to a transaction.
     pub transactional_producer: Option<i64>,
+    /// Whether it is a transaction's marker, and so has no record for a member.
+    pub is_marker: bool,
     /// Whether it is the marker that aborts its producer's transaction.
     pub is_abort_marker: bool,
     /// Whether its transaction was aborted: its records are not delivered.

@@ -1,5 +1,7 @@
 //! Acknowledging and releasing records.
 
+use super::aborted::LogBatch;
+use super::acquire::AcquiredRecords;
 use super::in_flight::Run;
 use super::partition::SharePartition;
 use super::record_state::RecordState;
@@ -101,6 +103,45 @@ impl SharePartition {
         }
         self.begin_waits(&changes.batches, now_ms);
         Ok(self.write(changes, true))
+    }
+
+    /// Finishes what a member has just acquired if it is nothing but markers, and returns the write. The member then
+    /// must not get it.
+    ///
+    /// librdkafka acknowledges no answer without a record, so the markers' locks would expire again and again. Kafka
+    /// delivers them nevertheless, and so do groups without Klamm's settings.
+    pub fn pass_markers(
+        &mut self,
+        acquired: &[AcquiredRecords],
+        batches: &[LogBatch],
+        now_ms: i64,
+    ) -> Option<StateWrite> {
+        let is_acquired = |batch: &&LogBatch| {
+            let mut ranges = acquired.iter();
+            ranges.any(|range| {
+                range.first_offset <= batch.last_offset && batch.base_offset <= range.last_offset
+            })
+        };
+        if !self.counts_unfinished()
+            || !batches
+                .iter()
+                .filter(is_acquired)
+                .all(|batch| batch.is_marker)
+        {
+            return None;
+        }
+
+        let mut changes = Changes::default();
+        for range in acquired {
+            self.apply(
+                range.first_offset,
+                range.last_offset,
+                GAP,
+                now_ms,
+                &mut changes,
+            );
+        }
+        self.write(changes, true)
     }
 
     /// Makes the records of a member that has left available again. They did not fail, so they get

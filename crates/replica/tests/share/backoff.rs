@@ -1,7 +1,7 @@
 //! Records that wait between their deliveries.
 
 use klamm_replica::share::{
-    Backoff, RecordState, SharePartition, ShareRecordSettings, StateBatch, Wait,
+    Backoff, FetchedBatches, RecordState, SharePartition, ShareRecordSettings, StateBatch, Wait,
 };
 
 use crate::share::random::Stored;
@@ -288,4 +288,29 @@ fn a_record_is_described_as_finished_only_once_that_is_stored() {
             "3..=4 Acquired*1 0"
         ]
     );
+}
+
+#[test]
+fn markers_without_a_record_are_finished_and_not_delivered() {
+    let mut log = log(0, 3, 1);
+    log[0].is_marker = true;
+    log[2].is_marker = true;
+    let pass = |settings, batch_count: usize| {
+        let mut partition = partition(settings);
+        let batches = &log[..batch_count];
+        let fetched = FetchedBatches {
+            fetch_offset: 0,
+            batches,
+        };
+        let acquired = partition.acquire(&wish("a", 10), fetched, 0);
+        if let Some(write) = partition.pass_markers(&acquired, batches, 0) {
+            partition.written(write.id, true);
+        }
+        partition.check_invariants();
+        partition.start_offset()
+    };
+
+    assert_eq!(pass(BACKING_OFF, 1), 1);
+    assert_eq!(pass(BACKING_OFF, 3), 0, "a record is among them");
+    assert_eq!(pass(SETTINGS, 1), 0, "as in Kafka");
 }
