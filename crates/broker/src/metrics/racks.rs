@@ -72,7 +72,7 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
             .by_name(&topic)
             .and_then(|topic| topic.partitions().next());
         let is_relayed = some_partition.is_some_and(|partition| partition.is_relayed());
-        json!({ "topic": &*topic, "is_relayed": is_relayed, "bytes": bytes(&sample) })
+        json!({ "topic": &*topic, "is_relayed": is_relayed, "bytes": bytes(&sample), "batches": sample.appends })
     });
 
     let made = |request| {

@@ -15,6 +15,12 @@ const MILLION: f64 = 1e6;
 const DIRECT_SHARE_MAX: f64 = 0.1;
 /// A smaller saving in a month is not worth a line.
 const SAVING_MIN: f64 = 0.5;
+/// About the time that a relayed batch waits for its acknowledgement.
+const RELAYED_SECONDS: f64 = 0.65;
+/// An idempotent producer of Java has this many batches of a partition in flight, and one of librdkafka has one.
+const JAVA_IN_FLIGHT: f64 = 5.0;
+/// Batches above this size cannot be made much larger under the default `max.message.bytes`.
+const LARGE_BATCH_BYTES: f64 = 500_000.0;
 
 /// Prices in any one currency. The default has those of AWS and S3 Standard, in dollars.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -216,6 +222,7 @@ impl Measurement {
             sum.topic.clone_from(&on_broker.topic);
             sum.is_relayed |= on_broker.is_relayed;
             sum.bytes = sum.bytes.with(on_broker.bytes, add);
+            sum.batches += on_broker.batches;
         }
         topics.retain(|_, TopicCounters { bytes, .. }| {
             bytes.produced.sum() + bytes.consumed.sum() + bytes.replicated.sum() > 0.0
@@ -342,16 +349,19 @@ impl Measurement {
             let share = direct / (direct + store);
             let text = format!(
                 "it is relayed, but {:.0} % of its replication goes directly: a broker leads less than {}, a follower \
-                 catches up, or the store fails (see klamm doctor)",
+                 catches up, or the store fails (see klamm doctor){}",
                 share * 100.0,
                 self.shown_relay_rate_min(),
+                self.producers_needs(topic),
             );
             return (share > DIRECT_SHARE_MAX).then_some((0.0, text));
         }
 
         let saving = self.relay_saving(prices, |other| other.topic == topic.topic);
         if saving >= SAVING_MIN {
-            Some((saving, self.relay_text("klamm.replication.relay=true")))
+            let text =
+                self.relay_text("klamm.replication.relay=true") + &self.producers_needs(topic);
+            Some((saving, text))
         } else {
             let text = format!(
                 "relaying it would not pay: that needs {} on a broker",
@@ -372,12 +382,44 @@ impl Measurement {
             .filter(|advice| advice.saves_per_month > 0.0)
             .map(alone)
             .fold(0.0, f64::max);
-        let text = self.relay_text("klamm.replication.relay=true on all topics together");
+        let text = self.relay_text("klamm.replication.relay=true on all topics together")
+            + "; busy producers first need batch.size=1000000 and linger.ms=100";
         (saves_per_month >= best_alone + SAVING_MIN).then_some(Advice {
             topic: None,
             saves_per_month,
             text,
         })
+    }
+
+    /// Returns what the topic's producers must change to keep their rate behind the relay; empty if nothing.
+    fn producers_needs(&self, topic: &TopicCounters) -> String {
+        let partition_count = self
+            .partition_counts
+            .get(&topic.topic)
+            .copied()
+            .unwrap_or(1);
+        let in_flight = topic.batches / partition_count as f64 * RELAYED_SECONDS;
+        if in_flight <= 1.0 {
+            return String::new();
+        }
+
+        let batch_bytes = topic.bytes.produced.sum() / topic.batches;
+        let limited = if in_flight > JAVA_IN_FLIGHT {
+            "an idempotent producer has 5 (Java) or 1 (librdkafka)"
+        } else {
+            "an idempotent producer of librdkafka has 1"
+        };
+        let remedy = if batch_bytes < LARGE_BATCH_BYTES {
+            "set batch.size=1000000 and linger.ms=100"
+        } else {
+            "add partitions, since batch.size is at its limit"
+        };
+        format!(
+            "; with its batches of {}, the relay needs {in_flight:.0} in flight for each partition, and {limited}, so \
+             first {remedy}",
+            shown_bytes(batch_bytes as u64),
+            in_flight = in_flight.ceil(),
+        )
     }
 
     fn relay_text(&self, change: &str) -> String {
@@ -459,7 +501,7 @@ impl Measurement {
         (saving >= SAVING_MIN).then(|| {
             (
                 saving,
-                format!("client.rack on its consumers, set to a broker's rack{selector}{estimate}"),
+                format!("client.rack on its consumers, set to a broker's rack{selector}{estimate}; share groups always read from leaders"),
             )
         })
     }

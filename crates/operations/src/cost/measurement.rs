@@ -25,6 +25,8 @@ pub struct Measurement {
     pub(super) racks: usize,
     /// For each topic, the share of racks that have a replica, as a mean over its partitions.
     pub(super) coverage: BTreeMap<String, f64>,
+    /// The number of partitions of each topic.
+    pub(super) partition_counts: BTreeMap<String, usize>,
     /// The racks in `klamm.rack.subnets` that have no broker.
     pub(super) strange_racks: Vec<String>,
     /// A sentence for each broker whose traffic is missing.
@@ -57,6 +59,9 @@ pub(super) struct TopicCounters {
     pub(super) topic: String,
     pub(super) is_relayed: bool,
     pub(super) bytes: Bytes,
+    /// The produced batches; 0 if the broker does not count them.
+    #[serde(default)]
+    pub(super) batches: f64,
 }
 
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
@@ -119,13 +124,15 @@ impl Counters {
         let before: BTreeMap<_, _> = earlier
             .topics
             .iter()
-            .map(|topic| (&topic.topic, topic.bytes))
+            .map(|topic| (&topic.topic, topic))
             .collect();
         for topic in &mut self.topics {
-            let new = topic.bytes.with(
-                before.get(&topic.topic).copied().unwrap_or_default(),
-                growth,
-            );
+            let before = before.get(&topic.topic);
+            let batches_before = before.map_or(0.0, |before| before.batches);
+            topic.batches = growth(topic.batches, batches_before) / seconds;
+
+            let bytes_before = before.map(|before| before.bytes).unwrap_or_default();
+            let new = topic.bytes.with(bytes_before, growth);
             rest = rest.with(new, less);
             topic.bytes = new.with(new, rate);
         }
@@ -133,8 +140,8 @@ impl Counters {
         let bytes = rest.with(rest, rate);
         self.topics.push(TopicCounters {
             topic: DELETED.to_owned(),
-            is_relayed: false,
             bytes,
+            ..TopicCounters::default()
         });
         self.requests = self.requests.with(earlier.requests, |now, before| {
             growth(now, before) / seconds
@@ -202,7 +209,11 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
                 mean_racks(topic, &rack_of) / racks as f64,
             )
         });
+        let partition_counts = topics
+            .iter()
+            .map(|topic| (topic.name.to_string(), topic.partitions.len()));
         Ok(Measurement {
+            partition_counts: partition_counts.collect(),
             brokers,
             racks,
             coverage: coverage.collect(),

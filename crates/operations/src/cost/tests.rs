@@ -23,6 +23,7 @@ fn topic(name: &str, rate: f64) -> TopicCounters {
             consumed: unknown,
             replicated,
         },
+        batches: 0.0,
     }
 }
 
@@ -44,6 +45,10 @@ fn three_brokers(topics: &[TopicCounters]) -> Measurement {
     Measurement {
         brokers: ["a", "b", "c"].map(|rack| broker(rack, topics)).into(),
         racks: 3,
+        partition_counts: topics
+            .iter()
+            .map(|topic| (topic.topic.clone(), 3))
+            .collect(),
         coverage: topics
             .iter()
             .map(|topic| (topic.topic.clone(), 1.0))
@@ -84,6 +89,31 @@ fn a_month_is_priced_and_clients_of_unknown_racks_are_estimated() {
             ("orders", 1027, "client.rack")
         ]
     );
+}
+
+#[test]
+fn the_relay_is_advised_with_what_the_measured_batches_need() {
+    let relay_advice = |rate: f64, batch_bytes: f64| {
+        let clicks = TopicCounters {
+            batches: rate / batch_bytes,
+            ..topic("clicks", rate)
+        };
+        let bill = three_brokers(&[clicks]).bill(Prices::default()).unwrap();
+        let mut texts = bill.advice.into_iter().map(|advice| advice.text);
+        texts.find(|text| text.contains("relay=true")).unwrap()
+    };
+
+    let small = relay_advice(2.5e6, 16_000.0);
+    assert!(
+        small.contains("needs 102 in flight") && small.contains("set batch.size"),
+        "{small}"
+    );
+    let large = relay_advice(3e6, 1e6);
+    assert!(
+        large.contains("of librdkafka has 1, so first add partitions"),
+        "{large}"
+    );
+    assert!(!relay_advice(1.5e6, 1e6).contains("in flight"));
 }
 
 #[test]

@@ -58,6 +58,8 @@ pub struct Beats {
     /// When each follower last asked.
     listeners: BTreeMap<i32, i64>,
     ticked_ms: i64,
+    /// While it is set, followers are told of no beat, and so fetch as they do for any topic.
+    is_paused: bool,
 }
 
 #[derive(Debug)]
@@ -88,6 +90,7 @@ impl Beats {
             partitions: BTreeMap::new(),
             listeners: BTreeMap::new(),
             ticked_ms: i64::MIN,
+            is_paused: false,
         }
     }
 
@@ -179,8 +182,28 @@ impl Beats {
         self.send_directly_through(self.last_begun);
     }
 
+    /// Withholds nothing from now on, and lets the followers wait at the leader, until [`Beats::resume`].
+    pub fn pause(&mut self) {
+        self.is_paused = true;
+        self.partitions.clear();
+        self.hurry();
+    }
+
+    /// Tells the followers of beats again. Each partition has to join anew.
+    pub fn resume(&mut self) {
+        self.is_paused = false;
+    }
+
     /// Returns the news for a follower that knows of the beats up to `after`; `None` if there is none.
     pub fn news(&self, follower_id: i32, after: i64) -> Option<News> {
+        if self.is_paused {
+            return (after != NO_BEAT).then_some(News {
+                last_beat: NO_BEAT,
+                direct_through_beat: self.direct_through_beat,
+                pointers: Vec::new(),
+            });
+        }
+
         let ended = self
             .recent
             .iter()
@@ -338,6 +361,18 @@ mod tests {
         );
         assert_eq!(hurried.offered_end(KEY, EPOCH, 1, 0), Some(30));
         assert_eq!(news(&hurried, 1), Some((4, 4, vec![])));
+    }
+
+    #[test]
+    fn a_pause_releases_the_records_and_ends_the_followers_beats() {
+        let mut beats = beats();
+        beats.pause();
+        assert_eq!(beats.offered_end(KEY, EPOCH, 1, 0), None);
+        assert_eq!(news(&beats, 1), Some((NO_BEAT, 4, vec![])));
+        assert_eq!(news(&beats, NO_BEAT), None);
+
+        beats.resume();
+        assert_eq!(news(&beats, NO_BEAT), Some((4, 4, vec![])));
     }
 
     #[test]

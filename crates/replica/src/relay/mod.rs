@@ -8,7 +8,9 @@
 
 mod beats;
 mod breaker;
+mod gate;
 pub mod section;
 
 pub use beats::{Beats, NO_BEAT, News, Pointer, Span};
 pub use breaker::{Breaker, Permit};
+pub use gate::Gate;

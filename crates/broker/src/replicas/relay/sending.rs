@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use klamm_log::remote::{Bytes, RemoteStore};
-use klamm_replica::relay::{Breaker, Permit, Pointer, Span};
+use klamm_replica::FetchKey;
+use klamm_replica::relay::{Beats, Breaker, Gate, Permit, Pointer, Span};
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -20,6 +21,7 @@ use crate::limits::{
 use crate::node::Distance;
 use crate::replicas::Replicas;
 use crate::replicas::replication::key_of;
+use crate::replicas::traffic::TrafficSample;
 
 struct Sender {
     relay: Arc<Relay>,
@@ -74,10 +76,30 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
     let mut ticks = interval(Duration::from_millis(RELAY_BEAT_MS));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut beat_ms = RELAY_BEAT_MS;
+    let bytes_min = sender
+        .relay
+        .node
+        .environment()
+        .bounds()
+        .relay_object_bytes_min;
+    let mut gate = Gate::new(bytes_min as u64);
+    let mut was_open = true;
+    let mut produced = BTreeMap::new();
     loop {
         let began = ticks.tick().await;
         let listeners = sender.relay.beats.lock().tick(sender.relay.now_ms());
-        let bytes = sender.send(sender.tails(&listeners)).await;
+
+        let is_open = gate.beat(sender.newly_produced(&mut produced), sender.relay.now_ms());
+        if std::mem::replace(&mut was_open, is_open) != is_open {
+            let change = if is_open { Beats::resume } else { Beats::pause };
+            sender.relay.change_beats(change);
+        }
+        let tails = if is_open {
+            sender.tails(&listeners)
+        } else {
+            Vec::new()
+        };
+        let bytes = sender.send(tails).await;
 
         let is_busy = bytes as u64 * 1000 >= RELAY_BUSY_BYTES_PER_SECOND * beat_ms;
         beat_ms = if is_busy {
@@ -95,6 +117,22 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
 }
 
 impl Sender {
+    /// Returns the bytes that were produced to relayed partitions since their counters were `last`, and updates those.
+    fn newly_produced(&self, last: &mut BTreeMap<FetchKey, u64>) -> u64 {
+        let earlier = std::mem::take(last);
+        let hosted = self.replicas.hosted();
+        let mut bytes = 0;
+        for partition in hosted.partitions_of_topics(|partition| partition.is_relayed()) {
+            let key = key_of(partition);
+            let count = TrafficSample::of([&**partition.traffic()]).bytes_in;
+            bytes += earlier
+                .get(&key)
+                .map_or(0, |before| count.saturating_sub(*before));
+            last.insert(key, count);
+        }
+        bytes
+    }
+
     /// Returns the partitions that have new records, or that join the relay. All others that it had leave it.
     fn tails(&self, listeners: &BTreeSet<i32>) -> Vec<Tail> {
         let node = &self.relay.node;

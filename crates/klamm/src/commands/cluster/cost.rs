@@ -22,6 +22,11 @@ Examples:
   klamm cluster cost --over 0s
   klamm cluster cost --over 5m --gb-price 0.01";
 
+/// What the bill cannot see.
+const CONDITIONS: &str = "
+Traffic to the store counts as free. Through a NAT gateway it costs more than it saves, so use an S3 endpoint.
+Soft delete and versioning keep the relay's objects, and bill them. Azure does not charge between zones.";
+
 /// Show the traffic between racks for each topic, its cost in a month, and what would lower it
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
@@ -125,6 +130,14 @@ fn shown(bill: &Bill) -> String {
              klamm.rack.subnets to measure clients.",
             bill.racks
         );
+    }
+
+    let promises_saving = bill
+        .advice
+        .iter()
+        .any(|advice| advice.saves_per_month > 0.0);
+    if promises_saving || bill.total.relayed > 0.0 {
+        text += CONDITIONS;
     }
 
     if !bill.advice.is_empty() {
