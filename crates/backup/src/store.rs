@@ -3,14 +3,19 @@
 //! With a key, manifests, catalogs and batches are encrypted here. Callers see only their content and its size.
 
 use std::fs::File;
+use std::mem::replace;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use klamm_remote::Place;
 use object_store::path::Path;
-use object_store::{GetResultPayload, ObjectMeta, ObjectStoreExt, PutMode, PutPayload};
+use object_store::{
+    GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
+};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::Error;
@@ -18,17 +23,74 @@ use crate::encryption::{Key, OVERHEAD_BYTES};
 use crate::format::{self, Catalog, CatalogRef, Manifest};
 use crate::limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, STORE_PATIENCE};
 
+const WRITE: &str = "write";
+/// The option with which an S3 client sends checksums. Not every compatible store takes them, so it is not the default.
+const CHECKSUMS: (&str, &str) = ("aws_checksum_algorithm", "sha256");
+
 /// The location of a backup: a folder or a bucket, and its key if it is encrypted.
 #[derive(Clone)]
 pub struct Store {
     pub(crate) place: Place,
     encryption: Option<Key>,
+    /// The client that makes the requests. It is replaced if the store refuses it.
+    client: Arc<Mutex<Client>>,
+    reopen: Option<Arc<Reopen>>,
+}
+
+/// Opens the location again, with the credentials as they are now and these further options of its client.
+type Reopen = dyn Fn(&[(&str, &str)]) -> Option<Place> + Send + Sync;
+
+#[derive(Clone)]
+struct Client {
+    objects: Arc<dyn ObjectStore>,
+    sends_checksums: bool,
 }
 
 impl Store {
     /// Returns a location. It is contacted when it is first used.
     pub fn new(place: Place, encryption: Option<Key>) -> Self {
-        Self { place, encryption }
+        let client = Client {
+            objects: place.objects().clone(),
+            sends_checksums: false,
+        };
+        Self {
+            place,
+            encryption,
+            client: Arc::new(Mutex::new(client)),
+            reopen: None,
+        }
+    }
+
+    /// Has a request that the store refuses made once more with the place that `reopen` returns. It gets further
+    /// options for [`Place::open`], and should read the credentials again, since they may have been rotated.
+    #[must_use]
+    pub fn reopening(
+        self,
+        reopen: impl Fn(&[(&str, &str)]) -> Option<Place> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            reopen: Some(Arc::new(reopen)),
+            ..self
+        }
+    }
+
+    fn objects(&self) -> Arc<dyn ObjectStore> {
+        self.client.lock().objects.clone()
+    }
+
+    /// Replaces the client, and returns whether it could. Once the store has wanted checksums, all clients send them.
+    fn open_again(&self, wants_checksums: bool) -> bool {
+        let sends_checksums = wants_checksums || self.client.lock().sends_checksums;
+        let options: &[_] = if sends_checksums { &[CHECKSUMS] } else { &[] };
+        let Some(place) = self.reopen.as_ref().and_then(|reopen| reopen(options)) else {
+            return false;
+        };
+
+        *self.client.lock() = Client {
+            objects: place.objects().clone(),
+            sends_checksums,
+        };
+        true
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {
@@ -57,8 +119,8 @@ impl Store {
         let path = path(key)?;
         let content = self.sealed(key, content).await?;
         let put = self
-            .request("write", key, || {
-                self.place.objects().put(&path, content.clone())
+            .request(WRITE, key, || async {
+                self.objects().put(&path, content.clone()).await
             })
             .await?;
         put.map(drop).ok_or_else(|| self.no_bucket())
@@ -69,17 +131,31 @@ impl Store {
         let path = path(key)?;
         let content = self.sealed(key, content.into()).await?;
         let create = || async {
-            match self
-                .place
-                .objects()
+            let objects = self.objects();
+            match objects
                 .put_opts(&path, content.clone(), PutMode::Create.into())
                 .await
             {
-                Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
+                Err(object_store::Error::AlreadyExists { .. }) if self.place.folder().is_some() => {
+                    Ok(false)
+                }
+                // S3 also answers 409 to a write that has met another one and has stored nothing, and the client takes
+                // that for an object that exists.
+                Err(object_store::Error::AlreadyExists { source, .. }) => {
+                    match objects.head(&path).await {
+                        Err(object_store::Error::NotFound { .. }) => {
+                            Err(object_store::Error::Generic {
+                                store: "the store",
+                                source,
+                            })
+                        }
+                        found => found.map(|_| false),
+                    }
+                }
                 outcome => outcome.map(|_| true),
             }
         };
-        self.request("write", key, create)
+        self.request(WRITE, key, create)
             .await?
             .ok_or_else(|| self.no_bucket())
     }
@@ -89,7 +165,7 @@ impl Store {
         let path = path(key)?;
         let object = self
             .request("read", key, || async {
-                self.place.objects().get(&path).await?.bytes().await
+                self.objects().get(&path).await?.bytes().await
             })
             .await?;
         match (object, self.encryption_of(key)) {
@@ -123,8 +199,8 @@ impl Store {
         }
 
         match self
-            .request("read", key, || {
-                self.place.objects().get_range(&path, range.clone())
+            .request("read", key, || async {
+                self.objects().get_range(&path, range.clone()).await
             })
             .await
         {
@@ -146,7 +222,7 @@ impl Store {
         }
         let path = path(key)?;
         let object = self
-            .request("read", key, || self.place.objects().get(&path))
+            .request("read", key, || async { self.objects().get(&path).await })
             .await?;
         match object.ok_or_else(|| Error::missing(key))?.payload {
             GetResultPayload::File(file, _) => Ok(Some(file)),
@@ -158,7 +234,7 @@ impl Store {
         let path = path(key)?;
         let overhead = self.encryption_of(key).map_or(0, |_| OVERHEAD_BYTES);
         let found = self
-            .request("read", key, || self.place.objects().head(&path))
+            .request("read", key, || async { self.objects().head(&path).await })
             .await?;
         Ok(found.map(|meta| meta.size.saturating_sub(overhead)))
     }
@@ -179,7 +255,7 @@ impl Store {
         let path = path(folder)?;
         let listed = self
             .request("list", folder, || {
-                self.place.objects().list(Some(&path)).try_collect()
+                self.objects().list(Some(&path)).try_collect()
             })
             .await?;
         listed.ok_or_else(|| self.no_bucket())
@@ -189,8 +265,8 @@ impl Store {
     pub(crate) async fn folders(&self, folder: &str) -> Result<Vec<String>, Error> {
         let path = path(folder)?;
         let listed = self
-            .request("list", folder, || {
-                self.place.objects().list_with_delimiter(Some(&path))
+            .request("list", folder, || async {
+                self.objects().list_with_delimiter(Some(&path)).await
             })
             .await?;
         let folders = listed.ok_or_else(|| self.no_bucket())?.common_prefixes;
@@ -202,8 +278,10 @@ impl Store {
 
     pub(crate) async fn delete(&self, key: &str) -> Result<(), Error> {
         let path = path(key)?;
-        self.request("delete", key, || self.place.objects().delete(&path))
-            .await?;
+        self.request("delete", key, || async {
+            self.objects().delete(&path).await
+        })
+        .await?;
         if let Some(root) = self
             .place
             .folder()
@@ -352,12 +430,30 @@ impl Store {
     ) -> Result<Option<T>, Error> {
         let mut first_failure = None;
         let mut pause = RETRY_PAUSE_MIN;
+        let mut has_reopened = false;
+        let mut has_added_checksums = false;
         loop {
             let error = match attempt().await {
                 Ok(answer) => return Ok(Some(answer)),
                 Err(object_store::Error::NotFound { .. }) => return Ok(None),
                 Err(error) => error,
             };
+
+            // Keys that have expired are a 400 in S3, and so is a write without the checksum that Object Lock needs.
+            let status = klamm_remote::http_status(&error);
+            if matches!(status, Some(400 | 401 | 403))
+                && !replace(&mut has_reopened, true)
+                && self.open_again(false)
+            {
+                continue;
+            }
+            if status == Some(400)
+                && verb == WRITE
+                && !replace(&mut has_added_checksums, true)
+                && self.open_again(true)
+            {
+                continue;
+            }
 
             let text = format!(
                 "cannot {verb} {}/{key}: {}",
@@ -366,10 +462,7 @@ impl Store {
             );
             // The client has no error kind for a listing whose credentials are refused, so the
             // status decides.
-            let is_refusal = matches!(
-                klamm_remote::http_status(&error),
-                Some(400 | 401 | 403 | 404 | 416)
-            );
+            let is_refusal = matches!(status, Some(400 | 401 | 403 | 404 | 416));
             let may_pass = matches!(error, object_store::Error::Generic { .. })
                 && self.place.folder().is_none()
                 && !is_refusal;

@@ -18,6 +18,8 @@ class FailingStore(ThreadingHTTPServer):
         self.store, self.share, self.random = store, share, random.Random(1)
         self.faults: Counter[str] = Counter()
         self.watch: Callable[[str, str], None] = lambda _method, _path: None
+        # Returns the status with which a request is refused, if it is.
+        self.refusal: Callable[[BaseHTTPRequestHandler], int | None] = lambda _request: None
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def close(self) -> None:
@@ -36,8 +38,8 @@ class Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(length)
         if len(body) < length:
             return
-        if fault == "refused":
-            self.send_error(503)
+        if status := 503 if fault == "refused" else proxy.refusal(self):
+            self.send_error(status)
             return
         store = http.client.HTTPConnection(proxy.store, timeout=60)
         # The header Host stays, because it is signed.

@@ -101,7 +101,7 @@ pub(crate) struct Backup {
     connection: Connection,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 struct StoreOptions {
     /// A properties file with the store's klamm.remote.* settings, such as a node's
     #[arg(long, value_name = "FILE")]
@@ -216,6 +216,16 @@ impl StoreOptions {
     }
 
     fn open(&self, url: &str) -> Result<Store, Failure> {
+        let place = self.place(url, &[])?;
+        let key = self.key_file.as_deref().map(read_key).transpose()?;
+
+        let settings = self.clone();
+        let url = url.to_owned();
+        Ok(Store::new(place, key).reopening(move |options| settings.place(&url, options).ok()))
+    }
+
+    /// Reads the files with the store's settings and credentials as they are now.
+    fn place(&self, url: &str, options: &[(&str, &str)]) -> Result<Place, Failure> {
         const PREFIX: &str = "klamm.remote.";
         let whole = |name: &str| format!("{PREFIX}{}", name.strip_prefix(PREFIX).unwrap_or(name));
         let mut values: Vec<(String, String)> = Vec::new();
@@ -253,11 +263,7 @@ impl StoreOptions {
 
         let config =
             klamm_remote::settings(values).map_err(|error| Failure::usage(error.reason()))?;
-        let place = Place::open(url, &config, &[]).map_err(|error| Failure::new(error.reason()))?;
-        Ok(Store::new(
-            place,
-            self.key_file.as_deref().map(read_key).transpose()?,
-        ))
+        Place::open(url, &config, options).map_err(|error| Failure::new(error.reason()))
     }
 
     /// Opens a location to read from. A folder that is missing there is a mistake in its name, or is not mounted.
