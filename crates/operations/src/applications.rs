@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use crate::error::all;
 use crate::offsets::{Offsets, look_up};
+use crate::schedules::Inbox;
 use crate::{Error, Operation};
 
 /// How long the group may take to turn into a classic one.
@@ -107,7 +108,14 @@ impl StoppedApplication {
         &self.changelogs
     }
 
-    /// Plans a reset to this time, in milliseconds since 1970, or else to the oldest records. It changes nothing.
+    fn changelogs_are_of(&self, inbox: &Inbox) -> bool {
+        let mut changelogs = inbox.changelogs().into_iter();
+        self.inputs == [inbox.name()]
+            && changelogs.all(|changelog| self.changelogs.contains(&changelog))
+    }
+
+    /// Plans a reset to this time, in milliseconds since 1970, or else to the oldest records. It changes nothing, and
+    /// refuses a [scheduler](crate::schedules).
     #[inline(never)]
     pub fn plan_reset<'a>(
         &'a self,
@@ -115,6 +123,14 @@ impl StoppedApplication {
         from_ms: Option<i64>,
     ) -> Operation<'a, Reset> {
         Box::pin(async move {
+            if self.changelogs_are_of(&Inbox::named(&self.name)) {
+                return Err(Error::Obstacles(vec![format!(
+                    "{} is a scheduler, whose changelogs hold the pending records; a reset would lose those, and \
+                     deliver others again. `klamm schedule create` corrects its topics",
+                    self.name
+                )]));
+            }
+
             let inputs: Vec<&str> = self.inputs.iter().map(String::as_str).collect();
             let start = from_ms.map_or(OffsetSpec::Earliest, |ms| OffsetSpec::Timestamp(ms.max(0)));
 

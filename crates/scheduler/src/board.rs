@@ -1,6 +1,7 @@
 //! What the tasks on the stream thread and the loops beside Streams tell each other.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -9,6 +10,7 @@ use tokio::time::Instant;
 use crate::Config;
 use crate::limits::PROBLEM_LIFE;
 use crate::pace::Pace;
+use crate::writable::Partitions;
 
 /// The shared state of one scheduler. Nothing in it has to survive a restart.
 pub(crate) struct Board {
@@ -23,13 +25,16 @@ pub(crate) struct Notes {
     /// The partitions whose tasks run here.
     pub(crate) clocks: BTreeMap<i32, Clock>,
     /// `None` while the target or the dead-letter topic cannot be written, and before the first look-up.
-    pub(crate) target: Option<Target>,
+    pub(crate) target: Option<Arc<Target>>,
     pub(crate) inbox_partitions: i32,
     /// The topic id of the changelog of the pending records. It is known before any task starts.
     pub(crate) changelog_id: String,
     pub(crate) pace: Pace,
-    /// The partition of the task that is delivering. A partitioner of Streams is not told its task.
-    pub(crate) delivering_partition: i32,
+    /// The partition for the record that a task is forwarding. A partitioner of Streams is not told its task.
+    pub(crate) chosen_partition: Option<i32>,
+    pub(crate) codec: Codec,
+    /// Whether the running producer compresses.
+    pub(crate) is_compressing: bool,
     /// The log start offset of each partition whose unread records were deleted.
     pub(crate) overtaken_to: BTreeMap<i32, i64>,
     problems: BTreeMap<Cause, Problem>,
@@ -45,10 +50,45 @@ pub(crate) struct Clock {
 }
 
 /// The target's settings that show, without an attempt, that it would refuse a record.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(crate) struct Target {
+    pub(crate) partitions: Partitions,
+    pub(crate) dead_letters: Partitions,
     pub(crate) message_bytes_max: Option<usize>,
     pub(crate) needs_key: bool,
+}
+
+/// What is known of the producers' codec.
+#[derive(Default)]
+pub(crate) struct Codec {
+    /// The `compression.type` that was taken over.
+    pub(crate) name: Option<String>,
+    /// The largest record that was read since the last look. It stays until its batch is seen.
+    pub(crate) sample: Option<Sample>,
+}
+
+/// A record of the inbox, with the size of its key and value.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Sample {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) bytes: usize,
+}
+
+impl Codec {
+    pub(crate) fn note(&mut self, sample: Sample) {
+        if self
+            .sample
+            .is_none_or(|largest| largest.bytes < sample.bytes)
+        {
+            self.sample = Some(sample);
+        }
+    }
+
+    /// Returns whether a record of this size may yet turn out to have come compressed.
+    pub(crate) fn is_open_for(&self, bytes: usize) -> bool {
+        self.sample.is_some_and(|largest| largest.bytes >= bytes)
+    }
 }
 
 /// Where a problem was noticed. If there are several problems, that of the first cause in this
@@ -58,6 +98,8 @@ pub(crate) enum Cause {
     Changelog,
     Target,
     Refusal,
+    /// The next record of an inbox's partition waits for a partition that cannot be written.
+    Unwritable(i32),
     /// Many records are refused.
     Search,
     Ticks,
@@ -82,6 +124,10 @@ impl Board {
 
     pub(crate) fn notes(&self) -> MutexGuard<'_, Notes> {
         self.notes.lock()
+    }
+
+    pub(crate) fn is_looking_for_codec(&self) -> bool {
+        !self.config.names_codec() && !self.notes().is_compressing
     }
 
     /// Notes a problem, or with `None` its end, and logs each change.

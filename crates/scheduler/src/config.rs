@@ -80,6 +80,13 @@ impl Config {
             .map_or_else(time::now_ms, |environment| environment.now_ms())
     }
 
+    /// Returns whether the user has chosen a codec, or none.
+    pub(crate) fn names_codec(&self) -> bool {
+        self.settings
+            .iter()
+            .any(|(name, _)| name.ends_with("compression.type"))
+    }
+
     pub(crate) fn compresses(&self) -> bool {
         self.settings
             .iter()

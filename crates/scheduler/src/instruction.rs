@@ -83,9 +83,8 @@ pub(crate) fn read<'r>(
                 .map(Instruction::CancelEntry)
                 .ok_or_else(|| wrong("is no entry"));
         }
-        DELAY_MS => append_ms.saturating_add(
-            number(text).ok_or_else(|| wrong("is no number of milliseconds from 0 on"))?,
-        ),
+        DELAY_MS => append_ms
+            .saturating_add(delay_ms(text).ok_or_else(|| wrong("is no number of milliseconds"))?),
         _ => parse_due_time(text).map_err(wrong)?,
     };
 
@@ -114,6 +113,14 @@ fn cancelled_id<'r>(headers: &'r Headers, value: &'r [u8]) -> Result<&'r [u8], &
             Err("cancels nothing; leave the header out")
         }
         None => Ok(value),
+    }
+}
+
+/// A delay below zero means now. Programs compute it as the due time minus their clock.
+fn delay_ms(text: &str) -> Option<i64> {
+    match text.strip_prefix('-') {
+        Some(overdue) => number(overdue).map(|_| 0),
+        None => number(text),
     }
 }
 
@@ -200,6 +207,7 @@ mod tests {
             assert_eq!(due_in(DELIVER_AT, text.as_bytes()), Ok(expected), "{text}");
         }
         assert_eq!(due_in(DELAY_MS, b"1500.0"), Ok(1500));
+        assert_eq!(due_in(DELAY_MS, b"-3.5"), Ok(0));
     }
 
     #[test]
@@ -219,7 +227,7 @@ mod tests {
                 b"99999999999999999999999",
                 "beyond the longest delay",
             ),
-            (DELAY_MS, b"-1", "no number"),
+            (DELAY_MS, b"--1", "no number"),
             (DELAY_MS, b"10m", "no number"),
             (DELAY_MS, &1500_i64.to_be_bytes(), "is not text"),
             ("other", b"", "neither the header"),

@@ -106,6 +106,21 @@ impl<'c, 't> Ledger<'c, 't> {
         Ok(true)
     }
 
+    /// Removes the entry with this id and no key, if `is_meant` holds for it. Returns whether it did.
+    pub(crate) fn remove_keyless_if(
+        &mut self,
+        id: &[u8],
+        is_meant: impl Fn(&Entry<'_>) -> bool,
+    ) -> ProcessResult<bool> {
+        let Some(entry_key) = self.ids.get(&id_key(None, id))? else {
+            return Ok(false);
+        };
+        match self.pending.get(&entry_key)? {
+            Some(stored) if is_meant(&read_entry(&stored)?) => self.remove_by_id(None, id),
+            _ => Ok(false),
+        }
+    }
+
     /// Removes the entry with this key in the store. Returns whether there was one.
     pub(crate) fn remove_by_key(&mut self, key: EntryKey) -> ProcessResult<bool> {
         let Some(stored) = self.pending.get(&key.to_bytes())? else {

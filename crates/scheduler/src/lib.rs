@@ -15,9 +15,11 @@
 //! The stored format, and everything that reads it, is in [`klamm_operations::schedules`].
 
 mod board;
+mod compression;
 mod config;
 mod delivery;
 mod instruction;
+mod keyless;
 mod ledger;
 mod limits;
 mod metrics;
@@ -29,6 +31,7 @@ mod run;
 mod target;
 mod task;
 mod ticks;
+mod writable;
 
 pub use self::config::Config;
 pub use self::instruction::parse_due_time;

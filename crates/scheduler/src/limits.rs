@@ -32,6 +32,8 @@ pub(crate) const CLOCK_DIFFERENCE_MS_MAX: i64 = 10_000;
 
 /// How often the target, the dead-letter topic and the rights on them are looked up.
 pub(crate) const TARGET_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the batch of a record is looked at, until a compressed one is found.
+pub(crate) const CODEC_INTERVAL: Duration = Duration::from_secs(1);
 /// Deliveries pause for this long after a refusal that is no record's fault.
 pub(crate) const REFUSAL_PAUSE: Duration = Duration::from_secs(2);
 /// A problem that is not confirmed within this time is over.

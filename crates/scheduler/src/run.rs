@@ -13,10 +13,11 @@ use tokio::time::sleep;
 
 use crate::board::Board;
 use crate::delivery::{DEAD_LETTER_SINK, TARGET_SINK};
+use crate::keyless::INBOX_SINK;
 use crate::ledger::{self, Bytes};
 use crate::limits::{CHECKS_MAX, CLOSE_PATIENCE, HAND_OVER_PATIENCE, RESTART_PAUSE};
 use crate::task::Task;
-use crate::{Config, position, purge, target, ticks};
+use crate::{Config, compression, position, purge, target, ticks};
 
 /// Why a scheduler does not start, or has ended. It waits for a cluster that does not answer.
 #[derive(Debug, thiserror::Error)]
@@ -97,10 +98,11 @@ async fn keep_running(
         let error = match prepared {
             Ok(()) => {
                 checks_left = CHECKS_MAX;
-                let Err(error) = run_streams(board, config.clone(), stop.as_mut()).await else {
-                    return Ok(());
-                };
-                error
+                match run_streams(board, admin, config.clone(), stop.as_mut()).await {
+                    Ok(Ending::Stopped) => return Ok(()),
+                    Ok(Ending::CodecFound) => continue,
+                    Err(error) => error,
+                }
             }
             Err(error) => error,
         };
@@ -136,15 +138,32 @@ async fn prepare(board: &Board, admin: &Admin) -> Result<(), Error> {
     target::look_up_changelog(board, admin)
         .await
         .map_err(klamm_operations::Error::from)?;
+    target::look_up_inbox(board, admin)
+        .await
+        .map_err(klamm_operations::Error::from)?;
+    compression::recall(board, admin).await?;
     Ok(position::reconcile(board, admin).await?)
 }
 
-/// Returns `Ok` only after `stop`.
+/// Why Streams was closed.
+enum Ending {
+    Stopped,
+    /// It is to start again with the codec of the inbox's producers.
+    CodecFound,
+}
+
 async fn run_streams(
     board: &Arc<Board>,
+    admin: &Admin,
     mut config: StreamsConfig,
     stop: Pin<&mut (dyn Future<Output = ()> + '_)>,
-) -> Result<(), Error> {
+) -> Result<Ending, Error> {
+    let codec = board.notes().codec.name.clone();
+    board.notes().is_compressing = codec.is_some() || board.config.compresses();
+    if let Some(codec) = codec {
+        config.set("compression.type", &codec)?;
+    }
+
     let watched = board.clone();
     config.set_retry_handler(move |error| target::on_failure(&watched, error));
     let (streams, thread) = match &board.config.environment {
@@ -162,20 +181,26 @@ async fn run_streams(
         }
     });
     let ended = async {
-        tokio::select! {
+        let ending = tokio::select! {
             biased;
-            ended = streams.wait() => ended.and(Err(StreamsError::Fenced)),
+            ended = streams.wait() => return ended.and(Err(StreamsError::Fenced)),
             never = board.config.readiness.follow(&streams) => match never {},
             () = stop => {
                 board.config.readiness.set(false);
                 streams.hand_over(HAND_OVER_PATIENCE).await;
-                // Whatever a scheduler could not commit, the next one does again.
-                if let Err(error) = streams.close_within(CLOSE_PATIENCE).await {
-                    tracing::warn!("the scheduler of {} has stopped: {error}", board.config.inbox.name());
-                }
-                Ok(())
+                Ending::Stopped
             }
+            () = compression::discover(board, admin) => Ending::CodecFound,
+        };
+
+        // Whatever a scheduler could not commit, the next one does again.
+        if let Err(error) = streams.close_within(CLOSE_PATIENCE).await {
+            tracing::warn!(
+                "the scheduler of {} has stopped: {error}",
+                board.config.inbox.name()
+            );
         }
+        Ok(ending)
     };
 
     let ((), result) = tokio::join!(biased; thread, ended);
@@ -199,19 +224,29 @@ fn topology(board: &Arc<Board>) -> Result<Topology, TopologyError> {
         .offset_reset(OffsetReset::Earliest);
 
     let for_tasks = board.clone();
-    let for_partitioner = board.clone();
-    // With equal counts a record stays with the partition that its producer has chosen, by whichever hash.
-    let produced = Produced::<Bytes, Bytes>::new().partitioner(Arc::new(move |_, count| {
-        let notes = for_partitioner.notes();
-        (count == notes.inbox_partitions).then_some(notes.delivering_partition)
-    }));
+    let as_chosen = || {
+        let board = board.clone();
+        Produced::<Bytes, Bytes>::new().partitioner(Arc::new(move |_, count| {
+            // The producer may not know of new partitions yet.
+            board
+                .notes()
+                .chosen_partition
+                .filter(|chosen| *chosen < count)
+        }))
+    };
 
     let mut topology = Topology::new();
     topology
         .add_source_with(INBOX, config.inbox.name(), consumed)?
         .add_processor(TASK, move || Task::new(for_tasks.clone()), &[INBOX])?
-        .add_sink_with(TARGET_SINK, config.target.as_str(), produced, &[TASK])?
-        .add_sink::<Bytes, Bytes>(DEAD_LETTER_SINK, config.inbox.dead_letters(), &[TASK])?;
+        .add_sink_with(TARGET_SINK, config.target.as_str(), as_chosen(), &[TASK])?
+        .add_sink_with(
+            DEAD_LETTER_SINK,
+            config.inbox.dead_letters(),
+            as_chosen(),
+            &[TASK],
+        )?
+        .add_sink_with(INBOX_SINK, config.inbox.name(), as_chosen(), &[TASK])?;
     for store in ledger::stores() {
         topology.add_state_store(store, &[TASK])?;
     }

@@ -1,6 +1,8 @@
 //! Watches whether the target and the dead-letter topic can be written, and what the target would refuse.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use klamm_client::{AclOperation, Admin, AdminError, ConfigResource, DeliveryError, ErrorCode};
 use klamm_streams::{OperatorError, StreamsError};
@@ -8,6 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::board::{Board, Cause, Target};
 use crate::limits::{SEARCH_TIME_MAX, TARGET_INTERVAL};
+use crate::writable::Partitions;
 
 /// Why nothing can be delivered. Each variant names the topic.
 #[derive(Debug, thiserror::Error)]
@@ -22,7 +25,8 @@ pub(crate) async fn watch(board: &Board, admin: &Admin) -> Infallible {
     loop {
         // A cluster that does not answer says nothing about the target, and the deliveries notice that themselves.
         if let Ok(found) = look_up(board, admin).await {
-            board.notes().target = found.as_ref().ok().copied();
+            let found = found.map(Arc::new);
+            board.notes().target = found.as_ref().ok().cloned();
             board.set_problem(
                 Cause::Target,
                 found
@@ -57,6 +61,18 @@ pub(crate) async fn look_up_changelog(board: &Board, admin: &Admin) -> Result<()
     Ok(())
 }
 
+/// Notes the number of the inbox's partitions, which a task needs from its first record on.
+pub(crate) async fn look_up_inbox(board: &Board, admin: &Admin) -> Result<(), AdminError> {
+    for (name, described) in admin.describe_topics([board.config.inbox.name()]).await? {
+        let topic = described.map_err(|refusal| AdminError::Refused {
+            what: format!("topic {name}"),
+            refusal,
+        })?;
+        board.notes().inbox_partitions = topic.partitions.len() as i32;
+    }
+    Ok(())
+}
+
 /// Looks the target and the dead-letter topic up.
 async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, Obstacle>, AdminError> {
     let config = &board.config;
@@ -70,6 +86,7 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, Obstacle
         return Ok(Err(Obstacle::NoRight(name.clone())));
     }
 
+    let mut topics = BTreeMap::new();
     for (name, described) in admin
         .describe_topics([&names[0], &names[1], config.inbox.name()])
         .await?
@@ -81,7 +98,8 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, Obstacle
             Err(refusal) if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
                 return Ok(Err(Obstacle::NoTopic(name.to_string())));
             }
-            _ => {}
+            Ok(topic) => _ = topics.insert(name, topic),
+            Err(_) => {}
         }
     }
 
@@ -102,10 +120,18 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, Obstacle
             .value
             .as_deref()
     };
+    // The dead-letter topic is created with the target's minimum.
+    let min_isr = setting("min.insync.replicas").and_then(|count| count.trim().parse().ok());
+    let [partitions, dead_letters] = names.map(|name| {
+        let topic = topics.get(&name);
+        topic.map_or_else(Partitions::default, |topic| {
+            Partitions::of(topic, min_isr.unwrap_or(1))
+        })
+    });
     Ok(Ok(Target {
-        message_bytes_max: setting("max.message.bytes")
-            .and_then(|bytes| bytes.trim().parse().ok())
-            .filter(|_| !config.compresses()),
+        partitions,
+        dead_letters,
+        message_bytes_max: setting("max.message.bytes").and_then(|bytes| bytes.trim().parse().ok()),
         needs_key: setting("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
     }))
 }

@@ -1,22 +1,26 @@
 //! The processor of one partition of the inbox.
 //!
-//! Reading only changes the stores, also for a bad record. Everything leaves in *turns*, which are punctuations.
+//! Reading writes only to the stores and the inbox, also for a bad record. Deliveries leave in *turns*, which are punctuations.
 //! So a target that refuses or is missing holds up deliveries, and never the reading of cancellations.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::Header;
-use klamm_operations::schedules::format::{Entry, RECEIPT, RECORD_BYTES_MAX, Receipt, Totals};
+use klamm_client::schedule::SCHEDULE_ID;
+use klamm_operations::schedules::format::{
+    ACCEPTED_AT, Entry, RECEIPT, RECORD_BYTES_MAX, Receipt, Totals,
+};
 use klamm_operations::time::format_time;
 use klamm_streams::{
     ProcessError, ProcessResult, Processor, PunctuationId, PunctuationType, Record,
 };
 use tokio::time::Instant;
 
-use crate::board::{Board, Cause, Clock};
-use crate::delivery::{deliver, set_aside};
+use crate::board::{Board, Cause, Clock, Sample};
+use crate::delivery::{deliver, payload_size, set_aside};
 use crate::instruction::{self, Instruction};
+use crate::keyless::{self, Accepted};
 use crate::ledger::{Bytes, Context, Ledger};
 use crate::limits::{
     CLOCK_DIFFERENCE_MS_MAX, HELD_TURN_INTERVAL, ID_KEY_BYTES_MAX, RECEIPT_LIFE_MS, RECEIPTS_MAX,
@@ -42,6 +46,8 @@ pub(crate) struct Task {
     report: Option<PunctuationId>,
     /// Whether `init` has changed the totals. The next report stores them.
     is_unsaved: bool,
+    /// Whether the last turn has ended at a partition that cannot be written.
+    was_held: bool,
 }
 
 impl Processor<Bytes, Bytes> for Task {
@@ -67,6 +73,12 @@ impl Processor<Bytes, Bytes> for Task {
         if ledger.totals.changelog_id != changelog_id {
             ledger.recount(context.wall_clock_time())?;
             ledger.totals.changelog_id = changelog_id;
+            self.is_unsaved = true;
+        }
+
+        let codec = self.board.notes().codec.name.clone();
+        if codec.is_some() && ledger.totals.compression != codec {
+            ledger.totals.compression = codec;
             self.is_unsaved = true;
         }
 
@@ -98,11 +110,27 @@ impl Processor<Bytes, Bytes> for Task {
         ledger.totals.read_offset = offset + 1;
         ledger.totals.read_ms = ledger.totals.read_ms.max(append_ms);
 
+        if matches!(read, Ok(Instruction::Deliver { .. })) && self.board.is_looking_for_codec() {
+            let bytes = payload_size(
+                record.key.map(Vec::as_slice),
+                record.value.map(Vec::as_slice),
+            );
+            let partition = self.partition;
+            self.board.notes().codec.note(Sample {
+                partition,
+                offset,
+                bytes,
+            });
+        }
+
+        let is_passed_on = pass_on_if_keyless(&self.board, context, &read, &record)?;
         let has_removed = carry_out(
             &mut ledger,
             &read,
             record,
             Arrival {
+                partition: self.partition,
+                is_passed_on,
                 offset,
                 time_ms: append_ms.min(context.wall_clock_time()),
             },
@@ -154,6 +182,7 @@ impl Task {
             turn: None,
             report: None,
             is_unsaved: false,
+            was_held: false,
         }
     }
 
@@ -189,8 +218,9 @@ impl Task {
         let turn = notes
             .pace
             .turn(partition, board.config.rate_max, Instant::now());
-        let allowed = notes.target.zip(turn);
-        notes.delivering_partition = partition;
+        let allowed = notes.target.clone().zip(turn);
+        let inbox_partitions = notes.inbox_partitions;
+        let is_compressing = notes.is_compressing;
         drop(notes);
         if is_due && allowed.is_none() {
             return Ok(Some(HELD_TURN_INTERVAL));
@@ -203,6 +233,8 @@ impl Task {
         let mut delivered = 0;
         let mut dead_letters = 0;
         let mut bytes = 0;
+        let mut is_held = false;
+        let mut unwritable = None;
 
         let mut ledger = Ledger::open(context, &mut self.totals)?;
         ledger.take_first(now_ms, &mut |key, entry| {
@@ -216,6 +248,15 @@ impl Task {
                 return Ok(false);
             }
 
+            let size = payload_size(entry.key, entry.value);
+            if !is_compressing
+                && target.is_exceeded_by(entry)
+                && board.notes().codec.is_open_for(size)
+            {
+                is_held = true;
+                return Ok(false);
+            }
+
             let refusal = turn
                 .culprit
                 .as_ref()
@@ -225,7 +266,22 @@ impl Task {
                 .fault
                 .map(str::to_owned)
                 .or(refusal)
-                .or_else(|| target.objection(entry));
+                .or_else(|| target.objection(entry, is_compressing));
+
+            let own = target.partitions.counterpart(partition, inbox_partitions);
+            let chosen = match fault {
+                Some(_) => target.dead_letters.choose(entry.key, None),
+                None => target.partitions.choose(entry.key, own),
+            };
+            match chosen {
+                Ok(chosen) => board.notes().chosen_partition = chosen,
+                Err(reason) => {
+                    unwritable = Some(format!("some deliveries wait, since {reason}"));
+                    is_held = true;
+                    return Ok(false);
+                }
+            }
+
             match fault {
                 Some(reason) => {
                     if dead_letters == 0 {
@@ -254,6 +310,10 @@ impl Task {
             ledger.save()?;
         }
 
+        if std::mem::replace(&mut self.was_held, unwritable.is_some()) || self.was_held {
+            board.set_problem(Cause::Unwritable(partition), unwritable);
+        }
+
         let mut is_trial = false;
         if let Some((first, (_, turn))) = first.zip(allowed) {
             board
@@ -266,7 +326,12 @@ impl Task {
             // Streams commits at the end of this round, so the next turn comes only if the commit has succeeded.
             context.commit();
         }
-        Ok((is_trial || self.has_due_entry()).then_some(TURN_INTERVAL))
+        let pause = if is_held && !is_trial {
+            HELD_TURN_INTERVAL
+        } else {
+            TURN_INTERVAL
+        };
+        Ok((is_trial || self.has_due_entry()).then_some(pause))
     }
 
     fn schedule_turn(&mut self, pause: Option<Duration>, context: &Context<'_>) {
@@ -321,9 +386,53 @@ impl Task {
 /// Where and when a record came in.
 #[derive(Clone, Copy)]
 struct Arrival {
+    partition: i32,
+    /// Whether the other partitions get it too, since it has an id and no key.
+    is_passed_on: bool,
     offset: i64,
     /// The append time, unless the broker's clock is ahead, which must not delay the record.
     time_ms: i64,
+}
+
+/// Passes a record with an id and no key on to the other partitions, and returns whether it did.
+fn pass_on_if_keyless(
+    board: &Board,
+    context: &Context<'_>,
+    read: &Result<Instruction<'_>, String>,
+    record: &Record<'_, Bytes, Bytes>,
+) -> ProcessResult<bool> {
+    if record.key.is_some() {
+        return Ok(false);
+    }
+
+    let append_ms = record.timestamp;
+    let headers = record.headers;
+    // A cancellation with a receipt is written to all partitions by its sender.
+    let is_everywhere =
+        || headers.last(RECEIPT).is_some() || Accepted::passed_on(headers).is_some();
+    let (id, accepted) = match read {
+        Ok(Instruction::Cancel { id }) if !is_everywhere() => {
+            (Some(*id), Accepted::of_cancellation(append_ms))
+        }
+        Ok(Instruction::Deliver { .. }) => {
+            let id = headers
+                .last(SCHEDULE_ID)
+                .and_then(|header| header.value.as_deref());
+            let partition = context.task_id().partition;
+            (
+                id,
+                Accepted {
+                    append_ms,
+                    partition,
+                },
+            )
+        }
+        _ => return Ok(false),
+    };
+    match id.filter(|id| !is_too_long(None, id)) {
+        Some(id) => keyless::pass_on(board, context, id, accepted),
+        None => Ok(false),
+    }
 }
 
 /// Changes the stores as a record asks. Returns whether an entry was removed.
@@ -334,6 +443,20 @@ fn carry_out(
     arrival: Arrival,
 ) -> ProcessResult<bool> {
     let key = record.key.map(Vec::as_slice);
+    if let Ok(Instruction::Cancel { id }) = read
+        && let Some(before) = Accepted::passed_on(record.headers)
+    {
+        let is_earlier = |entry: &Entry<'_>| Accepted::of_entry(entry, arrival.partition) < before;
+        let has_found = !is_too_long(None, id) && ledger.remove_keyless_if(id, is_earlier)?;
+        let count = if before.is_of_cancellation() {
+            &mut ledger.totals.cancelled
+        } else {
+            &mut ledger.totals.replaced
+        };
+        *count += u64::from(has_found);
+        return Ok(has_found);
+    }
+
     let has_found = match read {
         Ok(Instruction::Tick { .. }) => return Ok(false),
         Ok(Instruction::Deliver { due_ms }) => return store(ledger, Ok(*due_ms), record, arrival),
@@ -353,8 +476,8 @@ fn carry_out(
         totals
             .receipts
             .drain(..totals.receipts.len().saturating_sub(RECEIPTS_MAX));
-    } else {
-        // A cancellation with a receipt goes to all partitions, and misses in all but one.
+    } else if !arrival.is_passed_on {
+        // A cancellation that goes to all partitions misses in all but one.
         totals.missed_cancellations += u64::from(!has_found);
     }
     Ok(has_found)
@@ -368,6 +491,7 @@ fn store(
     arrival: Arrival,
 ) -> ProcessResult<bool> {
     let offset = arrival.offset;
+    let append_ms;
     let headers = record.headers.iter().map(|header| Header {
         key: header.name.as_bytes(),
         value: header.value.as_deref(),
@@ -380,6 +504,14 @@ fn store(
         value: record.value.map(Vec::as_slice),
         headers: headers.collect(),
     };
+
+    if arrival.is_passed_on {
+        append_ms = record.timestamp.to_string();
+        entry.headers.push(Header {
+            key: ACCEPTED_AT.as_bytes(),
+            value: Some(append_ms.as_bytes()),
+        });
+    }
 
     if entry.size() > RECORD_BYTES_MAX {
         let fault =

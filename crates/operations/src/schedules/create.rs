@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use klamm_client::{
-    Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode, IsolationLevel, NewPartitions,
-    NewTopic, OffsetSpec, Topic,
+    Admin, AlterConfig, ConfigChange, ConfigResource, ConfigSource, ErrorCode, IsolationLevel,
+    NewPartitions, NewTopic, OffsetSpec, Topic,
 };
 
 use super::Inbox;
@@ -48,6 +48,8 @@ const GROUP_SETTINGS: [(&str, &str); 2] = [
 ];
 /// Only Klamm's brokers know this one.
 const QUICK_FAIL_OVER: (&str, &str) = ("klamm.streams.session.timeout.ms", "2500");
+/// The target's settings that its inbox's topics get too.
+const INHERITED: [&str; 2] = ["min.insync.replicas", "max.message.bytes"];
 
 /// An inbox to create.
 #[derive(Clone, Debug)]
@@ -135,11 +137,16 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
                 )
                 .await?;
         }
+
+        // With equal counts a record keeps the partition that its producer's hash has chosen, so they stay equal.
+        if partitions_before == Some(target_partitions) {
+            maker.ensure(target, partitions, &[]).await?;
+        }
         maker
             .ensure(inbox.name(), partitions, &INBOX_SETTINGS)
             .await?;
         if partitions_before.is_some_and(|before| before < partitions) {
-            let moved = "keys now go to other partitions, so a producer can no longer replace or cancel the records that are pending";
+            let moved = "keys now go to other partitions, so a producer can no longer replace or cancel pending records with a key";
             maker.done.push(moved.to_owned());
         }
 
@@ -162,6 +169,50 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
         }
         Ok(maker.done)
     })
+}
+
+/// Returns an inbox's topics, as [`create`] makes them for a target like this one.
+pub(crate) fn new_topics(inbox: &Inbox, target: &NewTopic) -> Vec<NewTopic> {
+    let topic = |name: String, partitions, own: &[&[(&str, &str)]]| {
+        let mut configs = target.configs.clone();
+        configs.retain(|name, _| INHERITED.contains(&name.as_str()));
+        configs.extend(own.iter().copied().flatten().map(owned));
+        NewTopic {
+            partitions,
+            replication_factor: target.replication_factor,
+            configs,
+            ..NewTopic::new(name)
+        }
+    };
+
+    let large = MESSAGE_BYTES_MAX.to_string();
+    let large = [("max.message.bytes", &*large)];
+    let changelog = |name| topic(name, target.partitions, &[&CHANGELOG_SETTINGS, &large]);
+    let mut topics = Vec::from(inbox.changelogs().map(changelog));
+    topics.push(topic(
+        inbox.name().to_owned(),
+        target.partitions,
+        &[&INBOX_SETTINGS],
+    ));
+    topics.push(topic(
+        inbox.dead_letters(),
+        Some(1),
+        &[&DEAD_LETTER_SETTINGS, &large],
+    ));
+    topics
+}
+
+/// Returns the settings that [`create`] gives an inbox's group.
+pub(crate) fn group_settings() -> BTreeMap<String, String> {
+    GROUP_SETTINGS
+        .iter()
+        .chain([&QUICK_FAIL_OVER])
+        .map(owned)
+        .collect()
+}
+
+fn owned((name, value): &(&str, &str)) -> (String, String) {
+    ((*name).to_owned(), (*value).to_owned())
 }
 
 /// Returns what [`create`] would have to correct before a scheduler can keep its promises.
@@ -368,7 +419,7 @@ async fn own_settings(admin: &Admin, topic: &str) -> Result<BTreeMap<String, Str
         .filter_map(|(_, entries)| entries.ok())
         .flatten();
     let wanted = entries.filter(|entry| {
-        entry.is_set() && ["min.insync.replicas", "max.message.bytes"].contains(&&*entry.name)
+        entry.source == ConfigSource::DynamicTopic && INHERITED.contains(&&*entry.name)
     });
     Ok(wanted
         .filter_map(|entry| Some((entry.name, entry.value?)))

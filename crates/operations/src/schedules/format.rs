@@ -27,6 +27,11 @@ pub const TICK: &str = "klamm-tick";
 pub const CANCEL_ENTRY: &str = "klamm-cancel-entry";
 /// The header of a cancellation whose outcome is wanted among [`Totals::receipts`].
 pub const RECEIPT: &str = "klamm-receipt";
+/// The header of a cancellation that a scheduler has passed on to the other partitions, since it has no key. It has
+/// the append time and the partition of the record that cancels or replaces, as `1800000000000-3`.
+pub const ACCEPTED_BEFORE: &str = "klamm-accepted-before";
+/// The header that an entry with an id and no key has while it is pending, with its append time.
+pub const ACCEPTED_AT: &str = "klamm-accepted-at";
 
 /// The largest record that can be pending, with its key and headers.
 pub const RECORD_BYTES_MAX: usize = 8 << 20;
@@ -224,6 +229,9 @@ pub struct Totals {
     /// Why the scheduler delivers nothing, or late.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// The `compression.type` that the scheduler has taken over from the inbox's producers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compression: Option<String>,
     /// The outcomes of the latest cancellations with [`RECEIPT`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub receipts: Vec<Receipt>,

@@ -23,7 +23,7 @@ const TAIL_OFFSETS: i64 = 16;
 /// A partition with the offsets that it had when it was looked up.
 pub(crate) struct Reader<'a> {
     admin: &'a Admin,
-    pub(super) partition: TopicPartition,
+    pub(crate) partition: TopicPartition,
     topic_id: Uuid,
     leader: Option<i32>,
     pub(crate) start_offset: i64,
@@ -161,7 +161,7 @@ pub fn totals<'a>(admin: &'a Admin, inbox: &'a Inbox) -> Operation<'a, BTreeMap<
 }
 
 /// `None` if the topic does not exist.
-pub(super) async fn find_topic(admin: &Admin, name: &str) -> Result<Option<Arc<Topic>>, Error> {
+pub(crate) async fn find_topic(admin: &Admin, name: &str) -> Result<Option<Arc<Topic>>, Error> {
     match admin.describe_topics([name]).await?.pop() {
         Some((_, Ok(topic))) => Ok(Some(topic)),
         Some((_, Err(refusal))) if refusal.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
@@ -176,7 +176,7 @@ pub(super) async fn find_inbox(admin: &Admin, inbox: &Inbox) -> Result<Arc<Topic
     find_topic(admin, inbox.name()).await?.ok_or_else(missing)
 }
 
-pub(super) fn partitions_of(topic: &Topic) -> Vec<TopicPartition> {
+pub(crate) fn partitions_of(topic: &Topic) -> Vec<TopicPartition> {
     topic
         .partitions
         .iter()
