@@ -27,6 +27,7 @@ use crate::commands::migrate::Migrate;
 use crate::commands::mirror::Mirror;
 use crate::commands::partition::PartitionCommand;
 use crate::commands::produce::Produce;
+use crate::commands::queue::QueueCommand;
 use crate::commands::quorum::QuorumCommand;
 use crate::commands::quota::QuotaCommand;
 use crate::commands::random_uuid::RandomUuid;
@@ -96,6 +97,8 @@ pub(crate) enum Command {
     Topic(TopicCommand),
     Produce(Produce),
     Consume(Consume),
+    #[command(subcommand)]
+    Queue(QueueCommand),
     #[command(subcommand)]
     Schedule(ScheduleCommand),
     Connect(Connect),

@@ -94,6 +94,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Topic(command) => block_on(noting_delay(command.run())),
         Command::Produce(command) => block_on(command.run()),
         Command::Consume(command) => block_on(command.run()),
+        Command::Queue(command) => block_on(command.run()),
         Command::Schedule(command) => block_on(command.run()),
         Command::Connect(command) => command.run(),
         #[cfg(feature = "iceberg")]

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use klamm_client::{Admin, BrokerConnection, ConfigResource, ElectionType, TopicPartition};
+use klamm_client::{Admin, BrokerConnection, ElectionType, TopicPartition};
 use klamm_protocol::messages::ApiVersionsRequest;
 use tokio::time::{Instant, sleep};
 
 use crate::health::{self, Node, Picture};
-use crate::{Error, Operation};
+use crate::{Error, Operation, stopping};
 
 const LOOK: Duration = Duration::from_millis(500);
 /// The cluster has to be healthy for this long, since a broker may still show the time before a restart.
@@ -30,30 +30,11 @@ pub fn interrupted<'a>(
     ids: &'a [i32],
 ) -> Operation<'a, Vec<TopicPartition>> {
     Box::pin(async move {
-        let resources: Vec<_> = picture
-            .topics
-            .iter()
-            .map(|topic| ConfigResource::topic(&*topic.name))
-            .collect();
-        let mut bounds = std::collections::BTreeMap::new();
-        for resources in resources.chunks(1_000) {
-            for (topic, entries) in admin.describe_configs(resources, false).await? {
-                let entry = entries
-                    .unwrap_or_default()
-                    .into_iter()
-                    .find(|entry| entry.name == "min.insync.replicas");
-                bounds.insert(
-                    topic.name,
-                    entry
-                        .and_then(|entry| entry.value?.parse().ok())
-                        .unwrap_or(1),
-                );
-            }
-        }
-
+        let minimums = stopping::minimums(admin, picture).await?;
+        // A restart begins only when all replicas are in sync.
         let tight = picture.partitions().filter(|(name, partition)| {
             partition.replicas.iter().any(|id| ids.contains(id))
-                && partition.replicas.len() <= bounds[&*name.topic]
+                && stopping::loss(partition.replicas.len(), minimums.get(&*name.topic)).is_some()
         });
         Ok(tight.map(|(name, _)| name).collect())
     })

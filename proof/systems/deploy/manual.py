@@ -62,6 +62,7 @@ TESTS = {
     "operations.md": [CLUSTER + "a_cluster_is_started_restarted_grown_mended_and_shrunk"] * 10,
     "quotas.md": [RIGHTS],
     "sasl.md": [PAGES + "test_a_jaas_file_has_the_users", None],
+    "queues.md": ["proof/systems/queues/test_queue.py::test_the_commands_print_what_the_page_shows"],
     "scheduling.md": ["proof/systems/queues/test_manual.py::test_the_commands_print_what_the_page_shows"] * 2,
     "securing-a-running-cluster.md": [RIGHTS] * 2,
     "security.md": [ACCESS + "a_secure_cluster_in_five_minutes"] * 8,

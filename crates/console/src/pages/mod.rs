@@ -22,6 +22,7 @@ mod menu;
 mod my_access;
 mod overview;
 mod produce;
+mod queues;
 mod quorum;
 mod record;
 mod refusals;

@@ -70,7 +70,7 @@ pub(super) fn of_page(visit: &Visit) -> Vec<Need> {
         }
         ["topics", topic, "produce"] => vec![Need::topic(Write, topic)],
         ["topics", topic, "delete"] => vec![Need::topic(Delete, topic)],
-        ["topics" | "schedules", topic, ..] => vec![Need::topic(Describe, topic)],
+        ["topics" | "queues" | "schedules", topic, ..] => vec![Need::topic(Describe, topic)],
         ["groups" | "streams", group, ..] => {
             let topic = visit
                 .fields

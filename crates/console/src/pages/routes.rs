@@ -107,6 +107,8 @@ routes! {
         ["transactions", transaction] => transactions::show(visit, transaction),
         ["streams"] => streams::list(visit),
         ["streams", group] => streams::show(visit, group),
+        ["queues"] => queues::list(visit),
+        ["queues", queue] => queues::show(visit, queue),
         ["schedules"] => schedules::list(visit),
         ["schedules", inbox] => schedules::show(visit, inbox),
         ["acls"] => acls::list(visit),

@@ -44,6 +44,11 @@ const MENU: &[(&str, &[Section])] = &[
                 "M1 4h3c4 0 3 4 7 4h4M1 12h3c4 0 3-4 7-4",
             ),
             (
+                "queues",
+                "Queues",
+                "M1 5h3v6H1zM6 5h3v6H6zM11 8h4M13 6l2 2-2 2",
+            ),
+            (
                 "schedules",
                 "Schedules",
                 "M2 3h12v11H2zM2 6h12M5 1v3M11 1v3M8 8v2.5h2",

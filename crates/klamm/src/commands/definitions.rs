@@ -168,6 +168,13 @@ impl Export {
 impl Apply {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let file = self.read()?;
+        if self.prune && file.forbids_pruning {
+            return Err(Failure::usage(
+                "--prune would remove all topics and groups but those of the file's queues; if that is meant, give \
+                 the file the parts topics and groups, as `topics: {}`",
+            ));
+        }
+
         let protects_records =
             self.protect_records || file.protects_records && !self.allow_data_loss;
         let want = self.parts.select(file.definitions);

@@ -29,6 +29,7 @@ pub(crate) mod migrate;
 pub(crate) mod mirror;
 pub(crate) mod partition;
 pub(crate) mod produce;
+pub(crate) mod queue;
 pub(crate) mod quorum;
 pub(crate) mod quota;
 pub(crate) mod random_uuid;

@@ -9,6 +9,7 @@ use klamm_operations::decommissioning::{Decommissioning, Objection, Progress};
 
 use crate::connection::Connection;
 use crate::signals::asked_to_stop_or;
+use crate::terminal::arguments::rate;
 use crate::terminal::count::counted;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
@@ -23,7 +24,7 @@ the command again to watch them and to finish.
 
 Examples:
   klamm broker decommission 3
-  klamm broker decommission 3 --execute --throttle 50000000
+  klamm broker decommission 3 --execute --throttle 50MB
   klamm broker decommission 3 --cancel
 
 A broker that is a controller as well keeps its vote: klamm quorum remove-voter
@@ -38,8 +39,8 @@ pub(crate) struct Decommission {
     id: i32,
 
     /// Bytes per second that each broker may spend on the move [default: the balancer's]
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
-    throttle: Option<u64>,
+    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    throttle: Option<i64>,
 
     /// Carry the plan out
     #[arg(short = 'x', long)]
@@ -135,7 +136,7 @@ impl Decommission {
         };
 
         let outcome = decommissioning
-            .carry_out(self.throttle, is_stopped, &mut show)
+            .carry_out(self.throttle.map(i64::unsigned_abs), is_stopped, &mut show)
             .await;
         if let Some(failure) = unprinted {
             return Err(failure);

@@ -20,7 +20,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const EXAMPLES: &str = "\
 The broker keeps its replicas and continues to replicate. It stays in
 maintenance through restarts. The exit code is 1 if it still leads a partition
-that no other broker can take.
+that no other broker can take. The last line says whether the node may be
+stopped; a script asks klamm broker may-stop.
 
 Examples:
   klamm broker maintenance 3 --execute
@@ -71,6 +72,11 @@ impl Maintenance {
 
         let mut output = Output::stdout();
         output.line(line)?;
+        if !self.end {
+            // The maintenance itself has succeeded either way.
+            let verdict = super::may_stop::verdict(&admin, id).await;
+            output.line(verdict.unwrap_or_else(|failure| failure.to_string()))?;
+        }
         output.flush()
     }
 

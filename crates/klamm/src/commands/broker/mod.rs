@@ -3,6 +3,7 @@
 mod decommission;
 mod log_dirs;
 mod maintenance;
+mod may_stop;
 
 use clap::Subcommand;
 
@@ -14,6 +15,7 @@ use crate::terminal::failure::Failure;
 pub(crate) enum BrokerCommand {
     LogDirs(log_dirs::LogDirs),
     Maintenance(maintenance::Maintenance),
+    MayStop(may_stop::MayStop),
     Decommission(decommission::Decommission),
 }
 
@@ -22,6 +24,7 @@ impl BrokerCommand {
         match self {
             Self::LogDirs(command) => command.run().await,
             Self::Maintenance(command) => command.run().await,
+            Self::MayStop(command) => command.run().await,
             Self::Decommission(command) => command.run().await,
         }
     }

@@ -28,10 +28,20 @@ pub(crate) fn print(output: &mut Output, states: &States) -> Result<(), Failure>
     output.line(format!(
         "{ready} ready, {running} running, {waiting} waiting for a retry, {unwritten} for their dead letter"
     ))?;
-    print_ranges(output, states)
+    print_ranges(output, states)?;
+
+    for (partition, state) in states {
+        if let Some(problem) = &state.dead_letter_problem {
+            output.line(format!(
+                "dead letters of {partition} are not written: {}",
+                printable(problem)
+            ))?;
+        }
+    }
+    Ok(())
 }
 
-/// Prints the records that are running, waiting or given up, and why dead letters are not written.
+/// Prints the records that are running, waiting or given up.
 pub(crate) fn print_ranges(output: &mut Output, states: &States) -> Result<(), Failure> {
     let mut table = Table::new(&[
         "TOPIC",
@@ -67,14 +77,6 @@ pub(crate) fn print_ranges(output: &mut Output, states: &States) -> Result<(), F
             "and {} more ranges, which --json lists",
             ranges.len() - ROWS_MAX
         ))?;
-    }
-    for (partition, state) in states {
-        if let Some(problem) = &state.dead_letter_problem {
-            output.line(format!(
-                "dead letters of {partition} are not written: {}",
-                printable(problem)
-            ))?;
-        }
     }
     Ok(())
 }

@@ -22,7 +22,7 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ),
     (
         "Work with records",
-        &["topic", "produce", "consume", "schedule"],
+        &["topic", "produce", "consume", "queue", "schedule"],
     ),
     ("Manage applications", &["group", "streams", "transaction"]),
     (
@@ -82,6 +82,11 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("group delete", Acts),
     ("group delete-offsets", Acts),
     ("group reset-offsets", Plans),
+    ("queue create", Acts),
+    ("queue describe", Reads),
+    ("queue retry", Acts),
+    ("queue grow", Acts),
+    ("queue delete", Plans),
     ("schedule create", Acts),
     ("schedule run", Serves),
     ("schedule describe", Reads),
@@ -143,6 +148,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("cluster dev", Serves),
     ("broker log-dirs", Reads),
     ("broker maintenance", PlansExcept("--end")),
+    ("broker may-stop", Reads),
     ("broker decommission", PlansExcept("--cancel")),
     ("trash list", Reads),
     ("trash remove", ActsUnlessDryRun),

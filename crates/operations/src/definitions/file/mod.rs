@@ -4,6 +4,7 @@
 //! deletion. Writing is stable: the same definitions give the same bytes.
 
 mod parse;
+mod queues;
 mod tree;
 mod write;
 
@@ -19,6 +20,9 @@ pub struct File {
     pub definitions: Definitions,
     /// Whether a plan with a [destructive](super::Plan::destructive) change is to be refused.
     pub protects_records: bool,
+    /// Whether it has queues, but not both `topics` and `groups`. Its definitions have these parts for the queues'
+    /// sake, so pruning would remove topics or groups that the file was never meant to manage.
+    pub forbids_pruning: bool,
 }
 
 impl File {
@@ -27,6 +31,7 @@ impl File {
         Self {
             definitions,
             protects_records: true,
+            forbids_pruning: false,
         }
     }
 

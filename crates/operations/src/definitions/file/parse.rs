@@ -15,11 +15,12 @@ use super::super::{
     Version, is_managed, word,
 };
 use super::tree::{self, Node};
-use super::{File, PROTECT_RECORDS, Result};
+use super::{File, PROTECT_RECORDS, Result, queues};
 use crate::units::{QUOTAS, parse_quota, without_unit};
 
-const PARTS: [&str; 7] = [
+const PARTS: [&str; 8] = [
     "topics",
+    "queues",
     "brokers",
     "groups",
     "client-metrics",
@@ -62,7 +63,7 @@ impl File {
                 .get(part)
                 .map(|node| named(node, |name, node| resource(scope, name, node)))
         };
-        let definitions = Definitions {
+        let mut definitions = Definitions {
             topics: parts
                 .get("topics")
                 .map(|node| named(node, topic))
@@ -78,9 +79,16 @@ impl File {
                 .transpose()?,
             unread: Vec::new(),
         };
+
+        let mut forbids_pruning = false;
+        if let Some(node) = parts.get("queues") {
+            forbids_pruning = definitions.topics.is_none() || definitions.groups.is_none();
+            queues::add(node, &mut definitions)?;
+        }
         Ok(Self {
             definitions,
             protects_records,
+            forbids_pruning,
         })
     }
 }
@@ -130,7 +138,15 @@ fn resource(scope: Scope, name: &str, node: &Node) -> Result<Settings> {
 }
 
 fn settings(scope: Scope, node: &Node) -> Result<Settings> {
+    settings_of_scopes(&|_| scope, node)
+}
+
+pub(super) fn settings_of_scopes(
+    scope_of: &dyn Fn(&str) -> Scope,
+    node: &Node,
+) -> Result<Settings> {
     named(node, |name, node| {
+        let scope = scope_of(name);
         let known = match classify(name) {
             Name::OfListener(setting) if scope == Scope::Broker => Some(setting),
             _ => table::find(scope, name),

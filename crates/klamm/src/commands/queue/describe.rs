@@ -1,0 +1,115 @@
+//! `klamm queue describe`.
+
+use clap::Args;
+use klamm_operations::queues::{self, Jobs, Queue};
+use klamm_operations::time::{now_ms, shown_duration};
+use serde_json::{Value, json};
+
+use crate::commands::group::share_records;
+use crate::connection::Connection;
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::printable::printable;
+use crate::terminal::table::Table;
+
+const EXAMPLES: &str = "\
+Examples:
+  klamm queue describe mails
+  # all queues
+  klamm queue describe --json
+
+OLDEST is the age of the oldest job that is ready. The exit status is 1 if a
+queue has a problem.";
+
+/// Show the jobs that are ready, running, waiting, delayed and dead
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Describe {
+    /// The queue [default: all]
+    name: Option<String>,
+
+    /// Print JSON: an object for one queue, and a list for all
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Describe {
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let admin = self.connection.admin()?;
+        let queues = match &self.name {
+            Some(name) => vec![Queue::named(name)],
+            None => queues::list(&admin).await?,
+        };
+        let mut described = Vec::new();
+        for queue in &queues {
+            described.push(queues::describe(&admin, queue, now_ms()).await?);
+        }
+
+        let mut output = Output::stdout();
+        let all = || queues.iter().zip(&described);
+        let only = all().next().filter(|_| self.name.is_some());
+        match only {
+            Some(queue) if self.json => output.json(&as_json(queue))?,
+            None if self.json => output.json(&all().map(as_json).collect())?,
+            None if queues.is_empty() => {
+                note("there is no queue; klamm queue create NAME makes one")
+            }
+            _ => {
+                output.line(table(all()).render())?;
+                if let Some((_, jobs)) = only {
+                    share_records::print_ranges(&mut output, &jobs.states)?;
+                }
+            }
+        }
+        output.flush()?;
+
+        let problems = all().flat_map(|(queue, jobs)| {
+            let problems = jobs.problems.iter();
+            problems.map(|problem| format!("{}: {}", queue.name(), printable(problem)))
+        });
+        match problems.collect::<Vec<_>>() {
+            problems if problems.is_empty() => Ok(()),
+            problems => Err(Failure::new(problems.join("; "))),
+        }
+    }
+}
+
+pub(super) fn table<'a>(queues: impl Iterator<Item = (&'a Queue, &'a Jobs)>) -> Table {
+    let columns = [
+        "QUEUE", ">WORKERS", ">READY", ">RUNNING", ">WAITING", ">DELAYED", ">DEAD", ">OLDEST",
+    ];
+    let mut table = Table::new(&columns);
+    let none = || "-".to_owned();
+    for (queue, jobs) in queues {
+        table.row([
+            queue.name().to_owned(),
+            jobs.workers.to_string(),
+            jobs.counts.ready.to_string(),
+            jobs.counts.running.to_string(),
+            jobs.counts.waiting.to_string(),
+            jobs.schedule
+                .as_ref()
+                .map_or_else(none, |schedule| schedule.pending.to_string()),
+            (jobs.dead + jobs.counts.unwritten).to_string(),
+            jobs.ready_age_ms
+                .filter(|_| jobs.counts.ready > 0)
+                .map_or_else(none, shown_duration),
+        ]);
+    }
+    table
+}
+
+fn as_json((queue, jobs): (&Queue, &Jobs)) -> Value {
+    let mut value = share_records::as_json(&jobs.states);
+    value["queue"] = queue.name().into();
+    value["partitions"] = jobs.states.len().into();
+    value["workers"] = jobs.workers.into();
+    value["delayed"] = json!(jobs.schedule.as_ref().map(|schedule| schedule.pending));
+    value["dead"] = jobs.dead.into();
+    value["oldest_ready_ms"] = json!(jobs.ready_age_ms);
+    value["problems"] = json!(jobs.problems);
+    value
+}

@@ -1,0 +1,399 @@
+//! Creates a queue's parts with safe settings, and gives it more partitions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use klamm_client::{
+    Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode, IsolationLevel, NewPartitions,
+    NewTopic, OffsetSpec,
+};
+use klamm_config::setting::Scope;
+use klamm_config::table;
+use tokio::time::sleep;
+
+use super::Queue;
+use super::queue::{LETTER_TOPIC, Settings, own_settings};
+use crate::error::all;
+use crate::offsets::look_up;
+use crate::schedules::reading::{find_topic, partitions_of};
+use crate::schedules::{self, NewInbox};
+use crate::shares::{self, Carried, Destination};
+use crate::{Error, Operation};
+
+const LOOK: Duration = Duration::from_millis(100);
+const LOOKS_MAX: u32 = 100;
+
+const MESSAGE_BYTES: &str = "max.message.bytes";
+const OFFSET_RESET: &str = "share.auto.offset.reset";
+const EARLIEST: &str = "earliest";
+const MIN_ISR: &str = "min.insync.replicas";
+/// The `max.message.bytes` of a topic that has none of its own.
+const DEFAULT_MESSAGE_BYTES: i64 = 1_048_588;
+
+/// No job is skipped, repeated from an aborted transaction, or lost with its letter. Ten deliveries span eight minutes.
+const GROUP_SETTINGS: [(&str, &str); 6] = [
+    (OFFSET_RESET, EARLIEST),
+    ("share.isolation.level", "read_committed"),
+    ("share.delivery.count.limit", "10"),
+    ("klamm.share.dead.letters.lossless", "true"),
+    ("klamm.share.retry.backoff.ms", "1000"),
+    ("klamm.share.retry.backoff.jitter.percent", "20"),
+];
+/// Dead letters stay for 30 days.
+const DEAD_LETTER_SETTINGS: [(&str, &str); 3] = [
+    ("errors.deadletterqueue.group.enable", "true"),
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "2592000000"),
+];
+
+/// A queue to create.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct NewQueue {
+    /// The queue.
+    pub queue: Queue,
+    /// The partitions of its topic and its inbox; by default the brokers' `num.partitions`.
+    pub partitions: Option<i32>,
+    /// The replicas of all its topics; by default the brokers' `default.replication.factor`.
+    pub replication_factor: Option<i16>,
+    /// Whether it has an inbox for delayed jobs.
+    pub has_inbox: bool,
+    /// Settings of its group and of its topic, which their names tell apart. They override the safe ones.
+    pub settings: BTreeMap<String, String>,
+}
+
+impl NewQueue {
+    /// Returns a queue with the default settings, and without an inbox.
+    pub fn named(name: &str) -> Self {
+        Self {
+            queue: Queue::named(name),
+            partitions: None,
+            replication_factor: None,
+            has_inbox: false,
+            settings: Settings::new(),
+        }
+    }
+
+    /// Returns the scope of one of [`Self::settings`].
+    pub fn scope_of(name: &str) -> Scope {
+        match table::find(Scope::Group, name) {
+            Some(_) => Scope::Group,
+            None => Scope::Topic,
+        }
+    }
+
+    /// Returns all its topics.
+    pub(crate) fn topics(&self) -> Vec<NewTopic> {
+        let jobs = self.jobs();
+        let mut topics = vec![self.dead_letters(&jobs)];
+        if self.has_inbox {
+            topics.extend(schedules::new_topics(&self.queue.inbox(), &jobs));
+        }
+        topics.push(jobs);
+        topics
+    }
+
+    /// Returns the settings of each of its groups.
+    pub(crate) fn groups(&self) -> BTreeMap<String, Settings> {
+        let workers = self.group_settings(Settings::new());
+        let mut groups = BTreeMap::from([(self.queue.name().to_owned(), workers)]);
+        if self.has_inbox {
+            groups.insert(
+                self.queue.inbox().name().to_owned(),
+                schedules::group_settings(),
+            );
+        }
+        groups
+    }
+
+    fn settings_in(&self, scope: Scope) -> Settings {
+        let mut settings = self.settings.clone();
+        settings.retain(|name, _| Self::scope_of(name) == scope);
+        settings
+    }
+
+    fn jobs(&self) -> NewTopic {
+        NewTopic {
+            partitions: self.partitions,
+            replication_factor: self.replication_factor,
+            configs: self.settings_in(Scope::Topic),
+            ..NewTopic::new(self.queue.name())
+        }
+    }
+
+    /// A letter is its job with further headers, so its topic takes twice the size.
+    fn dead_letters(&self, jobs: &NewTopic) -> NewTopic {
+        let job_bytes = jobs
+            .configs
+            .get(MESSAGE_BYTES)
+            .and_then(|bytes| bytes.parse().ok());
+        let letter_bytes = job_bytes
+            .unwrap_or(DEFAULT_MESSAGE_BYTES)
+            .saturating_mul(2)
+            .min(i32::MAX.into());
+
+        let mut configs = owned(&DEAD_LETTER_SETTINGS);
+        configs.insert(MESSAGE_BYTES.to_owned(), letter_bytes.to_string());
+        if let Some(minimum) = jobs.configs.get(MIN_ISR) {
+            configs.insert(MIN_ISR.to_owned(), minimum.clone());
+        }
+        NewTopic {
+            partitions: Some(1),
+            replication_factor: jobs.replication_factor,
+            configs,
+            ..NewTopic::new(self.queue.dead_letters())
+        }
+    }
+
+    /// What the group has already overrides the safe values, so that a repeated command undoes nobody's choice.
+    fn group_settings(&self, present: Settings) -> Settings {
+        let mut settings = owned(&GROUP_SETTINGS);
+        settings.extend(present);
+        settings.extend(self.settings_in(Scope::Group));
+        settings.insert(LETTER_TOPIC.to_owned(), self.queue.dead_letters());
+        settings
+    }
+}
+
+fn owned(settings: &[(&str, &str)]) -> Settings {
+    let pairs = settings
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    pairs.collect()
+}
+
+/// Creates the parts that are missing, and sets the given settings. It can be repeated. Returns a sentence for each
+/// thing that it has done.
+#[inline(never)]
+pub fn create<'a>(admin: &'a Admin, new: &'a NewQueue) -> Operation<'a, Vec<String>> {
+    Box::pin(async move {
+        let name = new.queue.name();
+        let group = ConfigResource::group(name);
+        let present = own_settings(admin, group.clone()).await?;
+        check_group(admin, new, &present).await?;
+        let existing = find_topic(admin, name)
+            .await?
+            .map(|topic| topic.partitions.len() as i32);
+        if let Some((count, wanted)) = existing
+            .zip(new.partitions)
+            .filter(|(count, wanted)| count != wanted)
+        {
+            let reason =
+                format!("the topic {name} exists with {count} partitions, and not with {wanted}");
+            return Err(Error::Obstacles(vec![reason]));
+        }
+
+        // The brokers check the group's settings first, so that a wrong one leaves no topic behind.
+        let mut changes = new.group_settings(present.clone());
+        changes.retain(|name, value| present.get(name) != Some(value));
+        set(admin, &group, &changes, true).await?;
+
+        let mut done = Vec::new();
+        let mut jobs = new.jobs();
+        ensure(admin, &jobs, &jobs.configs, &mut done).await?;
+        if let Some(topic) = find_topic(admin, name).await? {
+            jobs.configs = own_settings(admin, ConfigResource::topic(name)).await?;
+            let replica_counts = topic
+                .partitions
+                .iter()
+                .map(|partition| partition.replicas.len() as i16);
+            jobs.replication_factor = replica_counts.min();
+        }
+
+        let letters = new.dead_letters(&jobs);
+        let mut needed = owned(&DEAD_LETTER_SETTINGS[..1]);
+        if new.settings.contains_key(MESSAGE_BYTES) {
+            needed.insert(
+                MESSAGE_BYTES.to_owned(),
+                letters.configs[MESSAGE_BYTES].clone(),
+            );
+        }
+        ensure(admin, &letters, &needed, &mut done).await?;
+
+        set(admin, &group, &changes, false).await?;
+        done.extend(
+            changes
+                .iter()
+                .map(|(setting, value)| format!("set {setting}={value} on the group {name}")),
+        );
+
+        if new.has_inbox {
+            done.extend(schedules::create(admin, &NewInbox::of(name)).await?);
+        }
+        if new.group_settings(present)[OFFSET_RESET] == EARLIEST {
+            begin(admin, name).await?;
+        }
+        Ok(done)
+    })
+}
+
+async fn check_group(admin: &Admin, new: &NewQueue, present: &Settings) -> Result<(), Error> {
+    let name = new.queue.name();
+    let letters = new.queue.dead_letters();
+    let named = [present, &new.settings].map(|settings| settings.get(LETTER_TOPIC));
+    if let Some(other) = named
+        .into_iter()
+        .flatten()
+        .find(|named| !named.is_empty() && **named != letters)
+    {
+        let reason = format!(
+            "the dead letters of queue {name} go to {letters}, and its group names {other}"
+        );
+        return Err(Error::Obstacles(vec![reason]));
+    }
+
+    let groups = admin.list_groups(&[], &[]).await?;
+    if groups
+        .iter()
+        .any(|group| group.id == name && group.protocol_type != shares::PROTOCOL_TYPE)
+    {
+        let reason = format!("the group {name} exists and is no share group; choose another name");
+        return Err(Error::Obstacles(vec![reason]));
+    }
+    Ok(())
+}
+
+/// Gives a queue's topic and its inbox this many partitions. Returns a sentence for each thing that it has done.
+#[inline(never)]
+pub fn grow<'a>(admin: &'a Admin, queue: &'a Queue, partitions: i32) -> Operation<'a, Vec<String>> {
+    Box::pin(async move {
+        let name = queue.name();
+        let count = queue.find(admin).await?.partitions.len() as i32;
+        if count > partitions {
+            let reason =
+                format!("queue {name} has {count} partitions, and the number cannot be lowered");
+            return Err(Error::Obstacles(vec![reason]));
+        }
+
+        let mut done = Vec::new();
+        let has_inbox = queue.has_inbox(admin).await?;
+        let inbox = find_topic(admin, queue.inbox().name())
+            .await?
+            .filter(|_| has_inbox);
+        // An inbox with as many partitions as the topic takes the topic along.
+        let is_taken_along = inbox.is_some_and(|inbox| inbox.partitions.len() as i32 == count);
+        if count < partitions && !is_taken_along {
+            let more = NewPartitions {
+                total: partitions,
+                assignment: None,
+            };
+            let more = BTreeMap::from([(name.to_owned(), more)]);
+            all(admin.create_partitions(&more, false).await?, |name| {
+                format!("topic {name}")
+            })?;
+            done.push(format!("gave {name} {partitions} partitions"));
+        }
+        if has_inbox {
+            let mut inbox = NewInbox::of(name);
+            inbox.partitions = Some(partitions);
+            done.extend(schedules::create(admin, &inbox).await?);
+        }
+
+        let settings = own_settings(admin, ConfigResource::group(name)).await?;
+        if count < partitions
+            && settings
+                .get(OFFSET_RESET)
+                .is_some_and(|reset| reset == EARLIEST)
+        {
+            until_shown(admin, name, partitions).await?;
+            begin(admin, name).await?;
+        }
+        Ok(done)
+    })
+}
+
+/// Gives the group a start in each partition that lacks one, so that the queue has a depth before its first worker.
+async fn begin(admin: &Admin, name: &str) -> Result<(), Error> {
+    let states = shares::read(admin, name).await?;
+    let topic = find_topic(admin, name).await?;
+    let mut partitions = topic.map_or_else(Vec::new, |topic| partitions_of(&topic));
+    partitions.retain(|partition| !states.contains_key(partition));
+    let starts = look_up(
+        admin,
+        &partitions,
+        OffsetSpec::Earliest,
+        IsolationLevel::ReadUncommitted,
+    )
+    .await?;
+    let starts = starts
+        .into_iter()
+        .map(|(partition, offset)| Destination::new(partition, Carried::new(offset, [])));
+
+    match shares::write(admin, name, &starts.collect::<Vec<_>>()).await {
+        // Its members begin the partitions themselves.
+        Err(Error::Admin(klamm_client::AdminError::Refused { refusal, .. }))
+            if refusal.code == ErrorCode::NON_EMPTY_GROUP =>
+        {
+            Ok(())
+        }
+        written => written.map(drop),
+    }
+}
+
+/// Creates a topic, or gives one that exists the settings that are `needed`.
+async fn ensure(
+    admin: &Admin,
+    topic: &NewTopic,
+    needed: &Settings,
+    done: &mut Vec<String>,
+) -> Result<(), Error> {
+    let name = &*topic.name;
+    if find_topic(admin, name).await?.is_some() {
+        let resource = ConfigResource::topic(name);
+        let present = own_settings(admin, resource.clone()).await?;
+        let mut changes = needed.clone();
+        changes.retain(|name, value| present.get(name) != Some(value));
+        set(admin, &resource, &changes, false).await?;
+        done.extend(
+            changes
+                .iter()
+                .map(|(setting, value)| format!("set {setting}={value} on {name}")),
+        );
+        return Ok(());
+    }
+
+    all(
+        admin
+            .create_topics(std::slice::from_ref(topic), false)
+            .await?,
+        |name| format!("topic {name}"),
+    )?;
+    done.push(format!("created the topic {name}"));
+    until_shown(admin, name, 1).await
+}
+
+/// Waits until the brokers show a topic with this many partitions, since the next step looks at it.
+async fn until_shown(admin: &Admin, name: &str, partitions: i32) -> Result<(), Error> {
+    for _ in 0..LOOKS_MAX {
+        let topic = find_topic(admin, name).await?;
+        if topic.is_some_and(|topic| topic.partitions.len() as i32 >= partitions) {
+            return Ok(());
+        }
+        sleep(LOOK).await;
+    }
+    let reason = format!("the brokers do not show all of {name} yet; repeat the command");
+    Err(Error::Obstacles(vec![reason]))
+}
+
+async fn set(
+    admin: &Admin,
+    resource: &ConfigResource,
+    settings: &Settings,
+    only_checks: bool,
+) -> Result<(), Error> {
+    if settings.is_empty() {
+        return Ok(());
+    }
+
+    let changes = settings.iter().map(|(name, value)| AlterConfig {
+        name: name.clone(),
+        change: ConfigChange::Set(value.clone()),
+    });
+    let outcomes = admin
+        .alter_configs(&[(resource.clone(), changes.collect())], only_checks)
+        .await?;
+    all(outcomes, |resource| {
+        format!("the settings of {}", resource.name)
+    })
+    .map(drop)
+}

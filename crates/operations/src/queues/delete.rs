@@ -1,0 +1,106 @@
+//! Deletes all parts of a queue.
+
+use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode};
+
+use super::Queue;
+use super::describe::workers;
+use super::queue::own_settings;
+use crate::error::all;
+use crate::schedules::reading::find_topic;
+use crate::schedules::schedulers;
+use crate::{Error, Operation};
+
+/// The plan to delete a queue with all its jobs.
+#[derive(Clone, Debug)]
+pub struct Deletion {
+    topics: Vec<String>,
+    /// The workers' group is the last one.
+    groups: Vec<String>,
+}
+
+impl Deletion {
+    /// Finds the parts that exist, and changes nothing. Fails while a worker or a scheduler runs.
+    #[inline(never)]
+    pub fn plan<'a>(admin: &'a Admin, queue: &'a Queue) -> Operation<'a, Self> {
+        Box::pin(async move {
+            queue.check(admin).await?;
+            let name = queue.name();
+            let inbox = queue.inbox();
+
+            let mut obstacles = Vec::new();
+            let mut candidates = vec![name.to_owned(), queue.dead_letters()];
+            let mut groups = vec![name.to_owned()];
+            if workers(admin, queue).await? > 0 {
+                obstacles.push(format!("queue {name} has workers; stop them first"));
+            }
+            if queue.has_inbox(admin).await? {
+                if schedulers(admin, &inbox).await? > 0 {
+                    obstacles.push(format!(
+                        "a scheduler serves {}; stop it first",
+                        inbox.name()
+                    ));
+                }
+                candidates.extend([inbox.name().to_owned(), inbox.dead_letters()]);
+                candidates.extend(inbox.changelogs());
+                groups.insert(0, inbox.name().to_owned());
+            }
+            if !obstacles.is_empty() {
+                return Err(Error::Obstacles(obstacles));
+            }
+
+            let mut topics = Vec::new();
+            for candidate in candidates {
+                if find_topic(admin, &candidate).await?.is_some() {
+                    topics.push(candidate);
+                }
+            }
+            Ok(Self { topics, groups })
+        })
+    }
+
+    /// Returns the topics that are deleted.
+    pub fn topics(&self) -> &[String] {
+        &self.topics
+    }
+
+    /// Returns the groups that are deleted with their settings.
+    pub fn groups(&self) -> &[String] {
+        &self.groups
+    }
+
+    /// Deletes the parts. After an interruption it can be planned and carried out again.
+    #[inline(never)]
+    pub fn carry_out<'a>(&'a self, admin: &'a Admin) -> Operation<'a, ()> {
+        Box::pin(async move {
+            // The groups go first: that is refused if a worker has come since the plan, before a job is deleted.
+            let mut deleted = admin.delete_groups(&self.groups).await?;
+            deleted.retain(|(_, outcome)| {
+                !matches!(outcome, Err(refusal) if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND)
+            });
+            all(deleted, |name| format!("group {name}"))?;
+
+            if !self.topics.is_empty() {
+                all(admin.delete_topics(&self.topics).await?, |name| {
+                    format!("topic {name}")
+                })?;
+            }
+
+            // The settings of the workers' group make the queue known as one, so they go last.
+            for group in &self.groups {
+                let resource = ConfigResource::group(group);
+                let names = own_settings(admin, resource.clone()).await?.into_keys();
+                let changes = names.map(|name| AlterConfig {
+                    name,
+                    change: ConfigChange::Delete,
+                });
+                let outcomes = admin
+                    .alter_configs(&[(resource, changes.collect())], false)
+                    .await?;
+                all(outcomes, |resource| {
+                    format!("the settings of {}", resource.name)
+                })?;
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,120 @@
+//! The names of a queue's parts, and how queues are told from other topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use klamm_client::{Admin, ConfigResource, ConfigSource, Topic};
+
+use crate::error::all;
+use crate::schedules::Inbox;
+use crate::schedules::reading::find_topic;
+use crate::{Error, Operation};
+
+/// Values by the name of their setting.
+pub(super) type Settings = BTreeMap<String, String>;
+
+pub(super) const LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
+/// A topic whose share group of the same name writes its dead letters to `dlq.NAME`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Queue(String);
+
+impl Queue {
+    /// Returns the queue with this name.
+    pub fn named(name: impl Into<String>) -> Self {
+        Self(name.into())
+    }
+
+    /// Returns the name of its topic, and of its workers' group.
+    pub fn name(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the name of its dead-letter topic.
+    pub fn dead_letters(&self) -> String {
+        format!("dlq.{}", self.0)
+    }
+
+    /// Returns its inbox, whether or not that exists.
+    pub fn inbox(&self) -> Inbox {
+        Inbox::of_target(&self.0)
+    }
+
+    /// Returns its topic. Fails for a topic that is no queue, so that no command for queues changes one.
+    pub(super) async fn find(&self, admin: &Admin) -> Result<Arc<Topic>, Error> {
+        self.check(admin).await?;
+        let missing =
+            || Error::Obstacles(vec![format!("the topic of queue {} is missing", self.0)]);
+        find_topic(admin, &self.0).await?.ok_or_else(missing)
+    }
+
+    pub(super) async fn check(&self, admin: &Admin) -> Result<(), Error> {
+        if self.is_defined(admin).await? {
+            return Ok(());
+        }
+        Err(Error::Obstacles(vec![format!(
+            "there is no queue {}",
+            self.0
+        )]))
+    }
+
+    async fn is_defined(&self, admin: &Admin) -> Result<bool, Error> {
+        let settings = own_settings(admin, ConfigResource::group(&self.0)).await?;
+        Ok(settings.get(LETTER_TOPIC) == Some(&self.dead_letters()))
+    }
+
+    /// An ordinary topic may have the inbox's name, so its changelogs decide.
+    pub(super) async fn has_inbox(&self, admin: &Admin) -> Result<bool, Error> {
+        for changelog in self.inbox().changelogs() {
+            if find_topic(admin, &changelog).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Returns the queues of a cluster, in the order of their names.
+#[inline(never)]
+pub fn list(admin: &Admin) -> Operation<'_, Vec<Queue>> {
+    Box::pin(async move {
+        let topics = admin.list_topics(false).await?;
+        let names: BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).collect();
+
+        let mut queues = Vec::new();
+        for name in &names {
+            let queue = Queue::named(*name);
+            if !names.contains(&*queue.dead_letters()) {
+                continue;
+            }
+            match queue.is_defined(admin).await {
+                Ok(true) => queues.push(queue),
+                // A list of topics also leaves out what this user may not see.
+                Ok(false) | Err(Error::Refused(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(queues)
+    })
+}
+
+/// Returns the settings that a topic or a group has itself, and not from the brokers.
+pub(super) async fn own_settings(
+    admin: &Admin,
+    resource: ConfigResource,
+) -> Result<Settings, Error> {
+    let described = admin.describe_configs(&[resource], false).await?;
+    let described = all(described, |resource| {
+        format!("the settings of {}", resource.name)
+    })?;
+    let entries = described.into_iter().flat_map(|(_, entries)| entries);
+    let own = entries.filter(|entry| {
+        matches!(
+            entry.source,
+            ConfigSource::Group | ConfigSource::DynamicTopic
+        )
+    });
+    Ok(own
+        .filter_map(|entry| Some((entry.name, entry.value?)))
+        .collect())
+}

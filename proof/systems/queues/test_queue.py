@@ -1,0 +1,133 @@
+"""`klamm queue` and its entry in a file, with the workers of Java and librdkafka."""
+
+import json
+import re
+
+from harness.launcher import KLAMM, address, http
+from harness.nodes import KAFKA_VERSION, ROOT, blocks, java_with
+from harness.waiting import becomes, until
+from queues.case import INBOX, TARGET, Case
+from queues.records import DELAY, Job, read, write
+from queues.test_backoff import HOUR_MS, LIBRDKAFKA, WORKERS, deliveries, received
+from queues.test_state import QUICK
+
+PAGE = "queues.md"
+PARTS = [f"dlq.{TARGET}", TARGET, *(INBOX + part for part in ["", "-ids-changelog", "-pending-changelog"])]
+PARTS += [f"{INBOX}-totals-changelog", f"{INBOX}.dlq"]
+
+
+def code(language):
+    return re.findall(rf"```{language}\n(.*?)```", (ROOT / "docs" / PAGE).read_text(), re.DOTALL)
+
+
+class Queues(Case):
+    def setUp(self):
+        super().setUp()
+        self.start(QUICK, name="first")
+
+    def has(self, **expected):
+        def described():
+            return json.loads(self.sh(f"klamm queue describe {TARGET} --json", None) or "{}")
+
+        return until(described, lambda found: found | expected == found, seconds=120, what=str(expected))
+
+    def work(self, name, command=LIBRDKAFKA):
+        return self.spawn(name, *command, self.broker, TARGET, TARGET)
+
+    def partition_counts(self):
+        topics = json.loads(self.sh("klamm topic list --json"))
+        return {topic["name"]: topic["partitions"] for topic in topics if not topic["name"].startswith("_")}
+
+    def test_the_commands_print_what_the_page_shows(self):
+        [commands] = blocks(PAGE)
+        self.sh(commands)
+        self.has(workers=0, ready=0)
+        self.assertEqual(self.sh("klamm queue describe").strip(), code("text")[1].strip())
+        self.assertNotIn("mails", self.sh("klamm doctor", None))
+
+    def test_an_entry_in_a_file_is_the_command(self):
+        settings = "--config share.delivery.count.limit=5 --config retention.ms=14d"
+        self.sh(f"klamm queue create mails --partitions 2 --inbox {settings}")
+        (self.folder / "queues.yaml").write_text(code("yaml")[0])
+        self.sh("klamm apply queues.yaml --check")
+        self.assertIn("--prune would remove", self.sh("klamm apply queues.yaml --prune", 2))
+
+        self.sh("klamm queue delete mails --execute")
+        becomes(self.partition_counts, {})
+        self.assertNotIn("mails", self.sh("klamm export; klamm group list"))
+        self.sh("klamm apply queues.yaml --execute")
+        self.assertEqual(sorted(self.partition_counts()), PARTS)
+        self.scheduler()
+        self.has(problems=[], partitions=2, delayed=0)
+
+    def test_an_ordinary_topic_is_no_queue(self):
+        self.sh("klamm topic create mails")
+        for command in ["delete mails --execute", "grow mails --partitions 3", "retry mails --dead"]:
+            self.assertIn("there is no queue mails", self.sh(f"klamm queue {command}", 1))
+        self.sh("klamm queue create other --config share.delivery.count.limit=99", 1)
+        self.assertEqual(self.partition_counts(), {"mails": 1})
+
+    def test_the_console_shows_a_queue(self):
+        self.sh(f"klamm queue create mails --config klamm.share.retry.backoff.ms={HOUR_MS}")
+        write(self.broker, TARGET, [Job("release-1")])
+        self.work("worker")
+        self.has(waiting=1)
+        console = address()
+        self.spawn("console", KLAMM, "console", "--listen", console).wait_for(console)
+        self.assertIn("/queues/mails", http("GET", f"http://{console}/queues")[1])
+        self.assertIn("retry in", http("GET", f"http://{console}/queues/mails")[1])
+
+    def test_waiting_jobs_and_dead_letters_run_again(self):
+        self.sh(f"klamm queue create mails --config klamm.share.retry.backoff.ms={HOUR_MS}")
+        write(self.broker, TARGET, [Job("release-1"), Job("reject-1", {"trace": "7"}, "key"), Job("accept-1")])
+        self.has(ready=3)
+        worker = self.work("worker")
+        self.has(ready=0, running=0, waiting=1, dead=1)
+        self.assertIn("has workers", self.sh("klamm queue delete mails --execute", 1))
+
+        self.assertEqual(self.sh("klamm queue retry mails"), "ended the wait of 1 job\n")
+        becomes(lambda: received(worker), ["accept-1", "reject-1", "release-1", "release-1"])
+        self.has(running=0, waiting=1)
+        worker.end()
+
+        self.assertEqual(self.sh("klamm queue retry mails --dead"), "sent 1 job back\n")
+        self.has(ready=1, dead=0)
+        again = read(self.broker, TARGET)[-1]
+        self.assertEqual((again.key, again.value, again.headers), ("key", "reject-1", {"trace": "7"}))
+        self.assertEqual(self.sh("klamm queue retry mails"), "ended the wait of 1 job\n")
+        self.has(ready=2, waiting=0)
+
+    def test_no_finished_job_runs_again_through_a_restore_a_migration_and_more_partitions(self):
+        self.sh(f"klamm queue create mails --partitions 2 --inbox --config klamm.share.retry.backoff.ms={HOUR_MS}")
+        self.schedule(Job("accept-next-week", {DELAY: 7 * 24 * HOUR_MS}))
+        java = [*java_with(KAFKA_VERSION), WORKERS / "Worker.java"]
+        ran = []
+
+        def work_a_while(turn):
+            """Both workers finish new and delayed jobs, and each turn leaves one more waiting and one more dead."""
+            scheduler = self.scheduler()
+            workers = [self.work(f"java{turn}", java), self.work(f"librdkafka{turn}")]
+            self.has(workers=2)
+            jobs = [f"release-{turn}", f"reject-{turn}", *(f"accept-{turn}-{number}" for number in range(300))]
+            write(self.broker, TARGET, (Job(value, key=value) for value in jobs[:200]))
+            self.schedule(*(Job(value, {DELAY: 200}, value) for value in jobs[200:]))
+            until(lambda: set(jobs) <= {value for worker in workers for value in received(worker)}, what="all jobs")
+            self.has(ready=0, running=0, waiting=turn, dead=turn, delayed=1, problems=[])
+            self.stop(scheduler)
+            for worker in workers:
+                worker.end()
+                ran.extend(value for value, _, _ in deliveries(worker))
+
+        work_a_while(1)
+        self.sh("klamm backup --to backup --once")
+        self.start(QUICK, name="restored")
+        self.sh("klamm restore --from backup --execute")
+        work_a_while(2)
+
+        old, new = self.broker, self.start(QUICK, name="migrated")
+        self.sh(f"klamm migrate --from {old} --to {new} --execute --once")
+        self.sh(f"klamm migrate finish --from {old} --to {new} --ignore-members")
+        self.sh("klamm queue grow mails --partitions 5")
+        self.assertEqual(list(self.partition_counts().values()).count(5), 5)
+        work_a_while(3)
+        self.assertEqual((len(ran), len(set(ran))), (3 * 302, 3 * 302))
