@@ -75,6 +75,10 @@ pub(crate) const SETTLE_PATIENCE: Duration = Duration::from_millis(250);
 pub(crate) const WITHHELD_BYTES_MAX: usize = 4 << 20;
 /// The first commit of a cache above async calls comes when its changes fill their limit so many times.
 pub(crate) const CALL_ROUNDS_PER_STEP: usize = 16;
+/// A step of a burst of async calls lasts so many commit intervals.
+pub(crate) const COMMIT_INTERVALS_PER_STEP: u32 = 10;
+/// It lasts no longer than this, unless one commit interval does.
+pub(crate) const STEP_TIME_MAX: Duration = Duration::from_secs(1);
 /// How often a task passes its watermarks on, and looks for windows that have closed.
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(100);
 

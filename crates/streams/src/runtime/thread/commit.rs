@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::StreamThread;
 use crate::error::TableError;
 use crate::limits::{
-    CALL_POLL_INTERVAL, DELETION_CHECK_INTERVAL, FAREWELL_PATIENCE, HOUSEKEEPING_INTERVAL,
-    QUERY_COMMIT_INTERVAL, RETRY_PAUSE, RETRY_PAUSE_MAX, SETTLE_PATIENCE, UNSAVED_MS_MAX,
-    UNSAVED_OFFSETS_MAX, WITHHELD_BYTES_MAX,
+    CALL_POLL_INTERVAL, COMMIT_INTERVALS_PER_STEP, DELETION_CHECK_INTERVAL, FAREWELL_PATIENCE,
+    HOUSEKEEPING_INTERVAL, QUERY_COMMIT_INTERVAL, RETRY_PAUSE, RETRY_PAUSE_MAX, SETTLE_PATIENCE,
+    STEP_TIME_MAX, UNSAVED_MS_MAX, UNSAVED_OFFSETS_MAX, WITHHELD_BYTES_MAX,
 };
 use crate::runtime::active::{Active, Phase};
 use crate::runtime::application::Application;
@@ -78,7 +78,7 @@ impl StreamThread {
         let is_full = self.unsaved_bytes() > share;
         let is_awaited = !self.after_commit.get_mut().is_empty()
             && self.last.commit.elapsed() >= QUERY_COMMIT_INTERVAL;
-        let is_due = self.last.commit.elapsed() >= config.commit_every();
+        let is_due = self.last.commit.elapsed() >= self.commit_interval();
         if !(is_full || is_awaited || is_due || self.is_commit_asked_for()) {
             if !self.active.values().any(Active::needs_commit) {
                 return Ok(());
@@ -109,6 +109,18 @@ impl StreamThread {
             self.purge_repartition_topics();
         }
         Ok(())
+    }
+
+    /// No call runs while its task commits, so a burst of async calls gets longer steps.
+    pub(super) fn commit_interval(&self) -> Duration {
+        let usual = self.application.config.commit_every();
+        let is_in_burst =
+            |active: &Active| active.task.graph.has_paused.get() && active.task.has_calls();
+        if !self.active.values().any(is_in_burst) {
+            return usual;
+        }
+        let stretched = usual.saturating_mul(COMMIT_INTERVALS_PER_STEP);
+        stretched.min(STEP_TIME_MAX).max(usual)
     }
 
     /// Returns whether the transaction is full, or a task that is not on its way to a commit asks for one.

@@ -424,9 +424,7 @@ impl StreamThread {
         });
 
         let commit = self
-            .application
-            .config
-            .commit_every()
+            .commit_interval()
             .saturating_sub(self.last.commit.elapsed());
         let has_calls = self.active.values().any(|active| active.task.has_calls());
         let calls = has_calls.then_some(CALL_POLL_INTERVAL);
