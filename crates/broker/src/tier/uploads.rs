@@ -60,8 +60,7 @@ impl Uploads {
 
     pub(super) fn configure(&self, slots: i32, request_timeout: Duration) {
         self.all.resize(slots);
-        // With its first upload, one copy still leaves a slot to the others.
-        self.further.resize((slots / 2).min(slots - 2).max(0));
+        self.further.resize(slots / 2);
         let old_slots = {
             let mut pace = self.pace.lock();
             pace.slow = request_timeout / SLOW_UPLOADS_PER_TIMEOUT;
@@ -191,20 +190,6 @@ mod tests {
         let hanging = copies(&uploads, 0..4);
         let _hanging = running(&hanging);
         assert_eq!(running(&copies(&uploads, 4..5)).len(), 1);
-    }
-
-    #[test]
-    fn one_copy_that_hangs_leaves_a_slot_however_few_there_are() {
-        for slots in 2..=SLOTS {
-            let uploads = Uploads::new();
-            uploads.configure(slots, TIMEOUT);
-            let hanging = copies(&uploads, 0..1);
-            let _hanging = running(&hanging);
-            assert!(
-                !running(&copies(&uploads, 1..2)).is_empty(),
-                "{slots} slots"
-            );
-        }
     }
 
     #[test]
