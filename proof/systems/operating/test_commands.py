@@ -172,7 +172,7 @@ class Doctor(Case):
 
         self.nodes[2].kill()
         until(lambda: "broker-fenced" in self.findings(), what="a fenced broker")
-        self.assertIn("Broker 3 is down", self.findings()["partitions-out-of-sync"]["why"])
+        self.assertIn("Broker 3 does not serve", self.findings()["partitions-out-of-sync"]["why"])
 
     def test_a_hanging_transaction(self):
         unverified = {"transaction.partition.verification.enable": "false"}
