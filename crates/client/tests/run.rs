@@ -81,13 +81,15 @@ async fn filled(partitions: i32, keys: &[String]) -> Broker {
     broker
 }
 
+type PartitionKey = (i32, Vec<u8>);
+
 /// Notes what the handlers of all members do.
 #[derive(Default)]
 struct Ledger {
     running: AtomicUsize,
     running_max: AtomicUsize,
     /// The offsets of each partition's keys, at the start and again at the end of their calls.
-    calls: Mutex<BTreeMap<(i32, Vec<u8>), Vec<i64>>>,
+    calls: Mutex<BTreeMap<PartitionKey, Vec<i64>>>,
     handled: AtomicUsize,
 }
 

@@ -136,7 +136,7 @@ mod tests {
             .collect();
 
         let records = Vec::from_iter(topics.iter().map(|topic| {
-            let mut record = SinkRecord::new(*topic, 0, 0, SchemaAndValue::null());
+            let mut record = SinkRecord::new(topic, 0, 0, SchemaAndValue::null());
             record.topic = routed.unwrap_or(topic).into();
             record
         }));

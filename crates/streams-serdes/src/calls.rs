@@ -19,6 +19,9 @@ use tokio::runtime::{Builder, Handle};
 /// A call that takes longer counts as an outage: the instance warns, is not ready, and may close.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
+/// Confluent's error code for an id that names no schema.
+const SCHEMA_NOT_FOUND: u32 = 40403;
+
 struct Unpark(Thread);
 
 impl Wake for Unpark {
@@ -101,6 +104,20 @@ pub(crate) fn outage(error: &Error, attempt: &str) -> Outage {
         } => Outage::passing(reason),
         _ => Outage::lasting(reason),
     }
+}
+
+/// Returns whether the record is at fault. Treating any other refusal as such, such as that of a
+/// login, would make every record look bad.
+pub(crate) fn is_records_fault(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::NoSchemaId
+            | Error::Value(..)
+            | Error::Refused {
+                code: SCHEMA_NOT_FOUND,
+                ..
+            }
+    )
 }
 
 fn runtime() -> Result<&'static Handle, Outage> {

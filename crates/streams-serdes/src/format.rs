@@ -8,10 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::access::Access;
-use crate::calls;
-
-/// Confluent's error code for an id that names no schema.
-const SCHEMA_NOT_FOUND: u32 = 40403;
+use crate::calls::{self, is_records_fault};
 
 pub(crate) trait Format<T>: Send + Sync + 'static {
     /// Prepares the serializer of a schema for the type.
@@ -114,20 +111,6 @@ fn read_with<T>(
     });
     access.idle_readers.lock().push(reader);
     read?.map_err(|error| unreadable::<T>(&error))
-}
-
-/// Returns whether the record is at fault. Treating any other refusal as such, such as that of a
-/// login, would make every record look bad.
-pub(crate) fn is_records_fault(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::NoSchemaId
-            | Error::Value(..)
-            | Error::Refused {
-                code: SCHEMA_NOT_FOUND,
-                ..
-            }
-    )
 }
 
 /// Returns whether a schema is not valid, or has a reference that this login cannot fetch.

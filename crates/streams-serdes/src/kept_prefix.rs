@@ -11,8 +11,7 @@ use klamm_serdes::{Client, Schema, Serializer};
 use klamm_streams::SerdeError;
 use parking_lot::Mutex;
 
-use crate::calls;
-use crate::format::is_records_fault;
+use crate::calls::{self, is_records_fault};
 
 /// By the guid of the serde's own schema with its message indexes. Two texts that differ in their white
 /// space have one guid in the registry.

@@ -194,9 +194,8 @@ impl Catalog {
             Statement::Alter { name, .. }
                 if !ended.is_empty() || self.is_retired(statement, name) => {}
             Statement::Alter { name, changes } => {
-                if !self.alter_copy(name, text, changes.as_deref()) {
-                    ended.push(name);
-                }
+                let is_followed = self.alter_copy(name, text, changes.as_deref());
+                ended.extend((!is_followed).then_some(name));
             }
             Statement::Drop(names) => ended.extend(names),
             Statement::Truncate(name) => ended.push(name),
