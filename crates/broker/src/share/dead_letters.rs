@@ -113,10 +113,8 @@ impl SharedPartition {
     /// Tries until no letter is left. After a failure it gives up if the partition has ended or its group has left;
     /// the next load writes the rest.
     async fn write_all(self: &Arc<Self>, shares: &Arc<SharedPartitions>, mut due: Vec<DeadLetter>) {
-        let is_left = || {
-            let has_ended = matches!(*self.phase.lock(), Phase::Ended(_));
-            has_ended || !shares.sessions().has_group(&self.key().group_id)
-        };
+        let has_ended = || matches!(*self.phase.lock(), Phase::Ended(_));
+        let is_left = || has_ended() || !shares.sessions().has_group(&self.key().group_id);
 
         loop {
             for range in std::mem::take(&mut due) {
@@ -125,12 +123,14 @@ impl SharedPartition {
                     return;
                 }
             }
-            if due.is_empty() {
+            if due.is_empty() || is_left() {
                 return;
             }
 
+            // A member that comes and goes during the pause finds the partition loaded, so no load follows it.
+            // The next attempt is therefore made even if the group has left by then.
             tokio::time::sleep(Duration::from_millis(DEAD_LETTER_RETRY_MS)).await;
-            if is_left() {
+            if has_ended() {
                 return;
             }
         }
