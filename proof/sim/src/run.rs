@@ -11,7 +11,7 @@ use klamm_metadata::MetadataImage;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::Instant;
 
-use crate::check::{Checks, LOOK_EVERY, differences, lost_by_compaction};
+use crate::check::{Checks, LOOK_EVERY, differences, lost_by_compaction, was_repaired};
 use crate::cluster::Cluster;
 use crate::damage;
 use crate::focus::Focus;
@@ -568,9 +568,14 @@ impl Run {
                 lost_by_compaction(&self.held(&folder))?
                     .iter()
                     .for_each(|lost| self.trace.violation(lost));
-                // A repair closes a segment, which one replica then compacts.
+                // A repair closes a segment, which one replica then compacts. Without damage to the disks, only a
+                // power loss that tears the middle of a log leads to one.
                 if !self.workload.is_compacting() && self.focus != Focus::Damage {
-                    self.compare(&folder, false)?;
+                    let mut replicas = self.held(&folder);
+                    replicas.retain(|(_, disk, dir)| !was_repaired(disk, dir));
+                    differences(&replicas, false)?
+                        .iter()
+                        .for_each(|difference| self.trace.violation(difference));
                 }
             }
         }

@@ -60,7 +60,7 @@ use partition::Partition;
 pub(crate) use partition::{Promise, Reading, Stamp};
 use pipeline::Pipeline;
 pub(crate) use pipeline::{EMPTY_TALLY, Visible, key_of, tally};
-pub(crate) use replicas::{differences, read_file};
+pub(crate) use replicas::{differences, read_file, was_repaired};
 use shares::Shares;
 pub(crate) use transactions::Holder;
 use transactions::Transactions;

@@ -48,6 +48,20 @@ pub(crate) fn differences(
     Ok(found)
 }
 
+/// Returns whether a damaged segment of the replica was set aside, in a folder beside the replica's own.
+pub(crate) fn was_repaired(disk: &SimulatedDisk, dir: &Path) -> bool {
+    let names_in = |folder: &Path| {
+        let entries = disk.list(folder).unwrap_or_default();
+        entries.into_iter().map(|entry| entry.name)
+    };
+    let prefix = format!("{}.", dir.file_name().unwrap_or_default().display());
+
+    names_in(dir.parent().unwrap_or(dir))
+        .filter(|name| name.starts_with(&prefix))
+        .flat_map(|name| names_in(&dir.with_file_name(name)))
+        .any(|name| name.ends_with(".log.kept"))
+}
+
 fn difference(one: &Batches, other: &Batches, are_in_sync: bool) -> Option<String> {
     let start = start(one).max(start(other));
     if are_in_sync && end(one) != end(other) {

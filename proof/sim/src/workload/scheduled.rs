@@ -130,17 +130,12 @@ async fn schedule(workload: &Workload, producer: &Producer, number: u64) {
             fate: Fate::Open,
         },
     );
-    let length = if REFUSED_JOBS.contains(&number) {
-        MESSAGE_BYTES_MAX
-    } else {
-        0
-    };
-    let value = format!("{number:<length$}");
+    let value = value_of(workload, number);
     let is_written = write(
         producer,
         number,
         &schedule.with_id(id(number)),
-        Some(value.as_bytes()),
+        Some(&value),
     )
     .await;
     workload.trace.note(format_args!(
@@ -157,6 +152,17 @@ async fn schedule(workload: &Workload, producer: &Producer, number: u64) {
             },
         );
     }
+}
+
+/// Returns the job's number as text. A job that is to be refused is filled up with noise: the scheduler keeps the
+/// producer's compression, so a regular filling would fit into the target.
+fn value_of(workload: &Workload, number: u64) -> Vec<u8> {
+    let mut value = format!("{number} ").into_bytes();
+    if REFUSED_JOBS.contains(&number) {
+        let noise = workload.dice_of_run("refused job");
+        value.resize_with(MESSAGE_BYTES_MAX, || noise.below(256) as u8);
+    }
+    value
 }
 
 async fn cancel(workload: &Workload, producer: &Producer, number: u64) {
@@ -311,7 +317,7 @@ fn reader(workload: &Workload, topic: &str, partitions: i32, isolation: &str) ->
 /// Returns a number that no job has for a value that is none.
 fn number_of(value: Option<&[u8]>) -> u64 {
     String::from_utf8_lossy(value.unwrap_or_default())
-        .trim()
-        .parse()
+        .split_once(' ')
+        .and_then(|(number, _filling)| number.parse().ok())
         .unwrap_or(u64::MAX)
 }
