@@ -299,8 +299,23 @@ impl Run {
         self.workload.catch_up().await?;
         if self.focus == Focus::Damage {
             self.wait_for_repairs().await?;
+        } else if self.workload.shape != Shape::One {
+            self.let_repairs_finish().await?;
         }
         self.audit().await
+    }
+
+    /// Gives time to a copy that a power loss has torn: a request for its repair may first have to time out on a dead
+    /// connection. The audit finds a hole that stays.
+    async fn let_repairs_finish(&mut self) -> Result<(), String> {
+        let deadline = Instant::now() + REPAIR_PATIENCE;
+        let mut is_over = false;
+
+        while !is_over && self.cluster.open_flaw().is_some() && Instant::now() < deadline {
+            let next_look = Instant::now() + Duration::from_secs(1);
+            is_over = self.cluster.until(next_look).await?;
+        }
+        Ok(())
     }
 
     /// Waits until a whole scrub has followed the last damage, and no copy is suspect.
