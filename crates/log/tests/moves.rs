@@ -375,6 +375,43 @@ fn a_copy_that_meets_a_cut_is_done_again() {
     assert!(dirs.copy_step(&moving(&dirs), 1 << 20, 0).is_err());
 }
 
+/// The failed read is repeated under the log's lock, which a start behind the tier needs as well.
+#[test]
+fn a_copy_whose_segment_is_evicted_goes_on_behind_the_tier() {
+    let disk = SimulatedDisk::seeded(1);
+    let interposed = InterposedDisk::new(&disk);
+    let dirs = formatted_on(Arc::new(interposed.clone()), &["/a", "/b"]);
+    load(&dirs, 1);
+    let replica = create(&dirs, 0);
+    replica.log.set_config(Arc::new(LogConfig {
+        segment_bytes: 100,
+        is_tiered: true,
+        ..LogConfig::default()
+    }));
+    for value in ["evicted", "evicted too", "local"] {
+        append(&replica, value);
+    }
+    replica.log.flush(3).unwrap();
+    dirs.start_move(&partition(0), dirs.directories()[1].id().unwrap(), 0)
+        .unwrap();
+
+    let log = Arc::clone(&replica.log);
+    interposed.during(Moment::FileRead, "/a/topic-0/", move || {
+        let seen = log.local_segments(0).unwrap();
+        assert_eq!(log.evict(&seen, 2, 0).unwrap().count, 2);
+        let cut_short = io::ErrorKind::UnexpectedEof;
+        disk.inject(Fault::once(Operation::Read, "/a/topic-0/", cut_short));
+    });
+    let interrupted = dirs.copy_step(&moving(&dirs), 1 << 20, 0).unwrap();
+    assert!(interposed.is_done());
+    assert_eq!(interrupted.bytes, 0);
+
+    let moved = dirs.finish_move(&moving(&dirs), 0).unwrap().log;
+    assert_eq!(moved.log_start_offset(), 0);
+    assert_eq!(moved.local_log_start_offset(), 2);
+    assert_eq!(values(&moved, 2), [(2, "local".to_owned())]);
+}
+
 /// It is of no use any more, but nobody has looked at it: a move does not overwrite it, nor take the
 /// directory for broken.
 #[test]

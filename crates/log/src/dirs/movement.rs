@@ -306,7 +306,14 @@ fn copy(current: &Log, future: &Log, bytes_max: usize, now_ms: i64) -> Result<us
     match copy_once(current, future, bytes_max, now_ms) {
         Err(error) if may_be_of_a_cut(&error) => {
             let bytes_max = bytes_max.min(COPY_BYTES);
-            current.while_unchanged(|| copy_once(current, future, bytes_max, now_ms))
+            current.while_unchanged(|| {
+                // Starting behind evicted segments needs the lock that is held here. The next
+                // step does it.
+                if is_behind_eviction(current, future) {
+                    return Ok(0);
+                }
+                copy_once(current, future, bytes_max, now_ms)
+            })
         }
         other => other,
     }
@@ -386,7 +393,7 @@ fn append(future: &Log, bytes: &[u8], now_ms: i64) -> Result<Appended, AppendErr
 /// last copy, the current log may have been truncated and have got another leader's records. Its
 /// start may also have passed the copy's end.
 fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), MoveError> {
-    if current.is_remote(future.log_end_offset().max(current.log_start_offset())) {
+    if is_behind_eviction(current, future) {
         future.start_from_tier(&current.local_start()?, now_ms)?;
     }
     let start = current.log_start_offset();
@@ -406,6 +413,11 @@ fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), M
         future.truncate_to(offset, now_ms)?;
     }
     Ok(())
+}
+
+/// Returns whether the next records to copy are only in the remote tier.
+fn is_behind_eviction(current: &Log, future: &Log) -> bool {
+    current.is_remote(future.log_end_offset().max(current.log_start_offset()))
 }
 
 /// Returns the lower of the two logs' ends of the latest epoch that both may have. `None` if no
