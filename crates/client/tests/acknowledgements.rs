@@ -1,4 +1,4 @@
-//! What the acknowledgements of `into_partitions` become: commits, their metadata, lag and memory.
+//! The acknowledgements of `into_partitions`: their commits and metadata, the lag and the memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -139,7 +139,7 @@ async fn the_order_and_the_concurrency_decide_what_runs_at_once() {
     let keys = Vec::from_iter((0..60).map(|index| (index % 2).to_string()));
     let broker = filled(2, &keys).await;
     // The two partitions need not be fetched at the same time.
-    for (order, running) in [("partition", 1..=2), ("key", 2..=4), ("none", 7..=7)] {
+    for (order, running) in [("partition", 1..=2), ("key", 2..=2), ("none", 7..=7)] {
         let member = consumer(&broker, &[("group.id", order)]);
         member.subscribe(["t"]).unwrap();
         let ledger = Arc::<Ledger>::default();
@@ -154,6 +154,44 @@ async fn the_order_and_the_concurrency_decide_what_runs_at_once() {
         let reached = ledger.running_max.load(Ordering::Relaxed);
         assert!(running.contains(&reached), "{order}: {reached}");
         assert_eq!(ledger.is_in_order(), order != "none", "{order}");
+    }
+}
+
+/// One member has the key in two partitions, and the other in a second topic.
+#[tokio::test]
+async fn a_key_never_runs_twice_at_once_in_a_process() {
+    const RECORDS: usize = 200;
+    let broker = filled(2, &keys(RECORDS, 1)).await;
+    fill(&producer(&broker, &[]), "u", 1, &keys(RECORDS, 1)).await;
+    let ledger = Arc::<Ledger>::default();
+    let services = ["t", "u"].map(|topic| {
+        let member = consumer(&broker, &[("group.protocol", "consumer")]);
+        member.subscribe([topic]).unwrap();
+        Service::start(ledger.run(member).ordered_by_key())
+    });
+
+    ledger.wait_for(3 * RECORDS).await;
+    for service in services {
+        service.stop().await.unwrap();
+    }
+    assert_eq!(ledger.running_max.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test]
+async fn a_key_does_not_wait_for_another_group() {
+    let broker = filled(1, &keys(1, 1)).await;
+    let mut running = Vec::new();
+    for group in ["billing", "shipping"] {
+        let member = consumer(&broker, &[("group.id", group)]);
+        member.subscribe(["t"]).unwrap();
+        let (run, mut calls) = scripted(member);
+        let service = Service::start(run.ordered_by_key());
+        running.push((service, calls.expect(0).await));
+    }
+
+    for (service, call) in running {
+        call.end(Ok(()));
+        service.stop().await.unwrap();
     }
 }
 

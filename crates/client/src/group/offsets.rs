@@ -175,7 +175,7 @@ pub(crate) struct Fetched {
     pub(crate) topic_ids: TopicIds,
 }
 
-/// What a fetch does about an offset that an open transaction may still change.
+/// The ways in which a fetch treats an offset that an open transaction may still change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pending {
     /// The coordinator answers UNSTABLE_OFFSET_COMMIT (KIP-447), which is retriable.

@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::PartitionOptions;
+use super::budget::Allowance;
 use super::drain::Drain;
 use super::feed::Feed;
 use super::lane::Lane;
@@ -30,6 +31,8 @@ pub(super) struct Dispatcher {
     consumer: Consumer,
     options: PartitionOptions,
     memory: Memory,
+    /// `None` if the limit of memory is this consumer's alone.
+    allowance: Option<Allowance>,
     /// The bounds that all windows have.
     bounds: Bounds,
     feeds: BTreeMap<TopicPartition, Feed>,
@@ -50,16 +53,23 @@ impl Dispatcher {
     pub(super) fn new(
         consumer: Consumer,
         options: PartitionOptions,
+        allowance: Option<Allowance>,
         streams: mpsc::UnboundedSender<PartitionStream>,
         news: Arc<News>,
     ) -> Self {
-        let memory = Memory::new(options.memory_bytes_or_default(), options.buffer_bytes);
+        let memory_bytes = match &allowance {
+            Some(allowance) => allowance.bytes(),
+            None => options.memory_bytes_or_default(),
+        };
+        let memory = Memory::new(memory_bytes, options.buffer_bytes);
         consumer.begin_dispatch(options.metadata_bytes, memory.fetch_sizes());
+
         Self {
             bounds: bounds(&consumer, &options, &memory),
             consumer,
             options,
             memory,
+            allowance,
             feeds: BTreeMap::new(),
             lanes: BTreeMap::new(),
             revocation: None,
@@ -176,8 +186,11 @@ impl Dispatcher {
         }
     }
 
-    /// Adapts the windows and the fetches to the number of partitions and the broker's limit.
+    /// Adapts the windows and the fetches to the allowance, the number of partitions and the broker's limit.
     fn divide_memory(&mut self) {
+        if let Some(allowance) = &self.allowance {
+            self.memory.set_limit(allowance.bytes());
+        }
         self.memory.divide_among(self.consumer.assignment().len());
         self.consumer.size_fetches(self.memory.fetch_sizes());
         let bounds = bounds(&self.consumer, &self.options, &self.memory);
@@ -185,7 +198,7 @@ impl Dispatcher {
             return;
         }
 
-        // Windows that were filled for fewer partitions make room for the new ones.
+        // Windows that were filled to a larger share make room for the new partitions or runs.
         let overflows = self.memory.overflows(self.feeds.values().map(held_bytes));
         for feed in self.feeds.values_mut() {
             feed.turn.change(|window| window.set_bounds(bounds));

@@ -39,6 +39,10 @@ impl Memory {
         }
     }
 
+    pub(super) fn set_limit(&mut self, bytes: usize) {
+        self.quarter_bytes = (bytes / 4).max(1);
+    }
+
     pub(super) fn divide_among(&mut self, partitions: usize) {
         self.partitions = partitions.max(1);
     }

@@ -3,6 +3,7 @@
 //! `window` decides what is handed out, `gaps` knows what is done, and `metadata` writes that into a
 //! commit. `dispatcher` is the task between the windows and the consumer, with a `feed` for each.
 
+mod budget;
 mod dispatcher;
 mod drain;
 mod feed;
@@ -21,6 +22,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
+use self::budget::Allowance;
+pub(crate) use self::budget::PROCESS_BUDGET;
 use self::dispatcher::Dispatcher;
 use self::news::News;
 pub use self::stream::{Ack, PartitionStream};
@@ -28,7 +31,7 @@ pub(crate) use self::window::Order;
 use crate::{CloseError, Consumer, Error, ErrorKind};
 
 /// The usual limit of memory for all partitions together.
-pub(crate) const MEMORY_BYTES: usize = 64 << 20;
+const MEMORY_BYTES: usize = 64 << 20;
 
 /// The limits and the order of [`Partitions`].
 #[derive(Debug, Clone, Copy)]
@@ -160,10 +163,19 @@ impl Consumer {
     ///
     /// Acknowledgements are committed every `auto.commit.interval.ms`, whatever `enable.auto.commit` says.
     pub fn into_partitions(self, options: PartitionOptions) -> Partitions {
+        self.into_partitions_with(options, None)
+    }
+
+    /// An allowance takes the place of [`PartitionOptions::memory_bytes`].
+    pub(crate) fn into_partitions_with(
+        self,
+        options: PartitionOptions,
+        allowance: Option<Allowance>,
+    ) -> Partitions {
         let (opened, streams) = mpsc::unbounded_channel();
         let (stop, stopped) = oneshot::channel();
         let news = Arc::new(News::default());
-        let dispatcher = Dispatcher::new(self, options, opened, Arc::clone(&news));
+        let dispatcher = Dispatcher::new(self, options, allowance, opened, Arc::clone(&news));
         Partitions {
             streams,
             news,

@@ -1,8 +1,10 @@
 //! A consumer as one function: [`Consumer::run`] owns the tasks that call it.
 //!
 //! It is a user of [`Partitions`], which keeps the order, the memory and the commits. `worker` has
-//! the tasks, and `failure` what becomes of a record whose handler fails.
+//! the tasks, `exclusion` keeps a key from running twice at once, and `failure` deals with a record
+//! whose handler fails.
 
+mod exclusion;
 mod failure;
 mod worker;
 
@@ -14,11 +16,12 @@ use futures_core::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
+use self::exclusion::Exclusion;
 use self::failure::DeadLetters;
 pub use self::failure::{FailedRecord, HandlerError};
 use self::worker::{Handler, Worker};
 use crate::backoff::Backoff;
-use crate::partitions::{MEMORY_BYTES, Order};
+use crate::partitions::{Order, PROCESS_BUDGET};
 use crate::{
     ConsumeError, Consumer, ConsumerRecord, Error, ErrorKind, PartitionOptions, Partitions,
     Producer,
@@ -38,6 +41,8 @@ pub struct Run {
     consumer: Consumer,
     handler: Handler,
     options: PartitionOptions,
+    order: Order,
+    memory_bytes: Option<usize>,
     concurrency: usize,
     retries: u32,
     backoff: Backoff,
@@ -71,10 +76,9 @@ impl Consumer {
         Run {
             consumer: self,
             handler: Box::new(move |record| Box::pin(handler(record))),
-            options: PartitionOptions::default()
-                .ordered(Order::Partition)
-                .memory_bytes(MEMORY_BYTES)
-                .buffer_bytes(usize::MAX),
+            options: PartitionOptions::default().buffer_bytes(usize::MAX),
+            order: Order::Partition,
+            memory_bytes: None,
             concurrency: CONCURRENCY,
             retries: RETRIES,
             backoff: Backoff::new(BACKOFF_FIRST_MS, BACKOFF_MAX_MS),
@@ -87,14 +91,17 @@ impl Consumer {
 impl Run {
     /// Handles the records of different keys at the same time, and those of one key in a partition
     /// one after the other. Records without a key never wait.
+    ///
+    /// A key never runs twice at once in this process: neither in two partitions or topics, nor in
+    /// two runs with the same `group.id` and `bootstrap.servers`.
     pub fn ordered_by_key(mut self) -> Self {
-        self.options = self.options.ordered(Order::Key);
+        self.order = Order::Key;
         self
     }
 
     /// Handles all records at the same time, up to the [concurrency](Run::concurrency).
     pub fn unordered(mut self) -> Self {
-        self.options = self.options.ordered(Order::Unordered);
+        self.order = Order::Unordered;
         self
     }
 
@@ -105,9 +112,12 @@ impl Run {
         self
     }
 
-    /// See [`PartitionOptions::memory_bytes`]. The default is 64 MiB.
+    /// Limits the memory for the fetched and unfinished records of all runs in this process, each of
+    /// which gets an equal part. The default is 64 MiB. If several runs set it, the lowest holds.
+    ///
+    /// [`PartitionOptions::memory_bytes`] says how a run divides its part.
     pub fn memory_bytes(mut self, bytes: usize) -> Self {
-        self.options = self.options.memory_bytes(bytes);
+        self.memory_bytes = Some(bytes);
         self
     }
 
@@ -174,14 +184,21 @@ impl Run {
         let worker = Arc::new(Worker {
             handler: self.handler,
             permits: Arc::new(Semaphore::new(self.concurrency)),
+            order: self.order,
+            exclusion: Exclusion::of(self.consumer.config()),
             retries: self.retries,
             backoff: self.backoff,
             dead_letters: self.dead_letters,
             monitor: self.consumer.monitor(),
             failed,
         });
-        let options = self.options.in_flight_max(self.concurrency);
-        let mut partitions = self.consumer.into_partitions(options);
+
+        let options = self
+            .options
+            .ordered(self.order)
+            .in_flight_max(self.concurrency);
+        let allowance = PROCESS_BUDGET.join(self.memory_bytes);
+        let mut partitions = self.consumer.into_partitions_with(options, Some(allowance));
 
         let mut tasks = JoinSet::new();
         let error = tokio::select! {
@@ -215,7 +232,8 @@ impl IntoFuture for Run {
 impl fmt::Debug for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Run")
-            .field("options", &self.options)
+            .field("order", &self.order)
+            .field("concurrency", &self.concurrency)
             .finish_non_exhaustive()
     }
 }

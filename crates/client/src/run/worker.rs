@@ -9,8 +9,10 @@ use futures_core::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
+use super::exclusion::Exclusion;
 use super::failure::{DeadLetters, FailedRecord, HandlerError};
 use crate::backoff::Backoff;
+use crate::partitions::Order;
 use crate::{Ack, ConsumerMonitor, ConsumerRecord, Error, ErrorKind, PartitionStream};
 
 type Handled = Result<(), HandlerError>;
@@ -21,6 +23,8 @@ pub(super) struct Worker {
     pub(super) handler: Handler,
     /// One for each record that may be handled at once. Partitions get them in turn.
     pub(super) permits: Arc<Semaphore>,
+    pub(super) order: Order,
+    pub(super) exclusion: Arc<Exclusion>,
     pub(super) retries: u32,
     pub(super) backoff: Backoff,
     pub(super) dead_letters: Option<DeadLetters>,
@@ -53,12 +57,27 @@ impl Worker {
         }
     }
 
+    /// The permit is taken before the lock, so the holder of a lock never waits for a permit.
     async fn handle(
         self: Arc<Self>,
         record: ConsumerRecord,
         ack: Ack,
         _permit: OwnedSemaphorePermit,
     ) {
+        let Some(claim) = self.exclusion.claim(&record, self.order) else {
+            return self.call_with_retries(record, ack).await;
+        };
+
+        let _exclusive = tokio::select! {
+            biased;
+            exclusive = claim.lock() => exclusive,
+            // The partition's next owner gets the record.
+            () = ack.stream_ended() => return,
+        };
+        self.call_with_retries(record, ack).await;
+    }
+
+    async fn call_with_retries(&self, record: ConsumerRecord, ack: Ack) {
         let mut backoff = self.backoff;
         let mut attempts: u32 = 0;
         loop {

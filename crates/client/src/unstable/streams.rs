@@ -1,4 +1,4 @@
-//! What a stream thread asks its coordinator about the other threads. These requests are retried.
+//! A stream thread's requests to its coordinator about the other threads. They are retried.
 
 use std::collections::BTreeMap;
 
