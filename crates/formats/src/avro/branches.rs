@@ -14,7 +14,7 @@ pub const BRANCH_MARK: &str = "$branch:";
 /// The rules that apply to a value.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Choice {
-    /// Those in the head of this file.
+    /// The branch is chosen by the rules in the head of this file.
     Best,
     /// The value is in Avro's own JSON encoding, so an object with a branch's name is that branch.
     Standard,

@@ -13,7 +13,7 @@ pub(super) struct Place<'a> {
     pub id: Id,
 }
 
-/// What a reader's type makes of a written one.
+/// The result of resolving a writer's type against a reader's.
 pub(super) enum Resolved {
     /// It is read as this type of the reader's schema.
     As(Id),

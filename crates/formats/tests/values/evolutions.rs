@@ -38,7 +38,7 @@ enum Shape {
     },
 }
 
-/// Where a reader's field gets its value.
+/// The origin of the value in a reader's field.
 enum Source {
     Written(usize),
     Default(Vec<u8>),
