@@ -20,7 +20,7 @@ use tokio::runtime::{Builder, Handle};
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// Confluent's error code for an id that names no schema.
-const SCHEMA_NOT_FOUND: u32 = 40403;
+pub(crate) const SCHEMA_NOT_FOUND: u32 = 40403;
 
 struct Unpark(Thread);
 

@@ -1,4 +1,4 @@
-//! The earlier schema ids that keys keep in stores and repartition topics.
+//! The earlier schema ids that keys keep in stores, repartition topics and their output topics.
 //!
 //! A key is found by its bytes, which begin with its schema's id. So all serdes of one schema must write the
 //! same prefix there, also those that are made later.
@@ -7,11 +7,11 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use klamm_serdes::unstable::EarlierKeys;
-use klamm_serdes::{Client, Schema, Serializer};
+use klamm_serdes::{Client, Error, Schema, SchemaId, Serializer};
 use klamm_streams::SerdeError;
 use parking_lot::Mutex;
 
-use crate::calls::{self, is_records_fault};
+use crate::calls::{self, SCHEMA_NOT_FOUND, is_records_fault};
 
 /// By the guid of the serde's own schema with its message indexes. Two texts that differ in their white
 /// space have one guid in the registry.
@@ -70,4 +70,29 @@ impl KeptPrefix {
         }
         Ok(())
     }
+}
+
+/// Returns whether the schema that a prefix names is a version of the subject.
+pub(crate) fn is_version_of(
+    client: &Client,
+    mut prefix: &[u8],
+    subject: &str,
+) -> Result<bool, SerdeError> {
+    let Some(id) = SchemaId::take(&mut prefix) else {
+        return Ok(false);
+    };
+
+    let look_up = async || client.look_up(subject, &client.schema(id).await?).await;
+    let is_version = calls::wait_out(async || match look_up().await {
+        Ok(_) => Ok(true),
+        Err(Error::Refused {
+            code: SCHEMA_NOT_FOUND,
+            ..
+        }) => Ok(false),
+        Err(error) => Err(calls::outage(
+            &error,
+            &format!("cannot look the stored keys' schema up in subject {subject}"),
+        )),
+    })?;
+    Ok(is_version)
 }

@@ -1,16 +1,16 @@
 //! The serde itself: which subject a value is written under, and where a record names its schema.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use klamm_serdes::{Error, KEY_HEADER, Payload, Schema, Serializer, VALUE_HEADER};
+use klamm_serdes::{Client, Error, KEY_HEADER, Payload, Schema, Serializer, VALUE_HEADER};
 use klamm_streams::{Serde, SerdeContext, SerdeError};
 use parking_lot::RwLock;
 
 use crate::access::Access;
 use crate::calls;
 use crate::format::Format;
-use crate::kept_prefix::KeptPrefix;
+use crate::kept_prefix::{KeptPrefix, is_version_of};
 
 pub(crate) struct RegistrySerde<F> {
     access: Access,
@@ -28,22 +28,45 @@ struct Writer {
     serializer: Serializer,
     own_prefix: Vec<u8>,
     kept_prefix: Arc<KeptPrefix>,
+    subject: String,
+    /// Whether the kept prefix names a version of the subject. It is asked at the first key.
+    has_kept_version: OnceLock<bool>,
 }
 
-/// Who reads the bytes.
+/// The use of the bytes, which decides the schema id before them.
 #[derive(Clone, Copy)]
-enum Readers {
+enum Purpose {
     /// They go to a store or a repartition topic.
-    Application,
-    Anybody,
+    Internal,
+    OutputKey,
+    OutputValue,
 }
 
 impl Writer {
-    fn prefix(&self, readers: Readers) -> &[u8] {
-        match readers {
-            Readers::Application => self.kept_prefix.get().unwrap_or(&self.own_prefix),
-            Readers::Anybody => &self.own_prefix,
+    fn internal_prefix(&self) -> &[u8] {
+        self.kept_prefix.get().unwrap_or(&self.own_prefix)
+    }
+
+    /// An output topic that has keys with the earlier id goes on with it, or equal keys would reach
+    /// other partitions, and compaction would keep both. A newer topic's subject lacks that id.
+    fn output_key_prefix(&self, client: &Client) -> Result<&[u8], SerdeError> {
+        let kept = self.internal_prefix();
+        if kept == self.own_prefix {
+            return Ok(kept);
         }
+
+        let has_kept_version = match self.has_kept_version.get() {
+            Some(known) => *known,
+            None => {
+                let found = is_version_of(client, kept, &self.subject)?;
+                *self.has_kept_version.get_or_init(|| found)
+            }
+        };
+        Ok(if has_kept_version {
+            kept
+        } else {
+            &self.own_prefix
+        })
     }
 }
 
@@ -62,7 +85,7 @@ impl<F> RegistrySerde<F> {
     fn write<T>(
         &self,
         subject: &str,
-        readers: Readers,
+        purpose: Purpose,
         value: &T,
         bytes: &mut Vec<u8>,
     ) -> Result<(), SerdeError>
@@ -79,7 +102,13 @@ impl<F> RegistrySerde<F> {
                     std::any::type_name::<T>()
                 ))
             })?;
-        bytes.extend_from_slice(writer.prefix(readers));
+
+        let prefix = match purpose {
+            Purpose::Internal => writer.internal_prefix(),
+            Purpose::OutputKey => writer.output_key_prefix(&self.access.client)?,
+            Purpose::OutputValue => &writer.own_prefix,
+        };
+        bytes.extend_from_slice(prefix);
         bytes.extend_from_slice(&written[writer.own_prefix.len()..]);
         Ok(())
     }
@@ -109,6 +138,8 @@ impl<F> RegistrySerde<F> {
             own_prefix: serializer.id_prefix(),
             kept_prefix: self.access.kept_prefixes.of(&serializer),
             serializer,
+            subject: subject.to_owned(),
+            has_kept_version: OnceLock::new(),
         });
 
         self.writers
@@ -128,7 +159,7 @@ impl<F> RegistrySerde<F> {
 
 impl<T, F: Format<T>> Serde<T> for RegistrySerde<F> {
     fn serialize(&self, value: &T, bytes: &mut Vec<u8>) -> Result<(), SerdeError> {
-        self.write(&self.store_subject, Readers::Application, value, bytes)
+        self.write(&self.store_subject, Purpose::Internal, value, bytes)
     }
 
     fn serialize_in(
@@ -143,14 +174,16 @@ impl<T, F: Format<T>> Serde<T> for RegistrySerde<F> {
             context.headers_mut().remove(header);
         }
         let part = if context.is_key() { "key" } else { "value" };
-        let readers = if context.is_internal() {
-            Readers::Application
+        let purpose = if context.is_internal() {
+            Purpose::Internal
+        } else if context.is_key() {
+            Purpose::OutputKey
         } else {
-            Readers::Anybody
+            Purpose::OutputValue
         };
         self.write(
             &format!("{}-{part}", context.topic()),
-            readers,
+            purpose,
             value,
             bytes,
         )
@@ -183,7 +216,7 @@ impl<T, F: Format<T>> Serde<T> for RegistrySerde<F> {
 
     fn stored_prefix(&self) -> Result<Option<Vec<u8>>, SerdeError> {
         let writer = self.writer(&self.store_subject)?;
-        Ok(Some(writer.prefix(Readers::Application).to_vec()))
+        Ok(Some(writer.internal_prefix().to_vec()))
     }
 
     fn keep_prefix(&self, earlier: &[u8]) -> Result<(), SerdeError> {

@@ -5,7 +5,9 @@ use std::collections::HashMap;
 use klamm_client::{NewTopic, ProducerRecord};
 use klamm_harness::waiting::PATIENCE;
 use klamm_serdes::{Deserializer, Payload};
-use klamm_streams::{HasSerde, Produced, SerdeError, SharedSerde, Streams, StreamsBuilder};
+use klamm_streams::{
+    HasSerde, Headers, Produced, SerdeContext, SerdeError, SharedSerde, Streams, StreamsBuilder,
+};
 use klamm_streams_serdes::Registry;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -46,7 +48,7 @@ fn spawn_counting(stage: &Stage, key_schema: &str) -> Outcome<Streams> {
     Ok(Streams::spawn(builder.build()?, stage.config())?)
 }
 
-/// Sends a purchase of each customer. Checks that each count is then `count`, under the newest schema.
+/// Sends a purchase of each customer. Checks that each count is then `count`, under the first schema's id.
 async fn purchase(stage: &Stage, count: i64) -> Outcome {
     for customer in 0..CUSTOMERS {
         let id = customer.to_string();
@@ -60,8 +62,8 @@ async fn purchase(stage: &Stage, count: i64) -> Outcome {
         let record = timeout(PATIENCE, stage.out.recv()).await??;
         let record = record.as_record();
         let key = Payload::key_of(&record).ok_or("no key")?;
-        let newest = stage.client.latest("out-key").await?.id;
-        assert_eq!(key.bytes[1..5], newest.to_be_bytes());
+        let first = stage.client.version("out-key", 1).await?.id;
+        assert_eq!(key.bytes[1..5], first.to_be_bytes());
 
         let customer: Customer = keys.deserialize(key).await?;
         counts.insert(
@@ -122,6 +124,16 @@ async fn all_serdes_of_a_registry_keep_one_prefix_for_a_schema() -> Outcome {
     serde.keep_prefix(&earlier)?;
     serde.keep_prefix(&earlier[..5])?;
     assert!(is_refused(&own, "its own Registry"));
+
+    // The subject of a topic that this version is the first to write to has only its own schema.
+    let headers = Headers::default();
+    let mut output = Vec::new();
+    serde.serialize_in(
+        &mut SerdeContext::of_key("new", &headers),
+        &ada,
+        &mut output,
+    )?;
+    assert_eq!(output, own);
 
     let reformatted = DOCUMENTED_KEY.replace(": ", ":");
     let later = registry.with_logical_types().avro::<Value>(&reformatted);
