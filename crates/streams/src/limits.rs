@@ -63,6 +63,9 @@ pub(crate) const CLOSE_PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) const FAREWELL_PATIENCE: Duration = Duration::from_secs(5);
 /// A thread waits for acknowledgements when one slow partition keeps so many records unsettled.
 pub(crate) const UNSETTLED_MAX: usize = 30_000;
+/// A row that is this much newer than the record that it is joined with is warned of. Live traffic
+/// passes a repartition topic faster.
+pub(crate) const NEWER_ROW_MS: i64 = 10_000;
 /// An operator warns of records that it drops for one reason once in this time.
 pub(crate) const DROP_WARNING_INTERVAL_MS: u64 = 60_000;
 /// The first so many keys of a store are checked for a deterministic serde.

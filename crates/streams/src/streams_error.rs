@@ -68,7 +68,7 @@ pub enum StreamsError {
     IncompatibleStore {
         /// The store.
         store: String,
-        /// What has changed, and what can be done about it.
+        /// The change, and the ways forward.
         reason: String,
     },
     /// The schema of a store's keys cannot be looked up or registered.

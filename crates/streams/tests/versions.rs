@@ -1,7 +1,9 @@
 //! A new version goes on with the state of the old one, or is refused once with its reason.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use klamm_client::{GroupOffset, TopicPartition};
 use klamm_harness::waiting::{PATIENCE, until_async};
 use klamm_streams::{
     FailureResponse, KStream, Streams, StreamsBuilder, TimeWindows, Topology, unnamed,
@@ -153,6 +155,52 @@ async fn another_window_size_is_refused_until_the_store_is_named_in_a_setting() 
 }
 
 #[tokio::test]
+async fn another_window_size_is_refused_by_the_rows_of_a_store_without_a_description() -> Outcome {
+    const CLICKS: i64 = 1200;
+    let site = Site::with(&[("clicks", 1)]).await?;
+    let version = |seconds| {
+        build(|builder| {
+            builder
+                .stream::<String, String>(site.topic("clicks"))
+                .group_by_key()
+                .windowed_by(TimeWindows::of_size(Duration::from_secs(seconds)))
+                .count("counts");
+        })
+    };
+
+    // The newer half is at the start of a minute, where it fits windows of all three sizes.
+    for click in 0..CLICKS {
+        let time = if click < CLICKS / 2 { 45_000 } else { 60_000 };
+        site.send("clicks", None, (&click.to_string(), ""), time)
+            .await?;
+    }
+    let old = site.start(version(30), &[]).await?;
+    until_async("all clicks are counted", async || {
+        let committed = site.committed("clicks", 0).await;
+        committed.is_some_and(|committed| committed.offset == CLICKS)
+    })
+    .await;
+    old.close().await?;
+
+    // Java's library and releases before 0.3 leave such a commit.
+    let clicks = TopicPartition::new(site.topic("clicks"), 0);
+    let undescribed = BTreeMap::from([(clicks, GroupOffset::new(CLICKS))]);
+    let admin = site.producer.admin();
+    admin
+        .alter_group_offsets(&site.id, &undescribed)
+        .await?
+        .remove(0)
+        .1?;
+
+    for seconds in [10, 60] {
+        let reason = refusal(&site, version(seconds)).await?;
+        let needed = format!("now needs windows of {seconds}000 ms");
+        assert!(reason.contains(&needed), "{reason}");
+    }
+    Ok(site.start(version(30), &[]).await?.close().await?)
+}
+
+#[tokio::test]
 async fn unnamed_stores_that_swap_their_inputs_are_refused() -> Outcome {
     let site = Site::with(&[("orders", 1), ("returns", 1)]).await?;
     let version = |inputs: [&str; 2]| {
@@ -208,6 +256,10 @@ async fn shifted_stores_of_one_input_roll_out_only_if_their_outputs_tell_them_ap
             "{reason}"
         );
     }
+
+    let reason = refusal(&site, version(false, ["b", "a"])).await?;
+    assert!(reason.contains("they have changed places"), "{reason}");
+
     Ok(site
         .start(version(true, ["a", "b"]), &[])
         .await?

@@ -157,6 +157,7 @@ async fn the_input_of_a_frozen_instance_is_never_idle() -> Outcome {
         metric(&running, "time-held-back-ms") > 0.0
     })
     .await;
+    // Nothing must happen now, so there is no event to wait for. This is twenty times the idle time.
     tokio::time::sleep(Duration::from_secs(2)).await;
     frozen.thaw();
 
@@ -280,6 +281,36 @@ async fn an_input_whose_records_are_all_skipped_is_idle() -> Outcome {
         results = site.results(1) => assert_eq!(results?, ["home 0 1"]),
         () = pings => {}
     }
+    Ok(streams.close().await?)
+}
+
+#[tokio::test]
+async fn a_join_with_a_newer_row_behind_a_repartition_is_counted() -> Outcome {
+    let site = Site::with(&[("prices", 1), ("trades", 1)]).await?;
+    site.send("prices", None, ("tea", "3"), 5 * MINUTE_MS)
+        .await?;
+    site.flush().await?;
+
+    let builder = StreamsBuilder::new();
+    let prices = builder.table::<String, String>(&site.topic("prices"));
+    builder
+        .stream::<String, String>(site.topic("trades"))
+        .select_key(|_, item| item.clone())
+        .join_table(&prices, |_, price| price.clone())
+        .to(site.topic("out"));
+    let streams = site.start(builder.build()?, &[]).await?;
+    until_async("the price is read", async || {
+        site.committed("prices", 0).await
+    })
+    .await;
+
+    for minute in [0, 5, 6] {
+        site.send("trades", None, ("", "tea"), minute * MINUTE_MS)
+            .await?;
+    }
+    site.results(3).await?;
+    let counted = async || metric(&streams, "newer-row-joins-total") as u64;
+    becomes(1, counted).await;
     Ok(streams.close().await?)
 }
 

@@ -8,11 +8,11 @@ use super::grouped::{KGroupedStream, aggregate_supplier};
 use super::place::GraphPlace;
 use super::settings::Materialized;
 use super::table::{KTable, table_store};
-use super::windowed::{plain_fold, session_supplier, time_store, window_supplier};
+use super::windowed::{plain_fold, session_supplier, time_store, window_store, window_supplier};
 use crate::error::ProcessResult;
 use crate::operators::{Fold, Merger, SessionView, StoredView, TableView, WindowView};
 use crate::serde::{HasSerde, SessionWindowed, SharedSerde, TimeWindowed};
-use crate::task::state::{StoreBuilder, StoreKind, WindowSettings};
+use crate::task::state::{StoreBuilder, StoreKind};
 use crate::task::{Supplier, stateless};
 use crate::windows::{EmitStrategy, SessionWindows, Windowed, Windows};
 
@@ -305,16 +305,9 @@ impl<K: Clone + 'static, A: HasSerde + Clone> WindowedCogroupedKStream<K, A> {
             .store_name(materialized.name.as_deref(), AGGREGATE);
 
         let size_ms = self.windows.size_ms();
-        let kind = |retention_ms| {
-            StoreKind::Window(WindowSettings {
-                size_ms,
-                retention_ms,
-                duplicates: false,
-            })
-        };
-        let needed = (self.windows.retention_ms(), EmitStrategy::OnWindowUpdate);
+        let emit = EmitStrategy::OnWindowUpdate;
         let serdes = (key.clone(), value.clone());
-        let (store, error) = time_store(name.clone(), &materialized, serdes, needed, kind);
+        let (store, error) = window_store(name.clone(), &materialized, serdes, self.windows, emit);
         if let Some(error) = error {
             place.fail(error);
         }

@@ -22,7 +22,7 @@ pub(crate) struct GraphPlace {
     pub sources: BTreeSet<String>,
     /// The name that was chosen for the next operator.
     pub next_name: Option<String>,
-    /// What becomes of the records that are too late for the next operator, which must take this.
+    /// The branch for the records that are too late for the next operator, which must take this.
     pub late: Option<LateBranch>,
 }
 

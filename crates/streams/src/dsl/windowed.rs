@@ -105,6 +105,30 @@ pub(crate) fn time_store<K: 'static, A: 'static>(
     (Arc::new(store), error)
 }
 
+/// Describes the store of an aggregation over these windows, as [`time_store`] does.
+pub(crate) fn window_store<K: 'static, A: 'static>(
+    name: String,
+    materialized: &Materialized<A>,
+    serdes: (SharedSerde<K>, SharedSerde<A>),
+    windows: Windows,
+    emit: EmitStrategy,
+) -> (Arc<StoreBuilder>, Option<TopologyError>) {
+    let kind = |retention_ms| {
+        StoreKind::Window(WindowSettings {
+            size_ms: windows.size_ms(),
+            retention_ms,
+            duplicates: false,
+        })
+    };
+    let needed = (windows.retention_ms(), emit);
+    let (mut store, error) = time_store(name, materialized, serdes, needed, kind);
+
+    if let Windows::Time(windows) = windows {
+        Arc::make_mut(&mut store).time_windows = Some(windows);
+    }
+    (store, error)
+}
+
 /// Makes the nodes of a windowed aggregation.
 pub(crate) fn window_supplier<K, V, A, F>(
     store: &str,
@@ -290,16 +314,8 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
             .store_name(materialized.name.as_deref(), prefix);
 
         let size_ms = self.windows.size_ms();
-        let kind = |retention_ms| {
-            StoreKind::Window(WindowSettings {
-                size_ms,
-                retention_ms,
-                duplicates: false,
-            })
-        };
-        let needed = (self.windows.retention_ms(), self.emit);
         let serdes = (key.clone(), value.clone());
-        let (store, error) = time_store(store, &materialized, serdes, needed, kind);
+        let (store, error) = window_store(store, &materialized, serdes, self.windows, self.emit);
         if let Some(error) = error {
             place.fail(error);
         }

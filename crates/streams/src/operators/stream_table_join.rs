@@ -116,6 +116,10 @@ where
                 Some(mapped) => self.table.get(context, mapped)?,
                 None => None,
             };
+            if let Some((_, row_timestamp)) = &found {
+                context.note_joined_row(*row_timestamp);
+            }
+
             let found = found.map(|(found, _)| found);
             if found.is_none() && !self.lookup.is_left {
                 return Ok(());

@@ -240,6 +240,11 @@ impl StreamThread {
             "other-key-schema-records-total",
             graph.key_schemas.borrow().others as f64,
         );
+        task.counter(
+            OWN,
+            "newer-row-joins-total",
+            graph.newer_row_joins.get() as f64,
+        );
         task.gauge(OWN, "stream-time-ms", graph.stream_time.get() as f64);
 
         for node in graph.nodes.iter().filter(|node| node.processed.get() > 0) {

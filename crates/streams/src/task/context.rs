@@ -9,6 +9,7 @@ use super::graph::TaskGraph;
 use super::notes::{NameHash, Unfinished};
 use super::punctuation::{PunctuationId, PunctuationType};
 use crate::error::{OperatorError, ProcessError, ProcessResult};
+use crate::limits::NEWER_ROW_MS;
 use crate::record::Headers;
 use crate::task::state::StoreSlot;
 
@@ -150,6 +151,26 @@ impl<'t> Context<'t> {
     /// Counts a record that a later one replaces, as Kafka does. Nothing is lost, so there is no warning.
     pub(crate) fn skip_superseded(&self) {
         self.graph.dropped.update(|count| count + 1);
+    }
+
+    /// Counts a join with a row that is far newer than the record, and warns of it. Behind a repartition
+    /// topic the table's input does not wait for the stream, so a backlog gets other rows than live traffic.
+    pub(crate) fn note_joined_row(&self, row_timestamp: i64) {
+        const REASON: &str = "a record behind a repartition topic was joined with a newer row; to get \
+                              the row of its time, make the table versioned and give the join a grace period";
+        let Self { graph, node, .. } = *self;
+        let slot = &graph.nodes[node];
+        let newer_ms = row_timestamp.saturating_sub(self.timestamp);
+        // A global table is none of the operator's stores, and is never in step with a stream.
+        if newer_ms < NEWER_ROW_MS || !slot.is_behind_repartition || slot.stores.is_empty() {
+            return;
+        }
+
+        graph.newer_row_joins.update(|count| count + 1);
+        let now_ms = graph.wall_clock.get();
+        if let Some(total) = graph.drop_warnings.borrow_mut().note(node, REASON, now_ms) {
+            tracing::warn!(task = %graph.id, node = self.node_name(), newer_ms, total, "{REASON}");
+        }
     }
 
     /// Warns of a dropped record, unless the operator has just done so for the same reason.

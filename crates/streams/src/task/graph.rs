@@ -36,6 +36,8 @@ pub(crate) struct NodeSlot {
     pub late_child: Option<usize>,
     /// `None` if no window behind a repartition topic depends on its time.
     pub clock: Option<Clock>,
+    /// Whether records reach it through a repartition topic, and so in no order of time.
+    pub is_behind_repartition: bool,
     /// Names of the stores that it may use.
     pub stores: Vec<String>,
     /// Whether its errors go to the processing error handler; those of sinks go to their parent's.
@@ -91,6 +93,8 @@ pub(crate) struct TaskGraph {
     pub stream_time: Cell<i64>,
     pub wall_clock: Cell<i64>,
     pub dropped: Cell<u64>,
+    /// The records behind a repartition topic that were joined with a row from their future.
+    pub newer_row_joins: Cell<u64>,
     pub(super) drop_warnings: RefCell<DropWarnings>,
     pub key_schemas: RefCell<KeySchemas>,
     /// A processor has asked for a commit. The thread makes it between two records.
@@ -119,7 +123,7 @@ pub(crate) struct TaskGraph {
     pub has_ticked: bool,
     /// Whether an operator has stopped in a burst since the last tick began.
     pub has_paused: Cell<bool>,
-    /// Where those with a store have stopped; committed with the offsets.
+    /// The places at which paused operators with a store have stopped; committed with the offsets.
     pub unfinished: RefCell<BTreeMap<NameHash, Unfinished>>,
     /// The operator whose punctuator is being called.
     pub punctuating: Cell<Option<usize>>,
@@ -156,6 +160,7 @@ impl TaskGraph {
             stream_time: Cell::new(-1),
             wall_clock: Cell::new(now),
             dropped: Cell::new(0),
+            newer_row_joins: Cell::new(0),
             drop_warnings: RefCell::default(),
             key_schemas: RefCell::default(),
             commit_requested: Cell::new(false),

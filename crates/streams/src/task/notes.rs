@@ -1,4 +1,4 @@
-//! What a task commits for other tasks and for its next owner, beside the times that Kafka commits.
+//! The notes that a task commits for other tasks and for its next owner, beside the times that Kafka commits.
 //!
 //! The notes are JSON behind the last entry of [`Progress`](super::progress::Progress). Java's library
 //! and earlier releases stop reading there, and leave them out of their own commits. So notes are
@@ -71,7 +71,7 @@ pub(crate) struct Mark {
     pub time: i64,
 }
 
-/// Where an operator has stopped in sending what a time has closed.
+/// The place at which an operator has paused in sending the windows that a time has closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Unfinished {
     pub time: i64,
@@ -79,7 +79,7 @@ pub(crate) struct Unfinished {
     pub sent: usize,
 }
 
-/// What a store's rows mean. A new version is compared with it before it joins the group.
+/// The meaning of a store's rows. A new version is compared with it before it joins the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct StoreDescription {
@@ -92,7 +92,7 @@ pub(crate) struct StoreDescription {
     /// The leading bytes of its keys, which name their schema.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<Vec<u8>>,
-    /// What it holds, such as `windows of 60000 ms`.
+    /// The kind of its rows, such as `windows of 60000 ms`.
     pub holds: String,
 }
 

@@ -1,4 +1,4 @@
-//! What a stream thread is doing, for those who look at it from outside while it is blocked.
+//! A stream thread's current activity, which other threads can read while it is blocked.
 
 use std::sync::OnceLock;
 

@@ -215,6 +215,7 @@ fn slot(name: &str, node: impl Node + 'static) -> NodeSlot {
     NodeSlot {
         late_child: None,
         clock: None,
+        is_behind_repartition: false,
         name: name.to_owned(),
         children: Vec::new(),
         stores: Vec::new(),

@@ -46,6 +46,7 @@ impl Topology {
         let in_task = |node: usize| members.iter().position(|member| *member == node);
 
         for (slot, &member) in graph.nodes.iter_mut().zip(members) {
+            slot.is_behind_repartition = pipelines.behind_repartition.contains(&member);
             if pipelines.of_node[member].is_none() {
                 continue;
             }
@@ -58,7 +59,7 @@ impl Topology {
             slot.clock = Some(Clock::new(
                 parents.collect(),
                 writers.collect(),
-                pipelines.behind_repartition.contains(&member),
+                slot.is_behind_repartition,
             ));
         }
     }
@@ -119,6 +120,7 @@ impl Topology {
                 children: Vec::new(),
                 late_child: None,
                 clock: None,
+                is_behind_repartition: false,
                 stores,
                 handles_errors,
                 processed: Cell::new(0),

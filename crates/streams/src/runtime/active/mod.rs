@@ -36,7 +36,7 @@ pub(super) struct Active {
     pub phase: Phase,
     /// The outputs that are kept until its commit, in their order.
     pub withheld: Vec<Outputs>,
-    /// What it waits for although it has work, and since when.
+    /// The reason why it waits although it has work, and the start of that wait.
     pub wait: Option<(Wait, Instant)>,
     part: Part,
     steps: Steps,

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{Admin, Event, IsolationLevel, OffsetSpec, StartAt, TopicPartition};
+use klamm_client::Admin;
 
+use super::changelog::Changelog;
 use super::{Earlier, refuse};
 use crate::error::SerdeError;
 use crate::runtime::StreamsError;
@@ -14,9 +15,6 @@ use crate::runtime::application::Application;
 use crate::serde::outage;
 use crate::task::state::{StoreKind, ValueFormat};
 use crate::topology::StoreEntry;
-
-/// So many offsets at a changelog's end are searched for a key, since some are transaction markers.
-const TAIL_OFFSETS: i64 = 100;
 
 /// A store whose keys have a schema.
 struct Keyed<'t> {
@@ -105,78 +103,19 @@ fn unusable(store: &StoreEntry, error: SerdeError) -> StreamsError {
     }
 }
 
-/// Returns the newest key in the fullest partition of a changelog. That describes a store which Java's
-/// library or an earlier release has written.
+/// Returns the newest key in the fullest partition of a store's changelog.
 async fn last_key(
     application: &Application,
     admin: &Admin,
     earlier: &Earlier,
     store: &StoreEntry,
 ) -> Result<Option<Vec<u8>>, StreamsError> {
-    let Application {
-        topology,
-        config,
-        environment,
-        ..
-    } = application;
-    let topic = topology.changelog_topic(store.spec.name(), config);
     // The keys of a join's waiting records begin with their time.
-    let begins_with_key =
-        store.spec.kind != StoreKind::Joins && store.spec.values != ValueFormat::List;
-    let Some(&count) = earlier.topics.get(&topic).filter(|_| begins_with_key) else {
+    if store.spec.kind == StoreKind::Joins || store.spec.values == ValueFormat::List {
+        return Ok(None);
+    }
+    let Some(mut changelog) = Changelog::open(application, admin, earlier, store).await? else {
         return Ok(None);
     };
-
-    let starts = offsets(admin, &topic, count, OffsetSpec::Earliest).await?;
-    let ends = offsets(admin, &topic, count, OffsetSpec::Latest).await?;
-    let start = |partition: &TopicPartition| starts.get(partition).copied().unwrap_or(0);
-    let fullest = ends
-        .iter()
-        .max_by_key(|(partition, end)| *end - start(partition));
-    let Some((partition, &end)) = fullest.filter(|(partition, end)| **end > start(partition))
-    else {
-        return Ok(None);
-    };
-
-    let mut consumer =
-        environment.consumer(config.consumer(&application.client_id(), "restore")?)?;
-    let from = start(partition).max(end - TAIL_OFFSETS);
-    consumer.assign([(partition.clone(), StartAt::Offset(from))])?;
-    let mut last = None;
-    loop {
-        match consumer.next().await? {
-            Event::Records(records) => {
-                for record in &records {
-                    last = record?.key.map(<[u8]>::to_vec).or(last);
-                }
-                if records.next_offset() >= end {
-                    return Ok(last);
-                }
-            }
-            Event::EndOfPartition { .. } => return Ok(last),
-            _ => {}
-        }
-    }
-}
-
-async fn offsets(
-    admin: &Admin,
-    topic: &str,
-    count: i32,
-    spec: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, i64>, StreamsError> {
-    let asked = (0..count).map(|partition| (TopicPartition::new(topic, partition), spec));
-    let listed = admin
-        .list_offsets(&asked.collect(), IsolationLevel::ReadCommitted)
-        .await?;
-
-    let mut offsets = BTreeMap::new();
-    for (partition, listed) in listed {
-        let listed = listed.map_err(|refusal| klamm_client::AdminError::Refused {
-            what: partition.to_string(),
-            refusal,
-        })?;
-        offsets.extend(listed.offset.map(|offset| (partition, offset)));
-    }
-    Ok(offsets)
+    Ok(changelog.sample(0).await?.pop().map(|row| row.key))
 }

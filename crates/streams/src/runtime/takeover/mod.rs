@@ -3,8 +3,10 @@
 //! It runs before an instance joins its group, so a version that is refused has changed nothing. It
 //! asks only for what every coordinator has: the group's topology, its offsets, and the topics.
 
+mod changelog;
 mod keys;
 mod names;
+mod windows;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +24,7 @@ use crate::topology::{RecordFlow, StoreEntry, Topology};
 /// The descriptions of stores, by the names that they are stored under.
 pub(super) type Descriptions = BTreeMap<NameHash, StoreDescription>;
 
-/// What earlier versions have left.
+/// The topics, offsets and descriptions that earlier versions have left.
 struct Earlier {
     /// The partition count of each topic of the cluster.
     topics: BTreeMap<String, i32>,
@@ -63,9 +65,13 @@ pub(super) async fn take_over(
         let before = earlier.description(topology, store);
         let conflict = match before {
             Some(before) => difference(before, &description),
-            None => earlier.missing_rows(topology, config, &flow, store),
+            None => windows::conflict(application, admin, &earlier, store)
+                .await?
+                .or_else(|| earlier.missing_rows(topology, config, &flow, store)),
         };
-        let conflict = conflict.or_else(|| names::doubt(topology, &flow, store, before));
+        let conflict = conflict
+            .or_else(|| names::doubt(topology, &flow, store, before))
+            .or_else(|| names::swap(topology, store, &description, &earlier));
         if let Some(conflict) = conflict {
             refuse(config, name, &conflict)?;
         }
@@ -126,7 +132,7 @@ impl Earlier {
         self.descriptions.get(&name).filter(|_| has_rows)
     }
 
-    /// Returns what a new store would lack of a table whose records are already processed.
+    /// Returns the reason why a new store would lack rows of a table whose records are already processed.
     ///
     /// The table's own store is filled from its topic. A store on a stream only begins later, which is
     /// what a stream means. But one that is computed from a table would subtract rows that it never had.

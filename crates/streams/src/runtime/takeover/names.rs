@@ -100,6 +100,31 @@ pub(super) fn doubt(
     })
 }
 
+/// Returns why a store that has kept its generated name has taken another's place. Two stores on
+/// one input differ only in their outputs. A store whose output is new, and was no other's, is the same.
+pub(super) fn swap(
+    topology: &Topology,
+    store: &StoreEntry,
+    now: &StoreDescription,
+    earlier: &Earlier,
+) -> Option<String> {
+    let own = earlier.description(topology, store)?;
+    if is_alike(own, now) {
+        return None;
+    }
+
+    let had_these_topics = |other: &&StoreEntry| {
+        let before = earlier.description(topology, other);
+        before.is_some_and(|before| !before.sinks.is_empty() && is_alike(before, now))
+    };
+    let other = topology.logged_stores().find(had_these_topics)?;
+    Some(format!(
+        "its output topics were those of the store {}, so they have changed places; give the stores \
+         that have moved their former names",
+        topology.stored_name(other.spec.name())
+    ))
+}
+
 fn is_alike(left: &StoreDescription, right: &StoreDescription) -> bool {
     let overlap = |left: &[NameHash], right: &[NameHash]| {
         left.is_empty() || right.is_empty() || left.iter().any(|topic| right.contains(topic))

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{StoreEngine, ValueFormat};
 use crate::config::StreamsConfig;
 use crate::serde::{CheckedKeys, HasSerde, KeySchema, SharedSerde};
-use crate::windows::millis;
+use crate::windows::{TimeWindows, millis};
 
 /// What a window store keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +52,8 @@ pub struct StoreBuilder {
     pub(crate) is_of_dsl: bool,
     /// Whether windows that close are read once more, to be sent.
     pub(crate) emits_closed: bool,
+    /// The tumbling or hopping windows of the DSL's aggregate that it belongs to.
+    pub(crate) time_windows: Option<TimeWindows>,
     pub(crate) topic_settings: BTreeMap<String, String>,
     /// A `SharedSerde<K>`.
     pub(crate) key_serde: Arc<dyn Any + Send + Sync>,
@@ -88,6 +90,7 @@ impl StoreBuilder {
             logged: true,
             is_of_dsl: false,
             emits_closed: false,
+            time_windows: None,
             topic_settings: BTreeMap::new(),
             value_serde: Arc::new(value_serde),
         }
