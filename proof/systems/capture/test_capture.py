@@ -439,6 +439,28 @@ class Servers(Case):
         standby.sql("INSERT INTO t VALUES (5)")
         self.has("t", [1, 2, 3, 4, 5])
 
+    def test_a_backlog_is_decoded_with_the_definitions_of_its_time(self) -> None:
+        db = self.server()
+        db.sql("""CREATE TABLE late (id int PRIMARY KEY, n int, m int, body text);
+            ALTER TABLE late ALTER body SET STORAGE EXTERNAL; INSERT INTO late VALUES (1, 1, 1);
+            CREATE TABLE plain (LIKE late INCLUDING ALL); INSERT INTO plain VALUES (1, 1, 1)""")
+        self.worker.put("late", capture(db, "(late|plain)"))
+        self.has("late", [1])
+        self.has("plain", [1])
+        self.worker.stop()
+
+        # The rewrite gives a table another toast relation, and its rows another layout.
+        for table, body in [("plain", "NULL"), ("late", LARGE)]:
+            db.sql(f"INSERT INTO {table} VALUES (2, 20, 200, {body}); ALTER TABLE {table} ALTER n TYPE bigint")
+            db.sql(f"INSERT INTO {table} VALUES (3, 30, 300, {body})")
+        self.worker.start()
+
+        for table, length in [("plain", 0), ("late", 16000)]:
+            self.has(table, [1, 2, 3])
+            rows = [event["after"] for event in self.broker.events(f"db.public.{table}")[1:]]
+            values = [(row["n"], row["m"], len(row["body"] or "")) for row in rows]
+            self.assertEqual(values, [(20, 200, length), (30, 300, length)])
+
     def test_the_statements_of_validate_mend_the_server(self) -> None:
         db = self.server()
         db.admin("""ALTER ROLE test NOREPLICATION; CREATE TABLE theirs (id int); INSERT INTO theirs VALUES (1);

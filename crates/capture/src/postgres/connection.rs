@@ -281,6 +281,16 @@ impl Connection {
         let _ = self.flush().await;
     }
 
+    /// Ends the session, and waits until the server's process has ended and so has closed the socket.
+    pub(super) async fn close_and_wait(mut self) {
+        frontend::terminate(&mut self.output);
+        let closing = async {
+            let _ = self.flush().await;
+            while self.read().await.is_ok() {}
+        };
+        let _ = tokio::time::timeout(CONNECT_TIMEOUT, closing).await;
+    }
+
     /// Sends the messages in one write.
     pub(super) async fn send_copy(&mut self, messages: &[Vec<u8>]) -> Result<(), Error> {
         for message in messages {

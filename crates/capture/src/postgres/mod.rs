@@ -128,7 +128,27 @@ async fn prepare(
     }
 
     connection.query("COMMIT").await?;
-    Ok((connection, start))
+    Ok((reconnect(capture, connection).await?, start))
+}
+
+/// Returns a connection for the stream whose server process has opened no table yet.
+///
+/// A server process caches the definition of each table that it opens, and `START_REPLICATION` keeps that cache. It
+/// would decode the changes from before an `ALTER TABLE` with today's columns and today's toast relation. A snapshot
+/// opens the tables, and so does the view `pg_publication_tables` of newer servers.
+async fn reconnect(capture: &Capture, mut used: Connection) -> Result<Connection, Error> {
+    let checked = catalog::system(&mut used).await?;
+    // The old session ends first, since `max_wal_senders` may leave room for only one.
+    used.close_and_wait().await;
+
+    let mut fresh = Connection::open(&capture.server, true).await?;
+    let found = catalog::system(&mut fresh).await?;
+    if found.id != checked.id || found.timeline != checked.timeline {
+        return Err(Error::new(
+            "another PostgreSQL server took over the address while the task started",
+        ));
+    }
+    Ok(fresh)
 }
 
 async fn run(

@@ -1,7 +1,5 @@
 //! The start of a task: it checks the server against the stored offsets, and prepares publication and slot.
 
-use std::collections::BTreeSet;
-
 use klamm_connect_api::data::Map;
 use klamm_connect_api::{Error, Outbox, SourceRecord, SourceTaskContext};
 
@@ -108,14 +106,7 @@ pub(super) async fn run(
     };
     let storage = rewrites::read(connection, &prepared).await?;
     let suspects = rewrites.suspects(capture, &prepared, &storage);
-    let mut empty = BTreeSet::new();
-    if !suspects.is_empty() {
-        // This connection streams next. Its server process would remember each table that it has read as
-        // it is today, and then fail to decode the changes from before a rewrite.
-        let mut other = Connection::open(&capture.server, false).await?;
-        empty = rewrites::empty_among(&mut other, suspects).await;
-        other.close().await;
-    }
+    let empty = rewrites::empty_among(connection, suspects).await;
     rewrites.check(capture, &prepared, storage, &empty);
     records.extend(rewrites.record(capture));
 
