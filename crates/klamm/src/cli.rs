@@ -15,6 +15,7 @@ use crate::commands::connect::Connect;
 use crate::commands::console::Console;
 use crate::commands::consume::Consume;
 use crate::commands::container::ContainerCommand;
+use crate::commands::database::DatabaseCommand;
 use crate::commands::definitions::{Apply, Export};
 use crate::commands::dev::Dev;
 use crate::commands::doctor::Doctor;
@@ -102,6 +103,8 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Schedule(ScheduleCommand),
     Connect(Connect),
+    #[command(subcommand)]
+    Database(DatabaseCommand),
     #[cfg(feature = "iceberg")]
     #[command(subcommand)]
     Table(crate::commands::tables::TableCommand),

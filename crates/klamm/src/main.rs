@@ -97,6 +97,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Queue(command) => block_on(command.run()),
         Command::Schedule(command) => block_on(command.run()),
         Command::Connect(command) => command.run(),
+        Command::Database(command) => block_on(command.run()),
         #[cfg(feature = "iceberg")]
         Command::Table(command) => block_on(noting_delay(command.run())),
         Command::Backup(command) => block_on(command.run()),

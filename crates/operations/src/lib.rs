@@ -17,6 +17,7 @@ pub mod backups;
 pub mod balance;
 pub mod copies;
 pub mod cost;
+pub mod databases;
 pub mod decommissioning;
 pub mod definitions;
 pub mod doctor;

@@ -17,6 +17,7 @@ pub(crate) mod connect;
 pub(crate) mod console;
 pub(crate) mod consume;
 pub(crate) mod container;
+pub(crate) mod database;
 pub(crate) mod definitions;
 pub(crate) mod dev;
 pub(crate) mod doctor;

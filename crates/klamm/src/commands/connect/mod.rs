@@ -11,7 +11,6 @@ use clap::{Args, Subcommand};
 use self::api::Named;
 use self::worker::WorkerOptions;
 pub(crate) use self::worker::default_plugins;
-#[cfg(feature = "iceberg")]
 pub(crate) use self::{api::Api, change::validate};
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;

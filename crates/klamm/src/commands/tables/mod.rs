@@ -13,6 +13,7 @@ mod worker;
 use clap::{Args, Subcommand};
 use klamm_iceberg::unstable::{Sinks, delete_connector};
 
+pub(crate) use self::queries::locate_catalog;
 use crate::commands::connect::Api;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;

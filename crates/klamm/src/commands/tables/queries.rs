@@ -27,6 +27,20 @@ pub(super) struct Catalog {
     catalog: Option<String>,
 }
 
+/// Returns the URL or the folder by which a connector reaches a catalog; without `url`, that of `klamm dev`.
+pub(crate) async fn locate_catalog(url: Option<&str>) -> Result<String, Failure> {
+    let catalog = Catalog {
+        catalog: url.map(str::to_owned),
+    };
+    let (_, place) = catalog.setting().await.map_err(|failure| match url {
+        Some(_) => failure,
+        None => Failure::new(format!(
+            "the catalog of klamm dev is not at {DEV_URL}; start it, or name one as iceberg:URL"
+        )),
+    })?;
+    Ok(place)
+}
+
 impl Catalog {
     fn url(&self) -> &str {
         self.catalog

@@ -27,7 +27,9 @@ pub(super) const HEADINGS: &[(&str, &[&str])] = &[
     ("Manage applications", &["group", "streams", "transaction"]),
     (
         "Move and protect data",
-        &["connect", "table", "mirror", "backup", "restore", "migrate"],
+        &[
+            "connect", "database", "table", "mirror", "backup", "restore", "migrate",
+        ],
     ),
     (
         "Operate a cluster",
@@ -113,6 +115,12 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("connect restart", Acts),
     ("connect offsets", ReadsUnless("--alter or --reset")),
     ("connect delete", Acts),
+    ("database copy", ActsUnlessDryRun),
+    ("database status", Reads),
+    ("database pause", Acts),
+    ("database resume", Acts),
+    ("database resync", Acts),
+    ("database delete", Acts),
     ("table create", Acts),
     ("table list", Reads),
     ("table describe", Reads),

@@ -1,0 +1,77 @@
+//! `klamm database`: a database's copy, with its connectors and its topics, as one thing.
+
+mod changes;
+mod copy;
+mod delete;
+mod resync;
+mod status;
+mod worker;
+
+use clap::{Args, Subcommand};
+
+use crate::commands::connect::Api;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+
+const EXAMPLES: &str = "\
+Examples:
+  klamm database copy shop --from postgresql://ann@db/shop --to iceberg
+  klamm database status shop";
+
+/// Keep a copy of a database in SQL, Iceberg or topics
+#[derive(Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
+pub(crate) enum DatabaseCommand {
+    Copy(Box<copy::CreateCopy>),
+    Status(status::ShowStatus),
+    /// Stop reading and writing for now; the source keeps its log meanwhile
+    #[command(after_help = "Examples:\n  klamm database pause shop")]
+    Pause(Named),
+    /// Continue after a pause or a failure
+    #[command(after_help = "Examples:\n  klamm database resume shop")]
+    Resume(Named),
+    Resync(resync::Resync),
+    Delete(delete::Delete),
+}
+
+impl DatabaseCommand {
+    pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let mut output = Output::stdout();
+        let outcome = match self {
+            Self::Copy(command) => command.run(&mut output).await,
+            Self::Status(command) => command.run(&mut output).await,
+            Self::Pause(command) => command.pause(&mut output).await,
+            Self::Resume(command) => command.resume(&mut output).await,
+            Self::Resync(command) => command.run(&mut output).await,
+            Self::Delete(command) => command.run(&mut output).await,
+        };
+        output.flush().and(outcome)
+    }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Named {
+    /// The copy
+    name: String,
+
+    #[command(flatten)]
+    api: Api,
+}
+
+impl Named {
+    async fn pause(&self, output: &mut Output) -> Result<(), Failure> {
+        let copy = worker::find(&self.api, &self.name).await?;
+        for (_, connector) in copy.connectors() {
+            worker::order(&self.api, &connector.name, "pause").await?;
+        }
+        output.line(format!("paused copy {}", self.name))
+    }
+
+    async fn resume(&self, output: &mut Output) -> Result<(), Failure> {
+        let copy = worker::find(&self.api, &self.name).await?;
+        for (_, connector) in copy.connectors() {
+            worker::resume(&self.api, connector).await?;
+        }
+        output.line(format!("resumed copy {}", self.name))
+    }
+}

@@ -1,0 +1,110 @@
+//! `klamm database resync`.
+
+use clap::Args;
+use klamm_operations::databases::{DatabaseCopy, RELEASE, Table, TableState};
+use klamm_operations::time::now_ms;
+use serde_json::json;
+
+use super::worker;
+use crate::commands::connect::Api;
+use crate::connection::Connection;
+use crate::terminal::count::counted;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::question::{Consent, listed};
+
+const EXAMPLES: &str = "\
+Examples:
+  klamm database resync shop public.orders
+  # after a value that the target refused was corrected in the source
+  klamm database resync shop public.orders --rebuild
+  # after the source was restored, or has lost its slot or its log
+  klamm database resync shop --restart";
+
+/// Read tables again, and delete the rows that the source no longer has
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Resync {
+    /// The copy
+    name: String,
+
+    /// Tables as SCHEMA.TABLE [default: all]
+    tables: Vec<String>,
+
+    /// Drop the targets' tables, and fill new ones
+    #[arg(long)]
+    rebuild: bool,
+
+    /// Give up the position in the source's log, and read everything from the source as it is now
+    #[arg(long, conflicts_with_all = ["tables", "rebuild"])]
+    restart: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    api: Api,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Resync {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let copy = worker::find(&self.api, &self.name).await?;
+        if self.restart {
+            self.restart(&copy).await?;
+            return output.line(format!("copy {} reads all tables again", self.name));
+        }
+
+        let status = copy.status(now_ms());
+        let tables = self.chosen(&status.tables)?;
+        let names = Vec::from_iter(tables.iter().map(|table| table.name()));
+        if self.rebuild {
+            self.consent.confirm(|| {
+                format!(
+                    "The targets lose these tables until they are read again:{}",
+                    listed(&names)
+                )
+            })?;
+            worker::rebuild(&self.api, &self.connection.admin()?, &copy, &tables).await?;
+        } else {
+            worker::request_snapshot(&self.api, &copy, &names).await?;
+        }
+
+        let count = counted(names.len() as u64, "table");
+        output.line(format!("copy {} reads {count} again", self.name))
+    }
+
+    fn chosen<'t>(&self, all: &'t [Table]) -> Result<Vec<&'t Table>, Failure> {
+        let mut present = Vec::from_iter(
+            all.iter()
+                .filter(|table| table.state != TableState::Dropped),
+        );
+        let is_unknown = |name: &&String| present.iter().all(|table| table.name() != **name);
+        let unknown = self.tables.iter().find(is_unknown);
+        if unknown.is_some() || present.is_empty() {
+            return Err(Failure::new(format!(
+                "copy {0} reports no table{1}; see klamm database status {0}",
+                self.name,
+                unknown.map(|name| format!(" {name}")).unwrap_or_default()
+            )));
+        }
+
+        present.retain(|table| self.tables.is_empty() || self.tables.contains(&table.name()));
+        Ok(present)
+    }
+
+    /// A task without a position finds that its topics are older than it, and sweeps each of them.
+    async fn restart(&self, copy: &DatabaseCopy) -> Result<(), Failure> {
+        self.consent.confirm(|| {
+            let source = copy.source_url().unwrap_or_default();
+            format!("The targets lose each row that {source} does not have now.")
+        })?;
+
+        worker::release(&self.api, copy).await?;
+        worker::forget_position(&self.api, copy).await?;
+        worker::patch(&self.api, &copy.source.name, &json!({ RELEASE: null })).await?;
+        worker::order(&self.api, &copy.source.name, "resume").await
+    }
+}

@@ -1,0 +1,123 @@
+//! `klamm database status`.
+
+use clap::Args;
+use klamm_operations::databases::{DatabaseCopy, Status, TableState};
+use klamm_operations::time::{now_ms, shown_duration};
+use serde_json::{Value, json};
+
+use super::worker;
+use crate::commands::connect::Api;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::Output;
+use crate::terminal::printable::printable;
+use crate::terminal::table::Table;
+
+const EXAMPLES: &str = "\
+Examples:
+  klamm database status
+  klamm database status shop
+
+The exit code is 1 if a copy has failed or a table waits.";
+
+/// List the copies, or show the state of each table of one
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct ShowStatus {
+    /// The copy [default: a line for each]
+    name: Option<String>,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    api: Api,
+}
+
+impl ShowStatus {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let copies = match &self.name {
+            Some(name) => vec![worker::find(&self.api, name).await?],
+            None => worker::all(&self.api).await?,
+        };
+        let described = Vec::from_iter(copies.iter().map(|copy| (copy, copy.status(now_ms()))));
+
+        match (&described[..], self.name.is_some(), self.json) {
+            ([(copy, status)], true, true) => output.json(&as_json(copy, status))?,
+            (all, _, true) => {
+                output.json(
+                    &all.iter()
+                        .map(|(copy, status)| as_json(copy, status))
+                        .collect(),
+                )?;
+            }
+            ([(_, status)], true, false) => {
+                output.line(summary(&described).render())?;
+                print_tables(output, status)?;
+            }
+            (all, _, false) => output.bytes(summary(all).render().as_bytes())?,
+        }
+
+        match described
+            .iter()
+            .find(|(_, status)| status.needs_attention())
+        {
+            Some((copy, _)) => Err(Failure::new(format!("copy {} needs attention", copy.name))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn summary(described: &[(&DatabaseCopy, Status)]) -> Table {
+    let mut table = Table::new(&["COPY", "STATE", "CURRENT", "DELAY", "FROM", "TO"]);
+    for (copy, status) in described {
+        let present = status.tables.len() - status.count(TableState::Dropped);
+        table.row([
+            copy.name.clone(),
+            status.state.to_owned(),
+            format!("{} of {present}", status.count(TableState::Current)),
+            status
+                .lag_ms
+                .map(|ms| shown_duration(ms / 1000 * 1000))
+                .unwrap_or_default(),
+            copy.source_url().unwrap_or_default(),
+            copy.target_urls().join(" "),
+        ]);
+    }
+    table
+}
+
+fn print_tables(output: &mut Output, status: &Status) -> Result<(), Failure> {
+    let mut lines = Table::new(&["TABLE", "STATE", "ROWS READ", "LAG", "NOTE"]);
+    for table in &status.tables {
+        lines.row([
+            table.name(),
+            table.state.word().to_owned(),
+            table
+                .rows_read
+                .map(|rows| rows.to_string())
+                .unwrap_or_default(),
+            table
+                .lag
+                .map(|records| records.to_string())
+                .unwrap_or_default(),
+            table.reason.clone().unwrap_or_default(),
+        ]);
+    }
+    output.bytes(lines.render().as_bytes())?;
+
+    for (kind, messages) in [("error", &status.problems), ("warning", &status.warnings)] {
+        for message in messages {
+            output.line(format!("{kind}: {}", printable(message)))?;
+        }
+    }
+    Ok(())
+}
+
+fn as_json(copy: &DatabaseCopy, status: &Status) -> Value {
+    let mut described = json!(status);
+    described["name"] = copy.name.as_str().into();
+    described["from"] = copy.source_url().into();
+    described["to"] = copy.target_urls().into();
+    described
+}

@@ -1,0 +1,207 @@
+//! Finds copies on a worker, and changes their connectors.
+
+use std::time::Duration;
+
+use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
+use klamm_operations::databases::{Connector, DatabaseCopy, RELEASE, STARTS, Table};
+use klamm_operations::offsets::look_up;
+use klamm_operations::tables::QUERY;
+use klamm_operations::time::now_ms;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use crate::commands::connect::Api;
+use crate::terminal::failure::{Context, Failure};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const PATIENCE: Duration = Duration::from_secs(60);
+
+pub(super) async fn all(api: &Api) -> Result<Vec<DatabaseCopy>, Failure> {
+    let answer = api.call("GET", &["connectors"], QUERY, None).await?;
+    Ok(DatabaseCopy::all(&answer))
+}
+
+pub(super) async fn find(api: &Api, name: &str) -> Result<DatabaseCopy, Failure> {
+    let found = all(api).await?.into_iter().find(|copy| copy.name == name);
+    found.ok_or_else(|| {
+        Failure::new(format!(
+            "there is no copy {name}; klamm database status lists them"
+        ))
+    })
+}
+
+/// Sends `pause`, `resume` or `stop`.
+pub(super) async fn order(api: &Api, connector: &str, order: &str) -> Result<(), Failure> {
+    api.call("PUT", &["connectors", connector, order], "", None)
+        .await
+        .map(drop)
+}
+
+/// Resumes a connector, and starts again what has failed of it.
+pub(super) async fn resume(api: &Api, connector: &Connector) -> Result<(), Failure> {
+    order(api, &connector.name, "resume").await?;
+    if connector.state() == "FAILED" {
+        let path = ["connectors", &connector.name, "restart"];
+        api.call("POST", &path, "includeTasks=true&onlyFailed=true", None)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Changes some settings of a connector. A null removes one.
+pub(super) async fn patch(api: &Api, connector: &str, settings: &Value) -> Result<(), Failure> {
+    let path = ["connectors", connector, "config"];
+    api.call("PATCH", &path, "", Some(settings)).await.map(drop)
+}
+
+/// Has the source read these tables again, and delete the rows that they have lost. Each is `SCHEMA.TABLE`.
+pub(super) async fn request_snapshot(
+    api: &Api,
+    copy: &DatabaseCopy,
+    tables: &[String],
+) -> Result<(), Failure> {
+    let patterns = Vec::from_iter(tables.iter().map(|name| exact_pattern(name)));
+    let request = json!({
+        "snapshot.request.tables": patterns.join(","),
+        "snapshot.request.id": now_ms().to_string(),
+    });
+    patch(api, &copy.source.name, &request).await
+}
+
+/// Has the sinks make these tables again, from a new snapshot alone. They pass over the earlier
+/// records of the topics, among which may be one that they cannot write.
+pub(super) async fn rebuild(
+    api: &Api,
+    admin: &Admin,
+    copy: &DatabaseCopy,
+    tables: &[&Table],
+) -> Result<(), Failure> {
+    let mut starts = Vec::new();
+    for table in tables {
+        starts.extend(start(admin, &table.topic).await?);
+    }
+
+    // The snapshot is requested first. If the command ends here, the targets have lost nothing.
+    let mut accepted = Vec::from_iter(copy.source.settings.get("gaps.accept.list").cloned());
+    let names = Vec::from_iter(tables.iter().map(|table| table.name()));
+    request_snapshot(api, copy, &names).await?;
+
+    for (_, sink) in copy.sinks() {
+        let is_kept = |entry: &&str| {
+            let topic = entry.split(':').next().unwrap_or_default();
+            !entry.is_empty() && tables.iter().all(|table| table.topic != topic)
+        };
+        let earlier = sink.settings.get(STARTS).map_or("", String::as_str);
+        let mut entries = Vec::from_iter(earlier.split(',').filter(is_kept));
+        entries.extend(starts.iter().map(String::as_str));
+        patch(api, &sink.name, &json!({ STARTS: entries.join(",") })).await?;
+    }
+
+    // A new table has none of the rows that a deleted topic has left behind.
+    let known_count = accepted.len();
+    accepted.extend(
+        tables
+            .iter()
+            .flat_map(|table| copy.source.gaps_of_lost_topic(&table.topic)),
+    );
+    if accepted.len() > known_count {
+        patch(
+            api,
+            &copy.source.name,
+            &json!({ "gaps.accept.list": accepted.join(",") }),
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+/// Returns a topic's end as an entry of [`STARTS`]. `None` if it does not exist.
+async fn start(admin: &Admin, topic: &str) -> Result<Option<String>, Failure> {
+    let failed = || format!("cannot find the end of {topic}");
+    if !topics(admin, topic).await?.iter().any(|name| name == topic) {
+        return Ok(None);
+    }
+    let mut described = admin.describe_topics([topic]).await.context(failed)?;
+    let (_, found) = described.pop().ok_or_else(|| Failure::new(failed()))?;
+    let id = found.context(failed)?.id;
+
+    let partition = [TopicPartition::new(topic, 0)];
+    let ends = look_up(
+        admin,
+        &partition,
+        OffsetSpec::Latest,
+        IsolationLevel::ReadUncommitted,
+    )
+    .await?;
+    let end = ends
+        .get(&partition[0])
+        .ok_or_else(|| Failure::new(failed()))?;
+    Ok(Some(format!("{topic}:{id}:{end}")))
+}
+
+/// Returns the topics whose names begin so.
+pub(super) async fn topics(admin: &Admin, prefix: &str) -> Result<Vec<String>, Failure> {
+    let listed = admin.list_topics(false).await;
+    let listed = listed.context(|| "cannot list the topics".to_owned())?;
+    let mut names = Vec::from_iter(listed.iter().map(|topic| topic.name.to_string()));
+    names.retain(|name| name.starts_with(prefix));
+    names.sort();
+    Ok(names)
+}
+
+/// Has the source's task drop its slot and its publication, and waits for that. The worker does it,
+/// since only it is known to reach the database and to have the password.
+pub(super) async fn release(api: &Api, copy: &DatabaseCopy) -> Result<(), Failure> {
+    patch(api, &copy.source.name, &json!({ RELEASE: "true" })).await?;
+    order(api, &copy.source.name, "resume").await?;
+    wait_for(
+        api,
+        copy,
+        "has not dropped its slot",
+        Connector::is_released,
+    )
+    .await
+}
+
+/// Stops the source, and makes it forget its position.
+pub(super) async fn forget_position(api: &Api, copy: &DatabaseCopy) -> Result<(), Failure> {
+    let name = &copy.source.name;
+    order(api, name, "stop").await?;
+    let is_stopped =
+        |source: &Connector| source.state() == "STOPPED" && source.status["tasks"][0].is_null();
+    wait_for(api, copy, "has not stopped", is_stopped).await?;
+    api.call("DELETE", &["connectors", name, "offsets"], "", None)
+        .await
+        .map(drop)
+}
+
+async fn wait_for(
+    api: &Api,
+    copy: &DatabaseCopy,
+    otherwise: &str,
+    is_done: impl Fn(&Connector) -> bool,
+) -> Result<(), Failure> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let source = find(api, &copy.name).await?.source;
+        if is_done(&source) {
+            return Ok(());
+        }
+        if Instant::now() > deadline {
+            let mut parts = vec![format!("connector {} {otherwise}", source.name)];
+            parts.extend(source.errors());
+            return Err(Failure::new(parts.join(": ")));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns a pattern that matches only this name. It has no comma, which would divide a list.
+fn exact_pattern(name: &str) -> String {
+    let written = |sign: char| match sign {
+        '_' => sign.to_string(),
+        _ if sign.is_ascii_punctuation() || sign == ' ' => format!("\\x{:02x}", u32::from(sign)),
+        _ => sign.to_string(),
+    };
+    name.chars().map(written).collect()
+}
