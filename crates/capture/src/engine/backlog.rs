@@ -177,7 +177,7 @@ impl Backlog {
             self.obey(
                 Signal::Execute {
                     tables: tables.clone(),
-                    filters: Vec::new(),
+                    filters: requests.conditions.clone(),
                 },
                 captured,
             )?;

@@ -1,17 +1,22 @@
 //! The three ways to ask for a snapshot beside the stream: a setting, a row of a table, and a record of a topic.
 
-use klamm_connect_api::Error;
+use std::collections::BTreeMap;
+
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::{Context, Error};
 
 use super::Patterns;
 use super::signal_topic::SignalTopic;
 use crate::limits::CHUNK_ROWS_MAX;
 
 pub(super) const CHANNELS: &str = "signal.enabled.channels";
+const CONDITIONS: &str = "snapshot.request.conditions";
 
 pub(crate) struct Requests {
     /// The id and the tables of the snapshot that the settings ask for.
     pub(super) by_setting: Option<(String, Patterns)>,
+    /// The conditions in SQL for the rows of that snapshot, each with its table.
+    pub(crate) conditions: Vec<(Patterns, String)>,
     /// The names `SCHEMA.TABLE` of the tables whose new rows are signals.
     pub(crate) signal_tables: Vec<String>,
     pub(super) signal_topic: Option<SignalTopic>,
@@ -43,6 +48,9 @@ impl Requests {
                     .default("")
                     .doc("Each new value reads the tables of snapshot.request.tables once."),
             )
+            .define(Setting::string(CONDITIONS).default("").doc(
+                "Limits that snapshot to some rows: a JSON object from SCHEMA.TABLE to a condition in SQL.",
+            ))
             .define(
                 Setting::int("incremental.snapshot.chunk.size")
                     .default("1024")
@@ -72,6 +80,7 @@ impl Requests {
 
         Ok(Self {
             by_setting: (!id.is_empty()).then_some((id, tables)),
+            conditions: conditions(config)?,
             signal_tables: if reads_tables {
                 config.get("signal.data.collection")?
             } else {
@@ -89,4 +98,27 @@ impl Requests {
             .iter()
             .any(|name| name.split_once('.') == Some((namespace, table)))
     }
+}
+
+fn conditions(config: &Config) -> Result<Vec<(Patterns, String)>, Error> {
+    let json: String = config.get(CONDITIONS)?;
+    if json.trim().is_empty() {
+        return Ok(Vec::new());
+    }
+    let by_table: BTreeMap<String, String> =
+        serde_json::from_str(&json).context(format!("{CONDITIONS} is no JSON object of texts"))?;
+
+    // A condition fits only its own table, so the name is no pattern and its case counts.
+    let exactly = |table: &str| {
+        let mut pattern = "(?-i)".to_owned();
+        for letter in table.chars() {
+            pattern.extend(letter.is_ascii_punctuation().then_some('\\'));
+            pattern.push(letter);
+        }
+        Patterns::new(CONDITIONS, &[pattern])
+    };
+    by_table
+        .into_iter()
+        .map(|(table, condition)| Ok((exactly(&table)?, condition)))
+        .collect()
 }

@@ -163,6 +163,22 @@ fn times_are_printed_as_java_prints_them() {
 }
 
 #[test]
+fn a_condition_of_the_settings_limits_only_the_table_of_its_name() {
+    let common = common(&[
+        ("snapshot.request.id", "1"),
+        ("snapshot.request.tables", "public.*"),
+        ("snapshot.request.conditions", r#"{"public.a_$": "id = 7"}"#),
+    ])
+    .unwrap();
+    let mut backlog = Backlog::default();
+    let captured = [name("a_$"), name("A_$"), name("a_")];
+    backlog.obey_settings(&common.requests, &captured).unwrap();
+
+    let filters = Vec::from_iter(backlog.jobs().map(|job| job.filter.as_deref()));
+    assert_eq!(filters, [Some("(id = 7)"), None, None]);
+}
+
+#[test]
 fn the_backlog_obeys_signals_and_survives_a_restart() {
     let common = common(&[
         ("snapshot.request.id", "1"),

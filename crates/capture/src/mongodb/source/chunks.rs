@@ -26,6 +26,12 @@ impl Task<'_> {
         primary: &mut Primary,
         is_covered: bool,
     ) -> Result<(), Failure> {
+        if !self.source.requests.conditions.is_empty() {
+            let reason =
+                "a snapshot of MongoDB cannot have conditions; remove snapshot.request.conditions";
+            return Err(Error::config(reason).into());
+        }
+
         let captured = self.captured(primary).await?;
         match self.backlog.obey_settings(&self.source.requests, &captured) {
             Ok(()) if is_covered => self.backlog.clear(),
