@@ -1,4 +1,7 @@
-//! Entry points for Klamm's own fuzz targets. They may change in any release.
+//! Entry points for Klamm's own fuzz targets and commands. They may change in any release.
+
+#[cfg(feature = "mongodb")]
+pub use crate::mongodb::documents::Documents;
 
 /// The parsers of what databases send. Each function stands in a file `fuzz.rs` beside its parser, whose items
 /// are private.

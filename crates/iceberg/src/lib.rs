@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `procedures` | rebuilds and removes a table together with its connector, from outside of a worker |
 //! | `manage.rs` | replaces and drops tables in their catalog |
+//! | `reading.rs` | reads the rows of a table, for a comparison with its source |
 //! | `sink` | the connector: settings, buffers, and when to write and commit |
 //! | `upkeep` | merges files, expires snapshots and removes orphans |
 //! | `table` | commits: offsets, snapshots, deleted rows, the index of keys |
@@ -23,6 +24,7 @@ mod format;
 mod limits;
 mod manage;
 mod procedures;
+mod reading;
 mod records;
 mod sink;
 mod table;

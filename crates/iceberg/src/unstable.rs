@@ -9,6 +9,7 @@ pub use crate::procedures::{
     Sink, Sinks, cleanup_policy, create_connector, delete_connector, has_lost_start,
     partition_count,
 };
+pub use crate::reading::{Reader, Stored};
 use crate::records::names::Names;
 
 /// Reads a file as a table's metadata, as a manifest list and as a manifest. Returns whether it is one of these.

@@ -4,6 +4,7 @@
 //! a mongos, and reads replies in place, so a value is decoded only if it is wanted.
 
 mod connection;
+pub(crate) mod documents;
 mod extended_json;
 mod failure;
 mod from_bson;
