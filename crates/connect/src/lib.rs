@@ -20,6 +20,7 @@ mod exposure;
 mod group;
 mod herder;
 mod https;
+mod java_worker;
 mod job;
 mod limits;
 mod loggers;

@@ -1,5 +1,6 @@
 //! A worker's settings, under Kafka's names. Unlike in Kafka, each one has a default.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::{ConsumerConfig, NewTopic, ProducerConfig};
@@ -7,6 +8,7 @@ use klamm_text::providers::{Providers, Unresolved};
 
 use crate::config::{Config, ConfigDef, Setting, Settings};
 use crate::exposure::{self, Opened, TRUSTS_VARIABLES};
+use crate::java_worker::{JAVA_WORKER, JavaWorker};
 use crate::time::Backoff;
 use crate::{Error, Plugins};
 
@@ -64,6 +66,7 @@ fn definition() -> ConfigDef {
         text("response.http.headers.config", ""),
         text("rest.extension.classes", ""),
         text("klamm.rest.allowed.hosts", ""),
+        Setting::password(JAVA_WORKER).default(""),
         text(AUTHORIZATION, "none").one_of(&["none", "acls"]),
         text(NAME_CLAIM, "sub"),
         Setting::boolean(TRUSTS_VARIABLES).default("false"),
@@ -109,6 +112,8 @@ pub(crate) struct WorkerSettings {
     pub(crate) tracks_topics: bool,
     /// Whether callers log in to the cluster, whose ACLs give them their rights.
     pub(crate) checks_rights: bool,
+    /// The worker of Kafka that runs the classes which this one lacks.
+    pub(crate) java_worker: Option<Arc<JavaWorker>>,
     /// `None` if failed jobs stay failed.
     pub(crate) restart: Option<Backoff>,
     /// The override policy's name and the client settings that it allows; `None` allows all.
@@ -146,6 +151,7 @@ impl WorkerSettings {
             shutdown_timeout: config.get("task.shutdown.graceful.timeout.ms")?,
             tracks_topics: config.get("topic.tracking.enable")?,
             checks_rights: checks_rights(&config)?,
+            java_worker: JavaWorker::of(&config)?,
             restart: config
                 .get::<bool>("klamm.restart.enable")?
                 .then_some(backoff),

@@ -71,7 +71,7 @@ impl Herder {
     }
 
     /// Returns the number of rebalances so far if this worker leads.
-    pub(super) fn check_leader(&self) -> Result<u64, Refusal> {
+    pub(crate) fn check_leader(&self) -> Result<u64, Refusal> {
         let role = self.role.borrow();
         if role.is_leader {
             Ok(role.rebalances)

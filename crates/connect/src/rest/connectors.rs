@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
 use super::body::{ENTITIES, Node, null_pointer};
+use super::java::{Java, Placement, Sight};
 use super::{Answer, Request, empty, lifecycle, path, reply, set_header};
 use crate::config::{Secrets, Settings};
 use crate::herder::{Herder, Refusal};
@@ -17,6 +18,18 @@ pub(super) async fn list(request: &Request) -> Answer {
     catch_up(herder).await;
     let mut names: Vec<_> = herder.configs.state().connectors.keys().cloned().collect();
 
+    let asked = request
+        .query()
+        .filter(|(parameter, _)| parameter == "expand");
+    let asked = Vec::from_iter(asked.map(|(_, part)| part.into_owned()));
+    let mut of_java = match Java::of(request)? {
+        Some(java) => java.connectors(&asked).await?,
+        None => Map::new(),
+    };
+    of_java.retain(|name, _| !names.contains(name));
+    names.extend(of_java.keys().cloned());
+    names.sort();
+
     let allowed = match &request.rights {
         Some(rights) => Some(rights.on_connectors(&names).await?),
         None => None,
@@ -28,17 +41,23 @@ pub(super) async fn list(request: &Request) -> Answer {
     };
     names.retain(|name| allows(Describe, name));
 
-    if request.parameter("expand").is_none() {
+    if asked.is_empty() {
         return reply(200, json!(names));
     }
 
     let expand = |name: String| {
+        if let Some(mut parts) = of_java.remove(&name) {
+            let sight = Sight {
+                has_details: allows(DescribeConfigs, &name),
+                has_secrets: allows(AlterConfigs, &name),
+            };
+            sight.filter_parts(&mut parts);
+            return Some((name, parts));
+        }
+
         let mut parts = Map::new();
-        for (_, part) in request
-            .query()
-            .filter(|(parameter, _)| parameter == "expand")
-        {
-            let value = match &*part {
+        for part in &asked {
+            let value = match part.as_str() {
                 "status" => {
                     lifecycle::status_json(herder, &name, None, allows(DescribeConfigs, &name))
                         .ok()?
@@ -54,9 +73,9 @@ pub(super) async fn list(request: &Request) -> Answer {
                 ),
                 _ => continue,
             };
-            parts.insert(part.into_owned(), value);
+            parts.insert(part.clone(), value);
         }
-        Some((name, parts))
+        Some((name, parts.into()))
     };
     reply(200, names.into_iter().filter_map(expand).collect())
 }
@@ -293,6 +312,14 @@ async fn store(
     }
 
     check_rights(request, name, &submitted).await?;
+    let placement = match Java::of(request)? {
+        Some(java) => java.place(name, &submitted, initial, may_replace).await?,
+        None => Placement::Here { _claim: None },
+    };
+    if let Placement::There(response) = placement {
+        return Ok(response);
+    }
+
     let herder = &request.herder;
     let before = herder
         .put_connector(name, &submitted, initial, may_replace)

@@ -8,6 +8,7 @@ use klamm_client::AclOperation;
 use serde_json::{Value, json};
 
 use super::connectors::catch_up;
+use super::java::Java;
 use super::{Answer, Request, reply, routes};
 use crate::config::Settings;
 use crate::unstable::items;
@@ -37,7 +38,7 @@ pub(super) async fn list(request: &Request) -> Answer {
             sources: settings.get("topics").cloned().unwrap_or_default(),
         })
     };
-    let all: Vec<_> = request
+    let mut all: Vec<_> = request
         .herder
         .configs
         .state()
@@ -45,6 +46,9 @@ pub(super) async fn list(request: &Request) -> Answer {
         .values()
         .filter_map(|connector| feed(&connector.settings))
         .collect();
+    if let Some(java) = Java::of(request)? {
+        all.extend(java.all_settings().await?.iter().filter_map(feed));
+    }
 
     let allowed = rights
         .on_topics(all.iter().map(|feed| feed.target.clone()).collect())

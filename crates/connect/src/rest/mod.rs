@@ -1,12 +1,13 @@
 //! Kafka Connect's REST API.
 //!
 //! A request passes the [`guard`], is looked up in [`routes`], which name the right that it needs, and is
-//! forwarded if only another worker can answer it.
+//! forwarded if only another worker can answer it. That may be a [`java`] worker.
 
 mod body;
 mod connectors;
 mod dead_letters;
 mod guard;
+mod java;
 mod lifecycle;
 mod listeners;
 mod node;

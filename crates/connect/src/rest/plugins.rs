@@ -1,7 +1,8 @@
 //! Routes below `/connector-plugins`.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::java::Java;
 use super::{Answer, Request, reply};
 use crate::herder::Refusal;
 use crate::unstable::PluginRole;
@@ -9,10 +10,11 @@ use crate::validation::versions::VersionRange;
 use crate::validation::{self, definition_json, definitions};
 
 pub(super) async fn list(request: &Request) -> Answer {
-    let roles = if request.flag("connectorsOnly") == Some(false) {
-        &PluginRole::ALL
-    } else {
+    let connectors_only = request.flag("connectorsOnly") != Some(false);
+    let roles = if connectors_only {
         &PluginRole::ALL[..2]
+    } else {
+        &PluginRole::ALL
     };
     let listed = roles.iter().flat_map(|role| {
         request
@@ -22,12 +24,16 @@ pub(super) async fn list(request: &Request) -> Answer {
             .map(move |plugin| (plugin, role))
     });
 
-    reply(
-        200,
-        listed
-            .map(|(plugin, role)| json!({ "class": plugin.class(), "type": role, "version": plugin.plugin_version() }))
-            .collect(),
-    )
+    let mut entries: Vec<Value> = listed
+        .map(|(plugin, role)| json!({ "class": plugin.class(), "type": role, "version": plugin.plugin_version() }))
+        .collect();
+
+    if let Some(java) = Java::of(request)? {
+        let mut of_java = java.plugins(connectors_only).await?;
+        of_java.retain(|plugin| entries.iter().all(|own| own["class"] != plugin["class"]));
+        entries.extend(of_java);
+    }
+    reply(200, entries.into())
 }
 
 pub(super) async fn definition(request: &Request) -> Answer {
@@ -53,6 +59,13 @@ pub(super) async fn definition(request: &Request) -> Answer {
         .any(name)
         .or_else(by_simple_name)
         .filter(|plugin| plugin.is_listed() || plugin.class() == name);
+    if found.is_none()
+        && let Some(java) = Java::of(request)?
+        && let Some(response) = java.definition().await?
+    {
+        return Ok(response);
+    }
+
     let plugin = found.ok_or_else(|| no_plugin(name))?;
     range
         .check(plugin)
@@ -92,6 +105,12 @@ pub(super) async fn validate(request: &Request) -> Answer {
         .get("connector.class")
         .and_then(Option::as_deref)
         .unwrap_or(name);
+    if let Some(java) = Java::of(request)?
+        && let Some(response) = java.validate(class, &submitted).await?
+    {
+        return Ok(response);
+    }
+
     let [included, asked] = [class, name].map(|name| {
         request
             .herder

@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use klamm_client::AclOperation::{self, Alter, AlterConfigs, Delete, Describe, DescribeConfigs};
 
 use self::Needs::{Cluster, Connector, Login, Nothing, Signature};
+use super::java::Java;
 use super::{
     Answer, JSON, Request, connectors, dead_letters, error, lifecycle, offsets, path, plugins,
     set_header, text, worker,
@@ -115,6 +116,12 @@ pub(super) async fn dispatch(request: &Request) -> Answer {
         }
         Some(route) => {
             check_right(route.needs, request).await?;
+            if let Connector(_) = route.needs
+                && let Some(java) = Java::of(request)?
+                && let Some(response) = java.answer_for_connector().await?
+            {
+                return Ok(response);
+            }
             (route.handler)(request).await?
         }
     })

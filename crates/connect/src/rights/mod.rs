@@ -157,6 +157,18 @@ impl Rights {
         }
     }
 
+    /// Refuses a caller without ALTER on the cluster, and gives this reason.
+    pub(crate) async fn require_administrator(&self, reason: &'static str) -> Result<(), Refusal> {
+        let nothing = Allowed(HashMap::new());
+        match self
+            .objection(Need::Administrator(reason), &nothing)
+            .await?
+        {
+            Some(objection) => Err(Refusal::new(403, objection)),
+            None => Ok(()),
+        }
+    }
+
     /// Refuses settings that the caller may not give a connector.
     pub(crate) async fn require_for(
         &self,

@@ -24,7 +24,8 @@ pub(crate) const BAD_REQUEST: &str =
     "org.apache.kafka.connect.runtime.rest.errors.BadRequestException";
 /// The advice for a class that Klamm does not have.
 const JAVA_PLUGINS: &str = "Klamm runs no Java plug-ins. Run this one in Apache Kafka's own worker, with Klamm's \
-    brokers as bootstrap.servers and with a group.id and storage topics of its own; see `klamm manual connect`";
+    brokers as bootstrap.servers and with a group.id and storage topics of its own, and name that worker in \
+    klamm.java.worker.url; see `klamm manual connect`";
 pub(crate) const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
 
 /// A right that the author of a setting lacks.

@@ -1,0 +1,371 @@
+//! The connectors of a Java worker, behind this worker's routes.
+//!
+//! A name belongs to one of the two workers, since two sinks of one name would share a consumer group. A request
+//! comes here after its route's right was checked, and the answer is filtered as one of this worker's would be.
+//!
+//! The Java worker enforces no topic scope, and Klamm cannot know what its classes do with their settings. So where
+//! rights are checked, only an administrator of the cluster may give settings to the Java worker.
+
+use std::sync::Arc;
+
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use klamm_client::AclOperation::{AlterConfigs, DescribeConfigs};
+use serde_json::{Map, Value, json};
+
+use super::connectors::catch_up;
+use super::{Answer, Request, empty, path, reply, set_header};
+use crate::config::{Secrets, Settings};
+use crate::herder::{Herder, Refusal};
+use crate::java_worker::{Claim, JAVA_WORKER, JavaWorker, RELAY_HEADER, Reply};
+use crate::rest_client::CANNOT_COMPLETE;
+use crate::store::config_state::TargetState;
+use crate::validation::{DEAD_LETTERS, Submitted};
+
+const CLASS: &str = "connector.class";
+/// The settings that a caller sees who may not change a connector. Any other one might be a secret of its class.
+const PUBLIC_SETTINGS: [&str; 6] = [
+    "name",
+    CLASS,
+    "tasks.max",
+    "topics",
+    "topics.regex",
+    DEAD_LETTERS,
+];
+
+/// The Java worker, as one request uses it.
+pub(super) struct Java<'r> {
+    request: &'r Request,
+    worker: &'r Arc<JavaWorker>,
+}
+
+/// The worker that takes a connector's settings.
+pub(super) enum Placement {
+    /// The claim on a new name has to last until the connector is stored.
+    Here { _claim: Option<Claim> },
+    /// The Java worker has given this answer.
+    There(Response),
+}
+
+/// The parts of a connector that a caller may see.
+#[derive(Clone, Copy)]
+pub(super) struct Sight {
+    /// The settings, and the traces of failures.
+    pub(super) has_details: bool,
+    pub(super) has_secrets: bool,
+}
+
+impl<'r> Java<'r> {
+    /// `None` if the worker's settings name no Java worker.
+    pub(super) fn of(request: &'r Request) -> Result<Option<Self>, Refusal> {
+        let Some(worker) = &request.herder.settings.java_worker else {
+            return Ok(None);
+        };
+        if request.header(RELAY_HEADER).is_some() {
+            let message =
+                format!("{JAVA_WORKER} names a worker of Klamm, and must name one of Kafka");
+            return Err(Refusal::new(508, message));
+        }
+        Ok(Some(Self { request, worker }))
+    }
+
+    /// Answers a request about the connector that the path names. `None` if this worker has to answer it.
+    pub(super) async fn answer_for_connector(&self) -> Result<Option<Response>, Refusal> {
+        let request = self.request;
+        let rest = Vec::from_iter(request.path[2..].iter().map(String::as_str));
+        let method = &request.head.method;
+        // New settings may create a connector in either worker, so `place` decides on them.
+        let is_put = rest == ["config"] && method == Method::PUT;
+        if is_put || is_own(&request.herder, request.name()).await {
+            return Ok(None);
+        }
+
+        if rest == ["config"] && method == Method::PATCH {
+            self.require_administrator().await?;
+        }
+        let sight = Sight {
+            has_details: request.allows(DescribeConfigs).await?,
+            has_secrets: request.allows(AlterConfigs).await?,
+        };
+        let Reply { status, mut body } = self.relay(request.body.to_vec()).await?;
+
+        match rest[..] {
+            _ if !status.is_success() => {}
+            [] => sight.filter_settings(body.get_mut("config")),
+            ["config"] if method != Method::PATCH => sight.filter_settings(Some(&mut body)),
+            ["status" | "restart"] | ["tasks", _, "status"] => sight.filter_status(&mut body),
+            _ => {}
+        }
+        respond(Reply { status, body }).map(Some)
+    }
+
+    /// Decides which worker takes these settings, and sends them on if that is the Java worker.
+    pub(super) async fn place(
+        &self,
+        name: &str,
+        submitted: &Submitted,
+        initial: Option<TargetState>,
+        may_replace: bool,
+    ) -> Result<Placement, Refusal> {
+        // All creations pass the leader, so its claims keep two of them from taking one name.
+        let herder = &self.request.herder;
+        herder.check_leader()?;
+        let class = submitted.get(CLASS).and_then(Option::as_deref);
+        let is_foreign = class.is_some_and(|class| is_lacking(herder, class));
+        let taken =
+            |owner: &str| Refusal::new(409, format!("Connector {name} already exists in {owner}"));
+
+        let claim = self.worker.claim(name);
+        if is_own(herder, name).await {
+            return if is_foreign {
+                Err(taken("Klamm's worker"))
+            } else {
+                Ok(Placement::Here { _claim: claim })
+            };
+        }
+        let claim = claim.ok_or_else(|| {
+            let message = format!("{CANNOT_COMPLETE} because another one is storing {name}");
+            Refusal::new(409, message)
+        })?;
+
+        // Both workers have some classes. A connector of such a class stays where it is.
+        match self.class_of(name).await? {
+            None if !is_foreign => {
+                return Ok(Placement::Here {
+                    _claim: Some(claim),
+                });
+            }
+            None => {}
+            Some(stored) if may_replace && (is_foreign || class == Some(&stored)) => {}
+            Some(_) => return Err(taken("the Java worker")),
+        }
+        self.store(name, submitted, initial, may_replace)
+            .await
+            .map(Placement::There)
+    }
+
+    async fn store(
+        &self,
+        name: &str,
+        submitted: &Submitted,
+        initial: Option<TargetState>,
+        may_replace: bool,
+    ) -> Answer {
+        self.require_administrator().await?;
+        // Java trims these characters, and would then use a name that was not checked.
+        if name.contains(char::is_control) {
+            return Err(Refusal::new(
+                400,
+                "A connector's name must not have control characters",
+            ));
+        }
+
+        // The body is written anew, so that both workers read the same name and settings from it.
+        let body = match initial {
+            _ if may_replace => json!(submitted),
+            None | Some(TargetState::Started) => json!({ "name": name, "config": submitted }),
+            Some(state) => {
+                let state = if state == TargetState::Paused {
+                    "PAUSED"
+                } else {
+                    "STOPPED"
+                };
+                json!({ "name": name, "config": submitted, "initial_state": state })
+            }
+        };
+        let mut response = respond(self.relay(body.to_string().into()).await?)?;
+        if response.status() == StatusCode::CREATED {
+            set_header(&mut response, "location", &path::location(name));
+        }
+        Ok(response)
+    }
+
+    /// Has the Java worker validate settings. `None` if this worker has their class.
+    pub(super) async fn validate(
+        &self,
+        class: &str,
+        submitted: &Submitted,
+    ) -> Result<Option<Response>, Refusal> {
+        if !is_lacking(&self.request.herder, class) {
+            return Ok(None);
+        }
+
+        // A validation runs the connector's code, and resolves its variables.
+        self.require_administrator().await?;
+        respond(self.relay(json!(submitted).to_string().into()).await?).map(Some)
+    }
+
+    /// Returns the definition of the plug-in that the path names. `None` if the Java worker lists no such plug-in.
+    pub(super) async fn definition(&self) -> Result<Option<Response>, Refusal> {
+        // Kafka's worker would make an instance of any class that it can load.
+        let name = self.request.name();
+        let is_named = |plugin: &Value| {
+            let class = plugin["class"].as_str().unwrap_or_default();
+            let simple = class.rsplit('.').next().unwrap_or(class);
+            [class, simple, simple.trim_end_matches("Connector")].contains(&name)
+        };
+        if !self.plugins(false).await?.iter().any(is_named) {
+            return Ok(None);
+        }
+        respond(self.relay(Vec::new()).await?).map(Some)
+    }
+
+    /// Returns the entries of `/connector-plugins`.
+    pub(super) async fn plugins(&self, connectors_only: bool) -> Result<Vec<Value>, Refusal> {
+        let query = format!("connectorsOnly={connectors_only}");
+        self.read(&["connector-plugins"], &query).await
+    }
+
+    /// Returns the connectors by their names, each with the parts that are asked for, such as `status`.
+    pub(super) async fn connectors(&self, parts: &[String]) -> Result<Map<String, Value>, Refusal> {
+        if parts.is_empty() {
+            let names: Vec<String> = self.read(&["connectors"], "").await?;
+            return Ok(names.into_iter().map(|name| (name, json!({}))).collect());
+        }
+
+        let query = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(parts.iter().map(|part| ("expand", part)))
+            .finish();
+        self.read(&["connectors"], &query).await
+    }
+
+    /// Returns the settings of all connectors, without their nulls.
+    pub(super) async fn all_settings(&self) -> Result<Vec<Settings>, Refusal> {
+        let connectors = self.connectors(&["info".to_owned()]).await?;
+        let settings = connectors
+            .values()
+            .map(|parts| texts(&parts["info"]["config"]));
+        Ok(settings.collect())
+    }
+
+    /// `None` if the Java worker has no such connector.
+    async fn class_of(&self, name: &str) -> Result<Option<String>, Refusal> {
+        if !self.connectors(&[]).await?.contains_key(name) {
+            return Ok(None);
+        }
+        let settings: Value = self.read(&["connectors", name, "config"], "").await?;
+        Ok(Some(
+            settings[CLASS].as_str().unwrap_or_default().to_owned(),
+        ))
+    }
+
+    async fn require_administrator(&self) -> Result<(), Refusal> {
+        const REASON: &str =
+            "the connector runs in the Java worker, where its settings are not checked";
+        match &self.request.rights {
+            Some(rights) => rights.require_administrator(REASON).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Sends the request on, with this body.
+    async fn relay(&self, body: Vec<u8>) -> Result<Reply, Refusal> {
+        let request = self.request;
+        let path = Vec::from_iter(request.path.iter().map(String::as_str));
+        // `forward` counts the hops within one group of workers.
+        let query = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(request.query().filter(|(name, _)| name != "forward"))
+            .finish();
+        let method = match &request.head.method {
+            &Method::HEAD => Method::GET,
+            other => other.clone(),
+        };
+        self.call(method, &path, &query, body).await
+    }
+
+    /// Fails if the Java worker does not answer: a list without its connectors would look complete.
+    async fn read<T: serde::de::DeserializeOwned>(
+        &self,
+        path: &[&str],
+        query: &str,
+    ) -> Result<T, Refusal> {
+        let Reply { status, body } = self.call(Method::GET, path, query, Vec::new()).await?;
+        if !status.is_success() {
+            let text = body["message"].as_str().unwrap_or_default();
+            // A rebalance keeps its status and its words, by which clients know that they should try again.
+            return Err(match status {
+                StatusCode::CONFLICT | StatusCode::INTERNAL_SERVER_ERROR => {
+                    Refusal::new(status.as_u16(), text)
+                }
+                _ => Refusal::new(502, format!("The Java worker answered {status}: {text}")),
+            });
+        }
+        serde_json::from_value(body)
+            .map_err(|_| Refusal::new(502, "The Java worker's answer is not that of Kafka Connect"))
+    }
+
+    async fn call(
+        &self,
+        method: Method,
+        path: &[&str],
+        query: &str,
+        body: Vec<u8>,
+    ) -> Result<Reply, Refusal> {
+        let http = self.request.herder.http()?;
+        let reply = self.worker.call(&http, method, path, query, body).await;
+        reply.map_err(|error| Refusal::new(502, error.to_string()))
+    }
+}
+
+impl Sight {
+    /// Filters an entry of an expanded list of connectors.
+    pub(super) fn filter_parts(self, parts: &mut Value) {
+        if let Some(status) = parts.get_mut("status") {
+            self.filter_status(status);
+        }
+        if self.has_details {
+            self.filter_settings(parts.pointer_mut("/info/config"));
+        } else if let Some(parts) = parts.as_object_mut() {
+            parts.retain(|part, _| part == "status");
+        }
+    }
+
+    fn filter_settings(self, settings: Option<&mut Value>) {
+        if let Some(settings) = settings.filter(|_| !self.has_secrets) {
+            let secrets = Secrets::of(&texts(settings), |name| !PUBLIC_SETTINGS.contains(&name));
+            *settings = json!(secrets.shown());
+        }
+    }
+
+    /// Removes the traces, which can quote settings and records, from the status of a connector or a task.
+    fn filter_status(self, status: &mut Value) {
+        match status {
+            _ if self.has_details => {}
+            Value::Object(members) => {
+                members.retain(|name, _| name != "trace");
+                members
+                    .values_mut()
+                    .for_each(|member| self.filter_status(member));
+            }
+            Value::Array(tasks) => tasks.iter_mut().for_each(|task| self.filter_status(task)),
+            _ => {}
+        }
+    }
+}
+
+/// Returns whether this worker's group has the connector. Another worker may have stored it just now.
+async fn is_own(herder: &Herder, name: &str) -> bool {
+    if herder.connector(name).is_err() {
+        catch_up(herder).await;
+    }
+    herder.connector(name).is_ok()
+}
+
+/// A class with a variable counts as Klamm's, since only Klamm's validation may resolve it.
+fn is_lacking(herder: &Herder, class: &str) -> bool {
+    !class.contains("${") && herder.plugins.connector(class.trim()).is_none()
+}
+
+fn texts(settings: &Value) -> Settings {
+    let members = settings.as_object().into_iter().flatten();
+    members
+        .filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())))
+        .collect()
+}
+
+fn respond(Reply { status, body }: Reply) -> Answer {
+    match body {
+        Value::Null => Ok(empty(status.as_u16())),
+        body => reply(status.as_u16(), body),
+    }
+}
