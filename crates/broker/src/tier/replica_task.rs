@@ -479,7 +479,10 @@ impl<'a> Step<'a> {
 
         let upload = async {
             self.check_unchanged()?;
+            let turn_to_read = uploads.turn_to_read().await;
             let content = self.tier.on_disk(read).await??.ok_or(TierError::Outdated)?;
+            drop(turn_to_read);
+
             let began_ms = clock.monotonic_ms();
             state
                 .store

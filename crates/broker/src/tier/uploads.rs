@@ -1,7 +1,8 @@
 //! Decides which uploads run at a time.
 //!
 //! A copy uploads several objects at once, so a few copies that hang could take all slots. Only half of the slots are
-//! therefore for a copy's further uploads.
+//! therefore for a copy's further uploads, and one copy never has all slots, unless there is only one. Its reads, which
+//! hang with its disk, take at most half of the tier's helper threads.
 //!
 //! Behind a narrow line, many uploads at once all time out, and no copy ever ends. A partition whose upload has failed
 //! therefore sends one object at a time, and only a few such partitions copy at once: their window shrinks while uploads
@@ -15,9 +16,12 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::throttles::Slots;
+use crate::limits::TIER_DISK_JOBS_MAX;
 
 /// An upload is slow if it takes longer than a request's time-out divided by this.
 const SLOW_UPLOADS_PER_TIMEOUT: u32 = 4;
+/// With fewer slots, a copy's second upload would take the last one.
+const SLOTS_FOR_FURTHER_MIN: i32 = 3;
 
 /// The uploads of a broker.
 pub(super) struct Uploads {
@@ -45,6 +49,7 @@ pub(super) struct SegmentUploads<'a> {
     /// Only a strained partition needs one.
     place_in_window: Option<SemaphorePermit<'a>>,
     first: Semaphore,
+    reads: Semaphore,
     slowest: Mutex<Duration>,
 }
 
@@ -83,6 +88,7 @@ impl Uploads {
             partition,
             place_in_window,
             first: Semaphore::new(1),
+            reads: Semaphore::new(TIER_DISK_JOBS_MAX / 2),
             slowest: Mutex::default(),
         }
     }
@@ -104,12 +110,20 @@ impl Uploads {
 impl SegmentUploads<'_> {
     /// Waits until another upload may run. The upload must hold the returned permits.
     pub(super) async fn turn(&self) -> [Option<SemaphorePermit<'_>>; 2] {
+        let has_spare_slots = self.uploads.pace.lock().slots >= SLOTS_FOR_FURTHER_MIN;
+        let may_overlap = has_spare_slots && self.place_in_window.is_none();
+
         let lane = tokio::select! {
             biased;
             first = self.first.acquire() => first.ok(),
-            further = self.uploads.further.take(), if self.place_in_window.is_none() => further,
+            further = self.uploads.further.take(), if may_overlap => further,
         };
         [lane, self.uploads.all.take().await]
+    }
+
+    /// Waits until another object may be read from the disk. The read must hold the returned permit.
+    pub(super) async fn turn_to_read(&self) -> Option<SemaphorePermit<'_>> {
+        self.reads.acquire().await.ok()
     }
 
     /// Notes how long the store took for an object. Indexes are quick on any line, so only records widen the window.
@@ -190,6 +204,29 @@ mod tests {
         let hanging = copies(&uploads, 0..4);
         let _hanging = running(&hanging);
         assert_eq!(running(&copies(&uploads, 4..5)).len(), 1);
+    }
+
+    #[test]
+    fn one_copy_that_hangs_leaves_a_slot_however_few_there_are() {
+        for slots in 2..=SLOTS {
+            let uploads = Uploads::new();
+            uploads.configure(slots, TIMEOUT);
+            let hanging = copies(&uploads, 0..1);
+            let _hanging = running(&hanging);
+
+            let other = copies(&uploads, 1..2);
+            assert!(!running(&other).is_empty(), "{slots} slots");
+        }
+    }
+
+    #[test]
+    fn one_copy_whose_disk_hangs_leaves_helper_threads() {
+        let uploads = uploads();
+        let hanging = copies(&uploads, 0..1).remove(0);
+        let reads: Vec<_> = (0..TIER_REQUESTS_PER_REPLICA_MAX)
+            .filter_map(|_| hanging.turn_to_read().now_or_never())
+            .collect();
+        assert!((1..TIER_DISK_JOBS_MAX).contains(&reads.len()));
     }
 
     #[test]
