@@ -39,6 +39,8 @@ pub struct Bounds {
     pub relay_object_bytes_min: usize,
     /// A beat with more bytes is split into several.
     pub relay_object_bytes_max: usize,
+    /// A batch whose newest record is this old may have waited in its producer, because the relay throttles that.
+    pub relay_late_ms: i64,
     /// The relay's objects of so long a time share a folder, which is removed as long after its last one.
     pub relay_slot_ms: i64,
     /// Bytes of a Produce request that a worker compresses with their topic's codec. More go to a helper thread.
@@ -62,6 +64,7 @@ impl Default for Bounds {
             large_session_partitions: 64,
             relay_object_bytes_min: 256 << 10,
             relay_object_bytes_max: 16 << 20,
+            relay_late_ms: 2000,
             relay_slot_ms: 20_000,
             light_compressed_bytes_max: 4096,
         }

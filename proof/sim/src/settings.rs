@@ -83,6 +83,8 @@ pub(crate) fn bounds(seed: u64, is_swarm: bool, is_crowded: bool) -> Bounds {
         large_session_partitions: if is_crowded { 1 } else { usize::MAX },
         relay_object_bytes_min: draw(1, [300, 1000]),
         relay_object_bytes_max: draw(real.relay_object_bytes_max, [200, 2000]),
+        // The producers' timestamps are behind every broker's clock, so all their records would be late.
+        relay_late_ms: i64::MAX,
         relay_slot_ms: 2500,
         fetches_in_flight_max: draw(real.fetches_in_flight_max, [1, 5]),
         fetch_window_bytes_min: draw(real.fetch_window_bytes_min, [1, 1000]),

@@ -1,7 +1,8 @@
-"""A relayed topic whose traffic falls below a beat and rises again. It needs no namespaces and no S3."""
+"""The relay sends directly while its wait is useless or throttles a producer. It needs no namespaces and no S3."""
 
 import os
 import time
+from contextlib import suppress
 
 from confluent_kafka import Producer
 
@@ -38,7 +39,8 @@ class Gate(Case):
             count += 1
         return count
 
-    def test_small_writes_wait_for_no_beat_and_large_ones_are_relayed_again(self):
+    def setUp(self):
+        super().setUp()
         self.metrics = [address() for _ in range(2)]
         (self.folder / "store").mkdir()
         store = {"klamm.remote.store": "folder", "klamm.remote.folder": self.folder / "store"}
@@ -46,6 +48,23 @@ class Gate(Case):
         self.start(store | {"rlmm.config.remote.log.metadata.topic.replication.factor": 2}, count=2)
         relayed = "--config klamm.replication.relay=true --config min.insync.replicas=2"
         self.sh(f"klamm topic create clicks --replica-assignment 1:2 {relayed}")
+
+    def test_a_producer_that_fills_beats_and_is_throttled_by_them_is_released(self):
+        # Its one request in flight carries four records in each beat, and its queue never ends.
+        settings = {"enable.idempotence": True, "batch.size": 450_000, "queue.buffering.max.messages": 100}
+        producer = Producer({"bootstrap.servers": self.broker} | settings)
+
+        def fill_queue():
+            with suppress(BufferError):
+                while True:
+                    producer.produce("clicks", LARGE[:100_000])
+            producer.poll(0)
+            return "the relay throttles a producer" in self.nodes[0].log()
+
+        until(fill_queue, seconds=120, what="the leader's verdict", pause=0.1)
+        self.assertGreater(self.relayed_bytes(), 0)
+
+    def test_small_writes_wait_for_no_beat_and_large_ones_are_relayed_again(self):
         self.producer = Producer({"bootstrap.servers": self.broker, "linger.ms": 0, "acks": "all"})
 
         self.write_until_relayed()

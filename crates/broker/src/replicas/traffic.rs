@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU64};
 
 use klamm_protocol::Uuid;
+use klamm_replica::relay::Produced;
 use parking_lot::Mutex;
 
 use crate::node::Distance;
@@ -36,6 +37,8 @@ const ROUTES: usize = Route::Relayed as usize + 1;
 pub(crate) struct Traffic {
     messages_in: AtomicU64,
     bytes_in: AtomicU64,
+    /// The part of `bytes_in` that was old when it arrived.
+    late_bytes_in: AtomicU64,
     bytes_out: AtomicU64,
     appends: AtomicU64,
     reads: AtomicU64,
@@ -62,6 +65,18 @@ impl Traffic {
         self.messages_in.fetch_add(records, Relaxed);
         self.bytes_in.fetch_add(bytes, Relaxed);
         self.appends.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn add_late_in(&self, bytes: u64) {
+        self.late_bytes_in.fetch_add(bytes, Relaxed);
+    }
+
+    /// Returns all that producers have written so far.
+    pub(crate) fn produced(&self) -> Produced {
+        Produced {
+            bytes: self.bytes_in.load(Relaxed),
+            late_bytes: self.late_bytes_in.load(Relaxed),
+        }
     }
 
     pub(crate) fn add_out(&self, bytes: u64) {

@@ -349,7 +349,7 @@ impl Measurement {
             let share = direct / (direct + store);
             let text = format!(
                 "it is relayed, but {:.0} % of its replication goes directly: a broker leads less than {}, a follower \
-                 catches up, or the store fails (see klamm doctor){}",
+                 catches up, the wait would throttle a producer, or the store fails (see klamm doctor){}",
                 share * 100.0,
                 self.shown_relay_rate_min(),
                 self.producers_needs(topic),

@@ -6,11 +6,13 @@
 //! leader withholds the records of later beats, and sends all that the follower still lacks directly. So every
 //! failure has the same remedy: the beat counts as finished.
 
+mod backlog;
 mod beats;
 mod breaker;
 mod gate;
 pub mod section;
 
+pub use backlog::{Backlog, Produced, Way};
 pub use beats::{Beats, NO_BEAT, News, Pointer, Span};
 pub use breaker::{Breaker, Permit};
 pub use gate::Gate;

@@ -174,6 +174,15 @@ impl Partition {
         now_ms: i64,
         due_flushes: &mut DueFlushes,
     ) -> Result<Appended, AppendError> {
+        // The relay learns from old records that it may be throttling their producer.
+        let header = batch.header();
+        if self.is_relayed()
+            && header.max_timestamp >= 0
+            && now_ms - header.max_timestamp >= self.environment.bounds().relay_late_ms
+        {
+            self.traffic().add_late_in(header.size() as u64);
+        }
+
         self.append_as(batch, acks, due_flushes, |epoch| {
             rules.apply(LeaderAppend::client(epoch, now_ms))
         })

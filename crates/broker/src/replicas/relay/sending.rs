@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use klamm_log::remote::{Bytes, RemoteStore};
 use klamm_replica::FetchKey;
-use klamm_replica::relay::{Beats, Breaker, Gate, Permit, Pointer, Span};
+use klamm_replica::relay::{Backlog, Beats, Breaker, Gate, Permit, Pointer, Produced, Span, Way};
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -21,7 +21,6 @@ use crate::limits::{
 use crate::node::Distance;
 use crate::replicas::Replicas;
 use crate::replicas::replication::key_of;
-use crate::replicas::traffic::TrafficSample;
 
 struct Sender {
     relay: Arc<Relay>,
@@ -83,13 +82,26 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
         .bounds()
         .relay_object_bytes_min;
     let mut gate = Gate::new(bytes_min as u64);
+    let mut backlog = Backlog::new(bytes_min as u64 / 2, sender.relay.now_ms());
     let mut was_open = true;
-    let mut produced = BTreeMap::new();
+    let mut counters = BTreeMap::new();
     loop {
         let began = ticks.tick().await;
         let listeners = sender.relay.beats.lock().tick(sender.relay.now_ms());
 
-        let is_open = gate.beat(sender.newly_produced(&mut produced), sender.relay.now_ms());
+        let now_ms = sender.relay.now_ms();
+        let produced = sender.newly_produced(&mut counters);
+        let fills_beats = gate.beat(produced.values().map(|new| new.bytes).sum(), now_ms);
+        let way = backlog.beat(&produced, was_open, now_ms);
+        if let Way::Throttled { hold_ms } = way {
+            tracing::warn!(
+                "the relay throttles a producer, so this broker replicates directly for {} s; klamm cluster cost says \
+                 what the producer needs",
+                hold_ms / 1000
+            );
+        }
+
+        let is_open = fills_beats && way == Way::Store;
         if std::mem::replace(&mut was_open, is_open) != is_open {
             let change = if is_open { Beats::resume } else { Beats::pause };
             sender.relay.change_beats(change);
@@ -118,19 +130,27 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
 
 impl Sender {
     /// Returns the bytes that were produced to relayed partitions since their counters were `last`, and updates those.
-    fn newly_produced(&self, last: &mut BTreeMap<FetchKey, u64>) -> u64 {
+    fn newly_produced(
+        &self,
+        last: &mut BTreeMap<FetchKey, Produced>,
+    ) -> BTreeMap<FetchKey, Produced> {
         let earlier = std::mem::take(last);
         let hosted = self.replicas.hosted();
-        let mut bytes = 0;
+
+        let mut produced = BTreeMap::new();
         for partition in hosted.partitions_of_topics(|partition| partition.is_relayed()) {
             let key = key_of(partition);
-            let count = TrafficSample::of([&**partition.traffic()]).bytes_in;
-            bytes += earlier
-                .get(&key)
-                .map_or(0, |before| count.saturating_sub(*before));
-            last.insert(key, count);
+            let now = partition.traffic().produced();
+            last.insert(key, now);
+            if let Some(before) = earlier.get(&key).filter(|before| **before != now) {
+                let new = Produced {
+                    bytes: now.bytes.saturating_sub(before.bytes),
+                    late_bytes: now.late_bytes.saturating_sub(before.late_bytes),
+                };
+                produced.insert(key, new);
+            }
         }
-        bytes
+        produced
     }
 
     /// Returns the partitions that have new records, or that join the relay. All others that it had leave it.
