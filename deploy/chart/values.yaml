@@ -137,7 +137,8 @@ monitoring:
   dashboard: false
   labels: {}
 
-# The time in which a node hands over its partitions and closes its files.
+# The time in which a node hands over its partitions and closes its files. For up to half of it, the node first waits
+# for other nodes that have to catch up.
 terminationGracePeriodSeconds: 180
 # A rolling update waits so long after a node is in sync, so that clients find it before the next one stops.
 minReadySeconds: 10

@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use crate::balance::drain::{self, Drain, Remainder};
 use crate::balance::maintenance;
 use crate::moves::decommission::{is_serving, unregister};
+use crate::stopping::{Harm, Others};
 use crate::{Error, Operation};
 
 /// The time between two looks at whether the broker has stopped.
@@ -128,7 +129,8 @@ impl<'a> Decommissioning<'a> {
                 }
             };
 
-            let reason = drain::needed_by_quorum(&quorum, id)?;
+            // The broker is emptied before it stops, so no partition counts.
+            let reason = Harm::to_quorum(&quorum, id, Others::AsTheyAre).quorum?;
             let needy = NeedyQuorum {
                 voters: quorum.voters.len(),
                 // The voters of a static quorum have no directory ids.
@@ -139,7 +141,7 @@ impl<'a> Decommissioning<'a> {
             };
             Some(Objection {
                 reason,
-                quorum: Some(needy),
+                quorum: (quorum.leader >= 0).then_some(needy),
             })
         })
     }

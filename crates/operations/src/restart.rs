@@ -1,5 +1,6 @@
 //! A rolling restart: the order of the nodes, and the waits that keep every partition available.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use klamm_client::{Admin, BrokerConnection, ElectionType, TopicPartition};
@@ -7,7 +8,8 @@ use klamm_protocol::messages::ApiVersionsRequest;
 use tokio::time::{Instant, sleep};
 
 use crate::health::{self, Node, Picture};
-use crate::{Error, Operation, stopping};
+use crate::stopping::{self, Harm, Others};
+use crate::{Error, Operation};
 
 const LOOK: Duration = Duration::from_millis(500);
 /// The cluster has to be healthy for this long, since a broker may still show the time before a restart.
@@ -31,12 +33,20 @@ pub fn interrupted<'a>(
 ) -> Operation<'a, Vec<TopicPartition>> {
     Box::pin(async move {
         let minimums = stopping::minimums(admin, picture).await?;
-        // A restart begins only when all replicas are in sync.
-        let tight = picture.partitions().filter(|(name, partition)| {
-            partition.replicas.iter().any(|id| ids.contains(id))
-                && stopping::loss(partition.replicas.len(), minimums.get(&*name.topic)).is_some()
-        });
-        Ok(tight.map(|(name, _)| name).collect())
+
+        let mut tight = BTreeSet::new();
+        for id in ids {
+            // A restart begins only when all replicas are in sync.
+            let harm = Harm::judge(
+                &picture.quorum,
+                picture.partitions(),
+                &minimums,
+                *id,
+                Others::CaughtUp,
+            );
+            tight.extend(harm.offline.into_iter().chain(harm.unwritable));
+        }
+        Ok(tight.into_iter().collect())
     })
 }
 

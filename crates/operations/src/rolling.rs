@@ -10,10 +10,8 @@ use klamm_client::{Admin, BrokerConnection, RequestError, TopicPartition};
 use tokio::time::timeout;
 
 use crate::health::{self, Findings, Node, Picture};
+use crate::stopping::{Harm, Others};
 use crate::{Error, Operation, restart};
-
-/// A quorum with fewer voters has no majority while one is down.
-const VOTERS_MIN: usize = 3;
 
 /// The failure of an [`Operator`], which comes back as [`RestartError::Operator`].
 pub type OperatorError = Box<dyn std::error::Error + Send + Sync>;
@@ -134,10 +132,17 @@ impl<'a> RollingRestart<'a> {
 
     /// Returns the number of voters if they are so few that the restart leaves the cluster without a controller.
     pub fn too_few_voters(&self) -> Option<usize> {
-        // The restart begins only when all voters keep up, so only their number counts.
-        let voters = self.picture.quorum.voters.len();
-        let restarts_voter = self.nodes.iter().any(|node| node.is_voter);
-        (voters < VOTERS_MIN && restarts_voter).then_some(voters)
+        // The restart begins only when all voters keep up.
+        let quorum = &self.picture.quorum;
+        let is_needed = |node: &Node| {
+            Harm::to_quorum(quorum, node.id, Others::CaughtUp)
+                .quorum
+                .is_some()
+        };
+        self.nodes
+            .iter()
+            .any(is_needed)
+            .then_some(quorum.voters.len())
     }
 
     /// Returns the partitions that cannot be written with `acks=all` during the restart.
@@ -171,6 +176,8 @@ impl<'a> RollingRestart<'a> {
     }
 
     async fn restart(&self, node: &Node, operator: &mut dyn Operator) -> Result<(), RestartError> {
+        self.until_spared(node, operator).await?;
+
         // The connection is opened first, so that it is one to the old process.
         let witness = self.connect(node, operator).await?;
         operator
@@ -188,6 +195,23 @@ impl<'a> RollingRestart<'a> {
 
         self.until_healthy(operator).await?;
         tell(operator, Progress::Back(node.id))
+    }
+
+    /// Waits while a stop would do more harm than the plan has named, since another node has just fallen behind.
+    async fn until_spared(
+        &self,
+        node: &Node,
+        operator: &mut dyn Operator,
+    ) -> Result<(), RestartError> {
+        let describe =
+            |harm: &Harm| format!("node {} is needed: {}", node.id, harm.reasons().join("; "));
+        let mut waiting = |harm: &Harm| operator.waiting(&describe(harm));
+
+        let harm = Harm::after_waiting(self.admin, node.id, self.patience, &mut waiting).await?;
+        if harm.is_temporary {
+            return Err(RestartError::NotHealthy(describe(&harm)));
+        }
+        Ok(())
     }
 
     /// Opens a connection that ends with the node's process. A controller's port may be closed to clients.

@@ -64,6 +64,12 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
+          # Kubernetes stops the first pod without a look at the others. The node waits for them, for half of its grace.
+          {{- $mayStop := printf "klamm broker may-stop --wait %ds --command-config /run/klamm/client.properties" (div (int $values.terminationGracePeriodSeconds) 2) }}
+          lifecycle:
+            preStop:
+              exec:
+                command: [bash, -c, {{ printf "%s \"$(sed -n 's/^node.id *= *//p' /run/klamm/node.properties)\"" $mayStop | quote }}]
           {{- include "klamm.container" $which | nindent 10 }}
         {{- include "klamm.sidecars" $which | nindent 8 }}
       {{- $apart := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector) }}

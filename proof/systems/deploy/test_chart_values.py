@@ -66,6 +66,16 @@ def test_the_bootstrap_service_keeps_nodes_that_lag(render):
     assert render({})["Service", "shop-klamm"]["spec"]["publishNotReadyAddresses"]
 
 
+def test_nodes_ask_whether_they_may_stop_for_half_of_their_grace(render, tmp_path):
+    objects = render({"terminationGracePeriodSeconds": 61, "separateControllers": ON})
+    (tmp_path / "node.properties").write_text("broker.node.id=7\nnode.id=1002\n")
+    for name in ["shop-klamm", "shop-klamm-controller"]:
+        [node] = objects["StatefulSet", name]["spec"]["template"]["spec"]["containers"]
+        *shell, script = node["lifecycle"]["preStop"]["exec"]["command"]
+        words = run(*shell, "echo " + script.replace("/run/klamm/node", f"{tmp_path}/node")).split()
+        assert words[:5] + words[-1:] == ["klamm", "broker", "may-stop", "--wait", "30s", "1002"]
+
+
 def test_overrides_reach_their_objects(render):
     own = {"nodeSelector": {"pool": "connect"}, "podLabels": {"own": "yes"}, "sidecars": [{"name": "agent"}]}
     values = SECURE | PARTS | LATER_PARTS | {"rest": ON, "separateControllers": ON, "topics": {"orders": {}}}

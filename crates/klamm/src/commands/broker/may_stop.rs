@@ -1,11 +1,14 @@
 //! `klamm broker may-stop`.
 
+use std::time::Duration;
+
 use clap::Args;
 use klamm_client::Admin;
 use klamm_operations::stopping::Harm;
 
+use crate::commands::cluster::duration;
 use crate::connection::Connection;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 
 const EXAMPLES: &str = "\
@@ -13,7 +16,8 @@ The exit code is 1 if the metadata quorum would lose its majority, or a partitio
 its leader or its min.insync.replicas. The answer holds for this moment.
 
 Examples:
-  klamm broker may-stop 3";
+  klamm broker may-stop 3
+  klamm broker may-stop 3 --wait 10m && sudo reboot";
 
 /// Say whether the cluster goes on working if a node stops now
 #[derive(Args, Debug)]
@@ -23,22 +27,47 @@ pub(crate) struct MayStop {
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
     id: i32,
 
+    /// Wait at most this long for other replicas and voters to catch up
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    wait: Option<Duration>,
+
     #[command(flatten)]
     connection: Connection,
 }
 
 impl MayStop {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let verdict = verdict(&self.connection.admin()?, self.id).await?;
+        let admin = self.connection.admin()?;
+        let harm = match self.wait.filter(|wait| !wait.is_zero()) {
+            Some(wait) => self.wait_for_others(&admin, wait).await?,
+            None => Harm::of_stopping(&admin, self.id).await?,
+        };
+
         let mut output = Output::stdout();
-        output.line(verdict)?;
+        output.line(sentence(&harm, self.id)?)?;
         output.flush()
+    }
+
+    async fn wait_for_others(&self, admin: &Admin, wait: Duration) -> Result<Harm, Failure> {
+        let mut said = Vec::new();
+        let mut waiting = |harm: &Harm| {
+            let reasons = harm.reasons();
+            if reasons != said {
+                note(&format!("waiting: {}", reasons.join("; ")));
+                said = reasons;
+            }
+        };
+        Ok(Harm::after_waiting(admin, self.id, wait, &mut waiting).await?)
     }
 }
 
 /// Returns the sentence that the node may stop, or fails with the reasons why it must not.
 pub(super) async fn verdict(admin: &Admin, id: i32) -> Result<String, Failure> {
-    let reasons = Harm::of_stopping(admin, id).await?.reasons();
+    sentence(&Harm::of_stopping(admin, id).await?, id)
+}
+
+fn sentence(harm: &Harm, id: i32) -> Result<String, Failure> {
+    let reasons = harm.reasons();
     if reasons.is_empty() {
         Ok(format!("node {id} may be stopped now"))
     } else {

@@ -50,7 +50,7 @@ impl ClusterCommand {
     }
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let ms = klamm_operations::time::parse_duration(text).map_err(|error| error.to_string())?;
     u64::try_from(ms)
         .map(Duration::from_millis)
