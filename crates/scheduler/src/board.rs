@@ -58,7 +58,7 @@ pub(crate) struct Target {
     pub(crate) needs_key: bool,
 }
 
-/// What is known of the producers' codec.
+/// The producers' codec, as far as it is known.
 #[derive(Default)]
 pub(crate) struct Codec {
     /// The `compression.type` that was taken over.

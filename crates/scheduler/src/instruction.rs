@@ -117,7 +117,7 @@ fn cancelled_id<'r>(headers: &'r Headers, value: &'r [u8]) -> Result<&'r [u8], &
 }
 
 /// A delay below zero means now. Programs compute it as the due time minus their clock.
-fn delay_ms(text: &str) -> Option<i64> {
+pub(crate) fn delay_ms(text: &str) -> Option<i64> {
     match text.strip_prefix('-') {
         Some(overdue) => number(overdue).map(|_| 0),
         None => number(text),

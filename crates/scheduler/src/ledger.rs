@@ -106,17 +106,18 @@ impl<'c, 't> Ledger<'c, 't> {
         Ok(true)
     }
 
-    /// Removes the entry with this id and no key, if `is_meant` holds for it. Returns whether it did.
-    pub(crate) fn remove_keyless_if(
+    /// Removes the entry with this key and id, if `is_meant` holds for it. Returns whether it did.
+    pub(crate) fn remove_by_id_if(
         &mut self,
+        key: Option<&[u8]>,
         id: &[u8],
         is_meant: impl Fn(&Entry<'_>) -> bool,
     ) -> ProcessResult<bool> {
-        let Some(entry_key) = self.ids.get(&id_key(None, id))? else {
+        let Some(entry_key) = self.ids.get(&id_key(key, id))? else {
             return Ok(false);
         };
         match self.pending.get(&entry_key)? {
-            Some(stored) if is_meant(&read_entry(&stored)?) => self.remove_by_id(None, id),
+            Some(stored) if is_meant(&read_entry(&stored)?) => self.remove_by_id(key, id),
             _ => Ok(false),
         }
     }

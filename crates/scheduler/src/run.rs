@@ -13,9 +13,9 @@ use tokio::time::sleep;
 
 use crate::board::Board;
 use crate::delivery::{DEAD_LETTER_SINK, TARGET_SINK};
-use crate::keyless::INBOX_SINK;
 use crate::ledger::{self, Bytes};
 use crate::limits::{CHECKS_MAX, CLOSE_PATIENCE, HAND_OVER_PATIENCE, RESTART_PAUSE};
+use crate::passing_on::INBOX_SINK;
 use crate::task::Task;
 use crate::{Config, compression, position, purge, target, ticks};
 

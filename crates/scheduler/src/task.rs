@@ -7,25 +7,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::Header;
-use klamm_client::schedule::SCHEDULE_ID;
+use klamm_client::schedule::{DELAY_MS, SCHEDULE_ID};
 use klamm_operations::schedules::format::{
     ACCEPTED_AT, Entry, RECEIPT, RECORD_BYTES_MAX, Receipt, Totals,
 };
 use klamm_operations::time::format_time;
 use klamm_streams::{
-    ProcessError, ProcessResult, Processor, PunctuationId, PunctuationType, Record,
+    Headers, ProcessError, ProcessResult, Processor, PunctuationId, PunctuationType, Record,
 };
 use tokio::time::Instant;
 
 use crate::board::{Board, Cause, Clock, Sample};
 use crate::delivery::{deliver, payload_size, set_aside};
 use crate::instruction::{self, Instruction};
-use crate::keyless::{self, Accepted};
 use crate::ledger::{Bytes, Context, Ledger};
 use crate::limits::{
     CLOCK_DIFFERENCE_MS_MAX, HELD_TURN_INTERVAL, ID_KEY_BYTES_MAX, RECEIPT_LIFE_MS, RECEIPTS_MAX,
     REPORT_INTERVAL, TURN_BYTES_MAX, TURN_INTERVAL,
 };
+use crate::passing_on::{Accepted, pass_on};
 
 const CHANGELOG_IS_DELETED: &str = "the changelog of the pending records was deleted; only the running scheduler still has them, and its restart loses them";
 const MINUTE_MS: i64 = 60_000;
@@ -136,6 +136,9 @@ impl Processor<Bytes, Bytes> for Task {
             },
         )?;
         ledger.save()?;
+        if !has_removed {
+            pass_on_missed(&self.board, context, &read, &record)?;
+        }
 
         if let Ok(Instruction::Tick { sent_ms }) = read {
             self.note_tick(sent_ms, append_ms, context);
@@ -407,11 +410,8 @@ fn pass_on_if_keyless(
 
     let append_ms = record.timestamp;
     let headers = record.headers;
-    // A cancellation with a receipt is written to all partitions by its sender.
-    let is_everywhere =
-        || headers.last(RECEIPT).is_some() || Accepted::passed_on(headers).is_some();
     let (id, accepted) = match read {
-        Ok(Instruction::Cancel { id }) if !is_everywhere() => {
+        Ok(Instruction::Cancel { id }) if !is_everywhere(headers) => {
             (Some(*id), Accepted::of_cancellation(append_ms))
         }
         Ok(Instruction::Deliver { .. }) => {
@@ -430,9 +430,33 @@ fn pass_on_if_keyless(
         _ => return Ok(false),
     };
     match id.filter(|id| !is_too_long(None, id)) {
-        Some(id) => keyless::pass_on(board, context, id, accepted),
+        Some(id) => pass_on(board, context, None, id, accepted),
         None => Ok(false),
     }
+}
+
+/// Passes a cancellation with a key on, which has found nothing here. Its record may be from before the inbox grew, or
+/// from a producer with another hash.
+fn pass_on_missed(
+    board: &Board,
+    context: &Context<'_>,
+    read: &Result<Instruction<'_>, String>,
+    record: &Record<'_, Bytes, Bytes>,
+) -> ProcessResult {
+    if let Ok(Instruction::Cancel { id }) = read
+        && let Some(key) = record.key
+        && !is_everywhere(record.headers)
+        && !is_too_long(Some(key), id)
+    {
+        let accepted = Accepted::of_cancellation(record.timestamp);
+        pass_on(board, context, Some(key), id, accepted)?;
+    }
+    Ok(())
+}
+
+/// Whether all partitions have this cancellation already. The sender of one with a receipt writes it to each.
+fn is_everywhere(headers: &Headers) -> bool {
+    headers.last(RECEIPT).is_some() || Accepted::passed_on(headers).is_some()
 }
 
 /// Changes the stores as a record asks. Returns whether an entry was removed.
@@ -447,7 +471,7 @@ fn carry_out(
         && let Some(before) = Accepted::passed_on(record.headers)
     {
         let is_earlier = |entry: &Entry<'_>| Accepted::of_entry(entry, arrival.partition) < before;
-        let has_found = !is_too_long(None, id) && ledger.remove_keyless_if(id, is_earlier)?;
+        let has_found = !is_too_long(key, id) && ledger.remove_by_id_if(key, id, is_earlier)?;
         let count = if before.is_of_cancellation() {
             &mut ledger.totals.cancelled
         } else {
@@ -505,7 +529,8 @@ fn store(
         headers: headers.collect(),
     };
 
-    if arrival.is_passed_on {
+    // A cancellation from another partition needs the append time, which otherwise follows from the delay.
+    if entry.id().is_some() && record.headers.last(DELAY_MS).is_none() {
         append_ms = record.timestamp.to_string();
         entry.headers.push(Header {
             key: ACCEPTED_AT.as_bytes(),

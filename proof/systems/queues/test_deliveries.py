@@ -4,7 +4,7 @@ import re
 
 from harness.waiting import becomes, until
 from queues.case import INBOX, TARGET, Case
-from queues.records import CANCEL, DAY_MS, DELAY, ID, Job, read, values, write
+from queues.records import CANCEL, DAY_MS, DELAY, DELIVER_AT, ID, Job, now_ms, read, values, write
 
 QUIET = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
 
@@ -28,6 +28,21 @@ class Deliveries(Case):
         self.assertRegex(self.sh("klamm schedule list mails"), r" c ")
         [delivered] = read(self.broker, TARGET)
         self.assertEqual((delivered.value, sorted(delivered.headers)), ("replacement", ["klamm-due-at", ID]))
+
+    def test_a_cancellation_with_a_key_finds_its_record_after_the_inbox_has_grown(self):
+        self.start()
+        self.sh("klamm schedule create mails --partitions 2")
+        times = [{DELAY: DAY_MS}, {DELIVER_AT: now_ms() + DAY_MS}]
+        self.schedule(*(Job("cancelled", times[key % 2] | {ID: "a"}, str(key)) for key in range(20)))
+        self.sh("klamm schedule create mails --partitions 5")
+        self.schedule(*(Job(None, {CANCEL: "true", ID: "a"}, str(key)) for key in range(20)))
+
+        # No scheduler runs yet, so these cancellations reach partition 0 behind the later records.
+        self.schedule(*(Job(None, {CANCEL: "true", ID: "b"}, key, partition=1) for key in "xy"))
+        self.schedule(*(Job("later", time | {ID: "b"}, key, partition=0) for key, time in zip("xy", times, strict=True)))
+        self.scheduler()
+        self.describes(state="ok", unread=0, pending=2, cancelled=20)
+        self.assertEqual(self.sh("klamm schedule list mails | grep -c ' b '"), "2\n")
 
     def test_a_record_that_fits_only_compressed_is_delivered_also_by_the_next_scheduler(self):
         self.start()

@@ -15,7 +15,7 @@ use crate::error::all;
 use crate::offsets::look_up;
 use crate::{Error, Operation};
 
-const TOPIC_NAME_BYTES_MAX: usize = 249;
+pub(crate) const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// With it, no write of the scheduler is refused for a clock that is wrong.
 const BROKERS_TIME: (&str, &str) = ("message.timestamp.type", "LogAppendTime");
 /// The broker's clock dates the records, and only the scheduler deletes them. Compaction would let a record
@@ -146,7 +146,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
             .ensure(inbox.name(), partitions, &INBOX_SETTINGS)
             .await?;
         if partitions_before.is_some_and(|before| before < partitions) {
-            let moved = "keys now go to other partitions, so a producer can no longer replace or cancel pending records with a key";
+            let moved = "keys now go to other partitions, so a replacement misses a pending record with a key; cancel that record first";
             maker.done.push(moved.to_owned());
         }
 

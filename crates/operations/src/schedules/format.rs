@@ -27,10 +27,10 @@ pub const TICK: &str = "klamm-tick";
 pub const CANCEL_ENTRY: &str = "klamm-cancel-entry";
 /// The header of a cancellation whose outcome is wanted among [`Totals::receipts`].
 pub const RECEIPT: &str = "klamm-receipt";
-/// The header of a cancellation that a scheduler has passed on to the other partitions, since it has no key. It has
+/// The header of a cancellation that a scheduler has passed on to the other partitions. It has
 /// the append time and the partition of the record that cancels or replaces, as `1800000000000-3`.
 pub const ACCEPTED_BEFORE: &str = "klamm-accepted-before";
-/// The header that an entry with an id and no key has while it is pending, with its append time.
+/// The header that an entry with an id and no `klamm-delay-ms` has while it is pending, with its append time.
 pub const ACCEPTED_AT: &str = "klamm-accepted-at";
 
 /// The largest record that can be pending, with its key and headers.

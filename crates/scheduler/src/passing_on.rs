@@ -1,16 +1,19 @@
-//! Cancels and replaces records that have an id and no key, in whichever partition they are.
+//! Cancels and replaces records by their ids in other partitions.
 //!
-//! Producers spread such records over the partitions. So a task passes each of them on to all other partitions, as a
-//! cancellation, in its transaction. That arrives behind the record that it means, and perhaps behind a later one with
-//! the same id. It therefore says when it was accepted, and removes only a record from before.
+//! Producers spread records without a key over the partitions, so a task passes each one that has an id on to all other
+//! partitions. A key moves when the inbox grows, so a cancellation with a key is passed on if it finds nothing.
+//!
+//! They are passed on as cancellations, in the task's transaction. Such a one arrives behind the record that it means,
+//! and perhaps behind a later one with the same id. It therefore says when it was accepted, and removes only a record
+//! from before.
 
-use klamm_client::Header;
-use klamm_client::schedule::{CANCEL, SCHEDULE_ID};
+use klamm_client::schedule::{CANCEL, DELAY_MS, SCHEDULE_ID};
 use klamm_operations::schedules::format::{ACCEPTED_AT, ACCEPTED_BEFORE, Entry};
 use klamm_streams::{Headers, ProcessResult, Record};
 
 use crate::board::Board;
-use crate::ledger::Context;
+use crate::instruction::delay_ms;
+use crate::ledger::{Bytes, Context};
 
 /// The name of the topology's sink for the inbox itself.
 pub(crate) const INBOX_SINK: &str = "other-partitions";
@@ -42,15 +45,20 @@ impl Accepted {
         })
     }
 
-    /// An entry that an earlier release has stored has no time, and is older than all.
+    /// An entry with a delay was accepted that long before its due time, and any other says when. An earlier release
+    /// has not stored that, so its entry is older than all.
     pub(crate) fn of_entry(entry: &Entry<'_>, partition: i32) -> Self {
-        let is_time = |header: &&Header<'_>| header.key == ACCEPTED_AT.as_bytes();
-        let text = entry
-            .headers
-            .iter()
-            .rfind(is_time)
-            .and_then(|header| header.value);
-        let append_ms = text.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
+        let text = |name: &str| {
+            let header = entry
+                .headers
+                .iter()
+                .rfind(|header| header.key == name.as_bytes())?;
+            str::from_utf8(header.value?).ok().map(str::trim)
+        };
+        let append_ms = match text(DELAY_MS).and_then(delay_ms) {
+            Some(delay_ms) => Some(entry.due_ms.saturating_sub(delay_ms)),
+            None => text(ACCEPTED_AT).and_then(|text| text.parse().ok()),
+        };
         Self {
             append_ms: append_ms.unwrap_or(i64::MIN),
             partition,
@@ -62,10 +70,12 @@ impl Accepted {
     }
 }
 
-/// Has all other partitions remove their record with this id, if it was accepted earlier. Returns whether there are any.
+/// Has all other partitions remove their record with this key and id, if it was accepted earlier. Returns whether
+/// there are any.
 pub(crate) fn pass_on(
     board: &Board,
     context: &Context<'_>,
+    key: Option<&Bytes>,
     id: &[u8],
     accepted: Accepted,
 ) -> ProcessResult<bool> {
@@ -84,7 +94,7 @@ pub(crate) fn pass_on(
     for partition in (0..partition_count).filter(|partition| *partition != own) {
         board.notes().chosen_partition = Some(partition);
         let record = Record {
-            key: None,
+            key,
             value: None,
             timestamp: context.wall_clock_time(),
             headers: &headers,
