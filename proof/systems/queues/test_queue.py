@@ -67,6 +67,10 @@ class Queues(Case):
         self.sh("klamm queue create other --config share.delivery.count.limit=99", 1)
         self.assertEqual(self.partition_counts(), {"mails": 1})
 
+    def test_a_name_that_is_too_long_for_an_inbox_hides_no_queue(self):
+        self.sh(f"klamm queue create mails; klamm queue create {'x' * 240}")
+        self.assertIn("mails", self.sh("klamm queue describe"))
+
     def test_the_console_shows_a_queue(self):
         self.sh(f"klamm queue create mails --config klamm.share.retry.backoff.ms={HOUR_MS}")
         write(self.broker, TARGET, [Job("release-1")])
@@ -131,3 +135,11 @@ class Queues(Case):
         self.assertEqual(list(self.partition_counts().values()).count(5), 5)
         work_a_while(3)
         self.assertEqual((len(ran), len(set(ran))), (3 * 302, 3 * 302))
+
+        # The unfinished jobs of all three clusters are still there, and the waiting ones have kept their counts.
+        self.sh("klamm queue retry mails; klamm queue retry mails --dead")
+        last = self.work("last", java)
+        again = [(f"reject-{turn}", 1) for turn in (1, 2, 3)] + [(f"release-{turn}", 2) for turn in (1, 2, 3)]
+        becomes(lambda: sorted((value, count) for value, count, _ in deliveries(last)), again, seconds=120)
+        self.has(ready=0, running=0, waiting=3, dead=3)
+        self.assertIn("accept-next-week", self.sh("klamm schedule list mails"))

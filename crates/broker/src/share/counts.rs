@@ -1,4 +1,4 @@
-//! What has happened to the records of each share group on this broker, for the metrics.
+//! Counts the outcomes of each share group's records on this broker, for the metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -145,7 +145,7 @@ impl NewQueue {
         }
     }
 
-    /// What the group has already overrides the safe values, so that a repeated command undoes nobody's choice.
+    /// The group's present settings override the safe values, so that a repeated command undoes nobody's choice.
     fn group_settings(&self, present: Settings) -> Settings {
         let mut settings = owned(&GROUP_SETTINGS);
         settings.extend(present);

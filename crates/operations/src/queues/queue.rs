@@ -6,8 +6,8 @@ use std::sync::Arc;
 use klamm_client::{Admin, ConfigResource, ConfigSource, Topic};
 
 use crate::error::all;
-use crate::schedules::Inbox;
 use crate::schedules::reading::find_topic;
+use crate::schedules::{Inbox, TOPIC_NAME_BYTES_MAX};
 use crate::{Error, Operation};
 
 /// Values by the name of their setting.
@@ -66,7 +66,9 @@ impl Queue {
     /// An ordinary topic may have the inbox's name, so its changelogs decide.
     pub(super) async fn has_inbox(&self, admin: &Admin) -> Result<bool, Error> {
         for changelog in self.inbox().changelogs() {
-            if find_topic(admin, &changelog).await?.is_some() {
+            // The brokers refuse a question for a name that no topic can have.
+            let can_exist = changelog.len() <= TOPIC_NAME_BYTES_MAX;
+            if can_exist && find_topic(admin, &changelog).await?.is_some() {
                 return Ok(true);
             }
         }

@@ -60,13 +60,13 @@ pub struct PartitionState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counts {
-    /// Those that a member may get now, the new ones included.
+    /// The records that a member may get now, the new ones included.
     pub ready: i64,
-    /// Those that members hold.
+    /// The records that members hold.
     pub running: i64,
-    /// Those that wait for their next delivery.
+    /// The records that wait for their next delivery.
     pub waiting: i64,
-    /// Those whose dead letters are not written yet.
+    /// The records whose dead letters are not written yet.
     pub unwritten: i64,
 }
 

@@ -30,7 +30,8 @@ fn pass_time(partition: &mut SharePartition, now_ms: i64) {
 
 #[test]
 fn the_wait_doubles_up_to_its_limit() {
-    let (mut partition, log) = (partition(BACKING_OFF), log(0, 1, 1));
+    let mut partition = partition(BACKING_OFF);
+    let log = log(0, 1, 1);
     let mut now_ms = 0;
     for (delivery, wait_ms) in [(1, 100), (2, 200), (3, 300), (4, 300)] {
         assert_eq!(
@@ -68,7 +69,8 @@ fn the_wait_doubles_up_to_its_limit() {
 
 #[test]
 fn an_expired_lock_waits_and_a_member_that_leaves_causes_no_wait() {
-    let (mut partition, log) = (partition(BACKING_OFF), log(0, 2, 1));
+    let mut partition = partition(BACKING_OFF);
+    let log = log(0, 2, 1);
     acquire(&mut partition, &wish("a", 1), &log, 0);
     acquire(&mut partition, &wish("b", 1), &log, 500);
     pass_time(&mut partition, 1000);
@@ -132,7 +134,8 @@ fn a_waiting_record_holds_no_other_back_and_the_stored_state_stays_small() {
 
 #[test]
 fn the_partition_pauses_while_all_locks_wait_and_goes_on_without_back_off() {
-    let (mut partition, log) = (partition(BACKING_OFF), log(0, 200, 10));
+    let mut partition = partition(BACKING_OFF);
+    let log = log(0, 200, 10);
     assert_eq!(
         acquire(&mut partition, &wish("a", 500), &log, 0),
         ["0-99*1"]
@@ -188,7 +191,8 @@ fn a_new_leader_begins_the_wait_again_and_the_same_leader_continues_it() {
 
 #[test]
 fn the_records_of_a_member_that_crashes_wait() {
-    let (mut partition, log) = (partition(BACKING_OFF), log(0, 1, 1));
+    let mut partition = partition(BACKING_OFF);
+    let log = log(0, 1, 1);
     acquire(&mut partition, &wish("a", 1), &log, 0);
     let write = partition.abandon("a", 10).unwrap();
     partition.written(write.id, true);
@@ -231,7 +235,8 @@ fn jitter_spreads_records_that_failed_together_and_lengthens_no_wait() {
 
 #[test]
 fn a_wait_can_be_ended() {
-    let (mut partition, log) = (partition(BACKING_OFF), log(0, 3, 1));
+    let mut partition = partition(BACKING_OFF);
+    let log = log(0, 3, 1);
     acquire(&mut partition, &wish("a", 3), &log, 0);
     acknowledge(&mut partition, "a", &[acknowledgement(0, 2, &[RELEASE])]);
 
@@ -266,7 +271,8 @@ fn a_dead_letter_that_is_kept_holds_no_other_record_back() {
 
 #[test]
 fn a_record_is_described_as_finished_only_once_that_is_stored() {
-    let (mut partition, log) = (partition(BACKING_OFF), log(0, 5, 1));
+    let mut partition = partition(BACKING_OFF);
+    let log = log(0, 5, 1);
     acquire(&mut partition, &wish("a", 5), &log, 0);
     let types = [RELEASE, ACCEPT, REJECT];
     acknowledge(&mut partition, "a", &[acknowledgement(0, 2, &types)]);

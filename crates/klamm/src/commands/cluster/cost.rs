@@ -22,7 +22,7 @@ Examples:
   klamm cluster cost --over 0s
   klamm cluster cost --over 5m --gb-price 0.01";
 
-/// What the bill cannot see.
+/// The costs that the bill cannot see.
 const CONDITIONS: &str = "
 Traffic to the store counts as free. Through a NAT gateway it costs more than it saves, so use an S3 endpoint.
 Soft delete and versioning keep the relay's objects, and bill them. Azure does not charge between zones.";

@@ -38,7 +38,7 @@ impl Delete {
         let deletion = Deletion::plan(&admin, &queue).await?;
 
         let mut output = Output::stdout();
-        // What an interrupted deletion has left cannot be described.
+        // The remains of an interrupted deletion cannot be described.
         if let Ok(jobs) = queues::describe(&admin, &queue, now_ms()).await {
             output.line(table([(&queue, &jobs)].into_iter()).render())?;
         }
