@@ -61,3 +61,10 @@ pub(crate) const MONGODB_UNWANTED_BYTES_MAX: usize = 1 << 20;
 pub(crate) const KEYED_TABLES_MAX: usize = 10_000;
 /// The time for which MongoDB's stream rests while chunks of a snapshot are read.
 pub(crate) const MONGODB_CHUNKS_TIME: Duration = Duration::from_secs(1);
+/// A copy reads a table without a key in one query, and holds its rows until the stream has passed that.
+pub(crate) const KEYLESS_ROWS_MAX: usize = 100_000;
+pub(crate) const KEYLESS_BYTES_MAX: usize = 16 << 20;
+/// The gaps of a copy, which has one for a table at most.
+pub(crate) const COPY_GAPS_MAX: usize = 2000;
+/// How often a copy lists MongoDB's collections, to find new and dropped ones.
+pub(crate) const MONGODB_COPY_LIST_INTERVAL: Duration = Duration::from_secs(5);

@@ -6,6 +6,7 @@
 
 pub mod adjustment;
 pub mod change;
+pub mod copy;
 pub mod logical;
 pub mod merges;
 pub mod names;

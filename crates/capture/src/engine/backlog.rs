@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 use super::signal_topic::SignalPosition;
 use super::{Common, Name, Requests, Signal};
 
+/// The filter of a job that reads no row, and only sends the definition of a copy's table. This is a stored format.
+const NO_ROWS: &str = "FALSE";
+
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Backlog {
     jobs: VecDeque<Job>,
@@ -29,9 +32,35 @@ pub(crate) struct Job {
     pub(crate) filter: Option<String>,
     /// The columns that the chunks are ordered by, and their texts in the last row that was read. Empty at first.
     pub(crate) after: Vec<(String, String)>,
-    /// Whether a user requested it. Only such a snapshot deletes rows.
+    /// Whether a user or a copy requested it. Only such a snapshot deletes rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_requested: bool,
+}
+
+impl Job {
+    /// Returns a job that reads all rows, and deletes the lost ones.
+    pub(super) fn whole(table: Name) -> Self {
+        Self {
+            table,
+            filter: None,
+            after: Vec::new(),
+            is_requested: true,
+        }
+    }
+
+    /// Returns a job that sends only a definition. As a chunk does, that waits until the stream has no older one.
+    pub(super) fn description(table: Name) -> Self {
+        Self {
+            table,
+            filter: Some(NO_ROWS.to_owned()),
+            after: Vec::new(),
+            is_requested: false,
+        }
+    }
+
+    pub(crate) fn is_description(&self) -> bool {
+        self.filter.as_deref() == Some(NO_ROWS)
+    }
 }
 
 impl Backlog {
@@ -142,6 +171,15 @@ impl Backlog {
             after: Vec::new(),
             is_requested: false,
         });
+    }
+
+    /// Adds the jobs of a copy's plan. A description takes no time, so it goes first.
+    pub(crate) fn add_planned(&mut self, jobs: Vec<Job>) {
+        for job in jobs {
+            let is_description = job.is_description();
+            self.push(job);
+            self.jobs.rotate_right(usize::from(is_description));
+        }
     }
 
     fn push(&mut self, mut new: Job) {

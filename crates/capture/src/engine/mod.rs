@@ -38,7 +38,9 @@ mod window;
 pub(crate) use klamm_connect_api::unstable::chosen;
 
 pub(crate) use self::backlog::{Backlog, Job};
-pub(crate) use self::coverage::{ALL_TABLES, Coverage, NO_TOMBSTONES, Output};
+pub(crate) use self::coverage::{
+    ALL_TABLES, Coverage, NO_TOMBSTONES, Output, Seen, keyless_excess,
+};
 pub(crate) use self::filter::{Filter, Patterns};
 pub(crate) use self::metadata::{
     Phase, TRANSACTION_BLOCK, TransactionCounts, source_schema, source_values, source_values_of,

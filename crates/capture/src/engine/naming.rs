@@ -6,7 +6,7 @@ use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use crate::adjustment::Adjustment;
 use crate::names::topic_name;
 
-const TOPIC_BYTES_MAX: usize = 249;
+pub(super) const TOPIC_BYTES_MAX: usize = 249;
 
 pub(super) struct Naming {
     prefix: String,

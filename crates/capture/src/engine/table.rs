@@ -1,14 +1,15 @@
 //! One version of a captured table, and its changes as records in Debezium's envelope.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Once};
 
+use klamm_columns::copy::{Definition, ROW_NUMBER};
 use klamm_connect_api::data::{Schema, SchemaAndValue, Struct, Value};
 use klamm_connect_api::{Error, Header, SourceRecord};
 
 use super::masks::Mask;
 use super::metadata::TRANSACTION_BLOCK;
-use super::{Common, Name, Style};
+use super::{Common, Job, Name, Style};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Op {
@@ -53,6 +54,8 @@ pub(crate) struct Table {
     defaults: Vec<usize>,
     has_warned_of_default: AtomicBool,
     envelope: Schema,
+    /// The number of the next row, in a copy's table without a key. It is 0 unless a chunk reads the table.
+    next_number: Option<AtomicI64>,
 }
 
 /// Some columns of a row, as a struct.
@@ -107,6 +110,11 @@ impl Table {
             key = key.with(common, index, column, schema)?;
         }
 
+        let is_numbered = key.columns.is_empty() && common.coverage.is_copy();
+        if is_numbered {
+            key.schema = key.schema.field(ROW_NUMBER, Schema::int64());
+        }
+
         let mut value = Projection {
             schema: named("Value").optional(),
             columns: Vec::new(),
@@ -159,7 +167,41 @@ impl Table {
             defaults,
             has_warned_of_default,
             envelope,
+            next_number: is_numbered.then(AtomicI64::default),
         })
+    }
+
+    /// Whether it is a copy's table without a key, which one chunk must read whole.
+    pub(crate) fn is_numbered(&self) -> bool {
+        self.next_number.is_some()
+    }
+
+    /// Has the next rows numbered from 1, if the table [needs that](Self::is_numbered).
+    pub(crate) fn begin_chunk(&self) {
+        if let Some(next) = &self.next_number {
+            next.store(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the record with which a job of a copy ends. `None` for other connectors.
+    pub(crate) fn definition_record(&self, common: &Common, job: &Job) -> Option<SourceRecord> {
+        if !common.coverage.is_copy() {
+            return None;
+        }
+        common
+            .coverage
+            .note_definition(&self.name, self.definition());
+        if self.is_numbered() && job.is_description() {
+            common.coverage.note_keyless_change(&self.name);
+        }
+        Some(self.definition().record(&self.topic))
+    }
+
+    fn definition(&self) -> Definition<'_> {
+        Definition {
+            key: &self.key.schema,
+            row: &self.value.schema,
+        }
     }
 
     /// Whether events have this column, in their key or their value.
@@ -190,6 +232,11 @@ impl Table {
     ) {
         if op != Op::Truncate {
             self.key_noted.call_once(|| {
+                if common.coverage.is_copy() {
+                    common
+                        .coverage
+                        .note_definition(&self.name, self.definition());
+                }
                 let fields = Vec::from_iter(
                     self.key
                         .schema
@@ -201,10 +248,23 @@ impl Table {
             });
         }
 
+        if op == Op::Read && common.coverage.is_copy() {
+            common.coverage.note_read(&self.name, 1);
+        }
+        let numbered_key = match &self.next_number {
+            Some(next) if op == Op::Read && next.load(Ordering::Relaxed) > 0 => Some(
+                self.key
+                    .pack(vec![next.fetch_add(1, Ordering::Relaxed).into()])
+                    .into(),
+            ),
+            Some(_) => return common.coverage.note_keyless_change(&self.name),
+            None => None,
+        };
+
         // The keys are taken first: `image` consumes the rows, and drops columns that only the key
         // may have.
         let old_key = self.key_of(before.as_deref());
-        let new_key = self.key_of(after.as_deref());
+        let new_key = numbered_key.unwrap_or_else(|| self.key_of(after.as_deref()));
         let before = self.image(common, before);
         let after = self.image(common, after);
         let is_new_key = op == Op::Update

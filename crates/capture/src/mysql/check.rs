@@ -211,19 +211,28 @@ async fn read_log(database: &mut Database<'_>) -> Result<Result<(), Error>, Erro
 }
 
 async fn table(database: &mut Database<'_>, name: &Name) -> Result<Option<Problem>, Error> {
+    // A copy starts with the tables that are fit, and the others wait.
+    let is_copy = database.capture.common.coverage.is_copy();
+    let unfit = if is_copy {
+        Problem::warning
+    } else {
+        Problem::error
+    };
     match try_table(database, name).await {
         Ok(true) => Ok(None),
         Ok(false) => {
-            let problem = Problem::warning(format!(
-                "{} has no key, so its records have none",
-                dotted(name)
-            ));
+            let result = if is_copy {
+                "each change has all its rows read again"
+            } else {
+                "its records have none"
+            };
+            let problem = Problem::warning(format!("{} has no key, so {result}", dotted(name)));
             Ok(Some(problem.remedy(format!(
                 "ALTER TABLE {} ADD PRIMARY KEY (...);",
                 qualified(name)
             ))))
         }
-        Err(error) if error.is_data() => Ok(Some(Problem::error(format!(
+        Err(error) if error.is_data() => Ok(Some(unfit(format!(
             "{} cannot be captured: {error}",
             dotted(name)
         )))),

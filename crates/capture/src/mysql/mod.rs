@@ -123,6 +123,9 @@ async fn run(
     capture.warnings = context.warnings().clone();
     capture.common.attach(&context).await?;
     capture.common.share_headers(&context, Vec::new());
+    if capture.common.coverage.is_released() {
+        return capture.common.coverage.rest().await;
+    }
 
     let capture = &capture;
     let (database, position, catalog, backlog) = loop {
@@ -332,6 +335,11 @@ async fn begin(
         catalog: version,
         ..snapshot.position.clone()
     };
+
+    capture
+        .common
+        .coverage
+        .note_first_snapshot(catalog.tables.keys().cloned());
 
     store(
         capture,

@@ -286,6 +286,10 @@ impl Capture {
 
     /// Says in the task's status that a table's changes are left out.
     pub(super) fn warn_of_stop(&self, table: &str, reason: &str) {
+        // The states of a copy's tables have the reasons.
+        if self.common.coverage.is_copy() {
+            return;
+        }
         let message = format!(
             "the table {table} is stopped, and its changes are left out: {reason}. Fix that, and ask for a snapshot of \
              it with snapshot.request.tables and snapshot.request.id, or with a signal"

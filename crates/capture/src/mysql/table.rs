@@ -58,8 +58,13 @@ impl Table {
                 .and_then(|name| charsets.get(name))
                 .cloned();
             let is_boolean = capture.booleans.choose(&dotted, column)?;
+            // The server shows a BOOLEAN as the TINYINT that it is, so a copy's column would change with each snapshot.
+            let is_number =
+                capture.common.coverage.is_copy() && column.family() == Some(Family::Boolean);
             let family = if is_boolean {
                 Family::Boolean
+            } else if is_number {
+                Family::Integer { width: 1 }
             } else {
                 column.family().ok_or_else(unknown)?
             };

@@ -1,5 +1,7 @@
 //! Queries of PostgreSQL's catalog.
 
+use std::collections::BTreeMap;
+
 use klamm_connect_api::Error;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
@@ -24,6 +26,8 @@ pub(super) struct Description {
     pub(super) identity: Vec<String>,
     pub(super) unique: Vec<String>,
     pub(super) types: Types,
+    /// For a copy, the base type of each domain with its modifier.
+    pub(super) bases: BTreeMap<u32, (u32, i32)>,
 }
 
 #[derive(PartialEq)]
@@ -342,8 +346,8 @@ pub(super) async fn describe(
         *index_columns = names;
     }
 
-    if capture.is_debezium() {
-        let ids = match relation {
+    if capture.is_debezium() || capture.common.coverage.is_copy() {
+        let ids: Vec<u32> = match relation {
             Some(relation) => relation
                 .columns
                 .iter()
@@ -355,7 +359,34 @@ pub(super) async fn describe(
                 .map(|attribute| attribute.column.type_id)
                 .collect(),
         };
-        description.types = Types::read(connection, ids).await?;
+        if capture.is_debezium() {
+            description.types = Types::read(connection, ids).await?;
+        } else {
+            description.bases = base_types(connection, &ids).await?;
+        }
     }
     Ok(description)
+}
+
+/// Returns the base types of the domains among these types, through domains over domains too.
+async fn base_types(
+    connection: &mut Connection,
+    ids: &[u32],
+) -> Result<BTreeMap<u32, (u32, i32)>, Error> {
+    let ids = Vec::from_iter(ids.iter().map(u32::to_string)).join(",");
+    let query = format!(
+        "WITH RECURSIVE d(id, base, modifier) AS (
+             SELECT oid, typbasetype, typtypmod FROM pg_type WHERE typtype = 'd' AND oid = ANY ('{{{ids}}}'::oid[])
+             UNION ALL
+             SELECT id, typbasetype, typtypmod FROM d JOIN pg_type t ON t.oid = base AND typtype = 'd')
+         SELECT id, base, modifier FROM d JOIN pg_type t ON t.oid = base AND typtype <> 'd'"
+    );
+
+    let mut bases = BTreeMap::new();
+    for row in connection.query(&query).await? {
+        let base = row.text(1).parse().map_err(malformed)?;
+        let modifier = row.text(2).parse().map_err(malformed)?;
+        bases.insert(row.text(0).parse().map_err(malformed)?, (base, modifier));
+    }
+    Ok(bases)
 }

@@ -19,6 +19,8 @@ use crate::engine::{Op, Phase, TransactionCounts};
 
 /// A message outside of transactions comes before a transaction that commits at its position.
 const BEFORE_TRANSACTION: i64 = -1;
+/// The types with lower ids are built in, and none of them is a domain.
+const FIRST_DOMAIN_ID: u32 = 10_000;
 
 pub(super) struct Changes<'c> {
     pub(super) capture: &'c Capture,
@@ -170,7 +172,12 @@ impl<'c> Changes<'c> {
         self.check_hidden(&relation).await?;
 
         let mut description = Default::default();
-        if self.capture.is_debezium() || relation.has_full_identity() {
+        let may_have_domains = self.capture.common.coverage.is_copy()
+            && relation
+                .columns
+                .iter()
+                .any(|column| column.type_id >= FIRST_DOMAIN_ID);
+        if self.capture.is_debezium() || relation.has_full_identity() || may_have_domains {
             if let Some(transaction) = self.transaction {
                 self.lookup.wait_for(transaction.id).await?;
             }

@@ -137,6 +137,12 @@ impl Check<'_> {
                 Problem::error(invalid_slot(slot))
                     .remedy(format!("SELECT pg_drop_replication_slot('{slot}');")),
             ),
+            Ok(Some(_)) if self.capture.common.coverage.is_new_copy() => Some(
+                Problem::error(format!(
+                    "the slot {slot} exists already; choose another name, or drop the slot if no other copy uses it"
+                ))
+                .remedy(format!("SELECT pg_drop_replication_slot('{slot}');")),
+            ),
             Ok(Some(_)) => (row.text(6) == "t").then(|| {
                 Problem::warning(format!(
                     "the slot {slot} is in use; two connectors cannot share one"
@@ -172,6 +178,8 @@ impl Check<'_> {
         let is_wanted = |_: &Name, table: Chosen| {
             table.is_published || found.is_managed || !capture.common.tables.includes_all()
         };
+        // A copy starts with the tables that are fit, even with none.
+        let is_copy = capture.common.coverage.is_copy();
         let mut missing = Vec::new();
         for (name, flaw) in flaws::find(&mut self.connection, capture, found, is_wanted).await? {
             let will_be_full = capture
@@ -183,7 +191,7 @@ impl Check<'_> {
                 missing.push(name);
             }
             if let Some(flaw) = flaw {
-                let mut problem = if flaw.is_fatal && !capture.is_debezium() {
+                let mut problem = if flaw.is_fatal && !capture.is_debezium() && !is_copy {
                     Problem::error(flaw.message)
                 } else {
                     Problem::warning(flaw.message)
@@ -196,8 +204,12 @@ impl Check<'_> {
         }
 
         if found.tables.is_empty() {
-            self.problems
-                .push(Problem::error(publication::no_table(capture)));
+            let problem = if is_copy {
+                Problem::warning
+            } else {
+                Problem::error
+            };
+            self.problems.push(problem(publication::no_table(capture)));
         }
         if let Some((problem, statement)) = publication::omission(capture, found) {
             self.problems

@@ -18,8 +18,8 @@ use super::settings::Capture;
 use super::source::Origin;
 use super::table::Table;
 use super::watch::SharedWatch;
-use crate::engine::{Backlog, Job, Name, Op, Phase, TopicSignals, Window};
-use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
+use crate::engine::{Backlog, Job, Name, Op, Phase, TopicSignals, Window, keyless_excess};
+use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES, KEYLESS_ROWS_MAX};
 
 const PROGRESS: &str = "snapshots";
 const WAIT: Duration = Duration::from_millis(200);
@@ -57,6 +57,9 @@ struct Open {
     end_lsn: i64,
     /// `None` if it is the job's last.
     last_key: Option<Key>,
+    is_given_up: bool,
+    /// The record with which a copy's job ends.
+    definition: Option<SourceRecord>,
 }
 
 impl<'c> Chunks<'c> {
@@ -72,6 +75,10 @@ impl<'c> Chunks<'c> {
         };
         chunks.show_progress();
         chunks
+    }
+
+    pub(super) fn backlog(&self) -> &Backlog {
+        &self.backlog
     }
 
     pub(super) fn record(&self) -> SourceRecord {
@@ -173,12 +180,7 @@ impl<'c> Chunks<'c> {
             return;
         };
 
-        // A job that was given up has no key.
-        if let Some(job) = self
-            .backlog
-            .current()
-            .filter(|_| !open.key_names.is_empty())
-        {
+        if let Some(job) = self.backlog.current().filter(|_| !open.is_given_up) {
             let common = &self.capture.common;
             let coverage = &self.capture.common.coverage;
             // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
@@ -190,7 +192,7 @@ impl<'c> Chunks<'c> {
             }
         }
 
-        for record in open.window.close() {
+        for record in open.definition.into_iter().chain(open.window.close()) {
             batch.push(record);
         }
         if open.last_key.is_none() {
@@ -213,6 +215,15 @@ impl<'c> Chunks<'c> {
         };
 
         let capture = self.capture;
+        let coverage = &capture.common.coverage;
+        if !coverage.may_read(&job) {
+            // A job behind this one may need no budget.
+            self.backlog.postpone();
+            self.reading = None;
+            self.due = Instant::now() + WAIT;
+            return;
+        }
+
         let subject = format!("snapshot of {}", qualified(&job.table));
         let reading = self.reading.get_or_insert_with(|| Reading {
             name: job.table.clone(),
@@ -244,9 +255,15 @@ impl<'c> Chunks<'c> {
 
         match with_lock_timeout.await {
             Ok(None) => self.due = Instant::now() + WAIT,
-            Ok(open) => self.open = open,
+            Ok(Some(open)) => {
+                if !open.is_given_up {
+                    coverage.note_failure(&job.table, None);
+                }
+                self.open = Some(open);
+            }
             Err(error) => {
                 lookup.discard();
+                coverage.note_failure(&job.table, Some(&error.to_string()));
                 capture
                     .warnings
                     .set(&subject, &format!("the {subject} is put off: {error}"));
@@ -261,7 +278,10 @@ impl<'c> Chunks<'c> {
         let Some(Job {
             table: (schema, table),
             ..
-        }) = self.backlog.jobs().next()
+        }) = self
+            .backlog
+            .jobs()
+            .find(|_| !self.capture.common.coverage.is_copy())
         else {
             return self.capture.warnings.clear(PROGRESS);
         };
@@ -279,8 +299,7 @@ impl<'c> Chunks<'c> {
 }
 
 impl<'c> Reading<'c> {
-    /// Reads the job's next chunk. `None` if the chunk has to wait. An empty chunk without a key
-    /// gives the job up.
+    /// Reads the job's next chunk. `None` if the chunk has to wait.
     async fn next(
         &mut self,
         capture: &'c Capture,
@@ -294,6 +313,8 @@ impl<'c> Reading<'c> {
             key_names: Vec::new(),
             end_lsn: 0,
             last_key: None,
+            is_given_up: true,
+            definition: None,
         };
 
         let connection = lookup.connection().await?;
@@ -325,14 +346,15 @@ impl<'c> Reading<'c> {
             self.writers = None;
         }
 
-        if !self.is_settled(lookup, id).await? {
+        if !job.is_description() && !self.is_settled(lookup, id).await? {
             return Ok(None);
         }
 
         let connection = lookup.connection().await?;
         let (published, table) = self.source.as_mut().expect("it was set");
         let key_names = published.description.order().to_vec();
-        if key_names.is_empty() {
+        let is_numbered = table.events.is_numbered();
+        if key_names.is_empty() && !is_numbered {
             if !connection
                 .query(&format!("SELECT {} LIMIT 1", published.rows))
                 .await?
@@ -368,9 +390,13 @@ impl<'c> Reading<'c> {
 
         let select = published.select(table, job.filter.as_deref(), Some(&after));
         connection.query("BEGIN READ ONLY").await?;
-        connection
-            .start(&format!("{select} LIMIT {}", self.rows))
-            .await?;
+        let limit = if is_numbered {
+            KEYLESS_ROWS_MAX + 1
+        } else {
+            self.rows
+        };
+        connection.start(&format!("{select} LIMIT {limit}")).await?;
+        table.events.begin_chunk();
 
         let origin = Origin::of_snapshot(0, None, Phase::Incremental);
         let mut rows = Vec::new();
@@ -404,9 +430,23 @@ impl<'c> Reading<'c> {
             .and_then(|row| row.text(0).parse().ok())
             .ok_or_else(|| malformed(()))?;
 
+        // A chunk that was cut short has reached the limit of bytes.
+        let all_bytes = if count > rows.len() {
+            usize::MAX
+        } else {
+            bytes
+        };
+        if let Some(reason) = keyless_excess(count, all_bytes).filter(|_| is_numbered) {
+            capture
+                .common
+                .coverage
+                .note_keyless_excess(&self.name, count - rows.len(), &reason);
+            return Ok(Some(nothing()));
+        }
+
         // After a chunk that was cut short, the next one asks for as many rows as did fit. The size
         // then doubles back up to the setting.
-        let is_last = count < self.rows && count == rows.len();
+        let is_last = count < limit && count == rows.len();
         self.rows = if count > rows.len() {
             rows.len()
         } else {
@@ -418,6 +458,10 @@ impl<'c> Reading<'c> {
             key_names,
             end_lsn,
             last_key,
+            is_given_up: false,
+            definition: is_last
+                .then(|| table.events.definition_record(&capture.common, job))
+                .flatten(),
         }))
     }
 

@@ -3,6 +3,8 @@
 //! Each change of the identity or of the backlog goes into the batch as an offset, so it is stored in its order with
 //! the records.
 
+use std::time::Instant;
+
 use klamm_connect_api::Error;
 
 use super::changes::Changes;
@@ -138,8 +140,37 @@ impl Changes<'_> {
             }
         }
 
+        self.resume_tables(&requested);
+        true
+    }
+
+    /// Adds the snapshots that a copy needs.
+    pub(super) fn follow_plan(&mut self) -> Result<(), Error> {
+        let jobs = self
+            .capture
+            .common
+            .coverage
+            .plan(self.chunks.backlog(), Instant::now());
+        if jobs.is_empty() {
+            return Ok(());
+        }
+
+        let whole = jobs.iter().filter(|job| !job.is_description());
+        let whole = Vec::from_iter(whole.map(|job| job.table.clone()));
+        self.chunks.change_backlog(|backlog| {
+            backlog.add_planned(jobs);
+            Ok(())
+        })?;
+        self.store_news()?;
+        self.batch.push(self.chunks.record());
+        self.resume_tables(&whole);
+        Ok(())
+    }
+
+    /// Resumes those of these tables that are stopped. The batch must have the jobs that read them.
+    fn resume_tables(&mut self, requested: &[Name]) {
         let capture = self.capture;
-        self.store_identity(|identity| capture.resume_tables(identity, &requested));
+        self.store_identity(|identity| capture.resume_tables(identity, requested));
         for followed in self.tables.values_mut() {
             if let Some(table) = &followed.table
                 && requested.contains(&table.relation.name)
@@ -147,7 +178,6 @@ impl Changes<'_> {
                 followed.is_stopped = false;
             }
         }
-        true
     }
 
     pub(super) fn is_chunk_due(&self) -> bool {

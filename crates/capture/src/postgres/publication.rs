@@ -113,10 +113,12 @@ pub(super) async fn prepare(
         capture.publication_mode,
         PublicationMode::AllTables | PublicationMode::NoTables
     );
-    if is_new && !flaws.is_empty() && (!capture.is_debezium() || !has_tables) {
+    // A copy starts with the tables that are fit, even with none, and the others wait.
+    let is_strict = is_new && !capture.common.coverage.is_copy();
+    if is_strict && !flaws.is_empty() && (!capture.is_debezium() || !has_tables) {
         return Err(Error::new(flaws.swap_remove(0)));
     }
-    if is_new && !has_tables && !may_be_empty {
+    if is_strict && !has_tables && !may_be_empty {
         return Err(Error::new(no_table(capture)));
     }
 
@@ -168,10 +170,11 @@ pub(super) fn note_omitted(capture: &Capture, publication: &Publication) {
         .warnings
         .set(SUBJECT, &format!("{problem}; run {statement}"));
     if publication.omitted != [TRUNCATE] {
-        capture
-            .common
-            .coverage
-            .open_gap(ALL_TABLES, &publication.omitted.join(" "), &problem);
+        capture.common.coverage.open_lasting_gap(
+            ALL_TABLES,
+            &publication.omitted.join(" "),
+            &problem,
+        );
     }
 }
 
@@ -237,7 +240,11 @@ async fn review(
     let mut missing = Vec::new();
     let mut messages = Vec::new();
     for (name, flaw) in flaws::find(connection, capture, publication, is_wanted).await? {
+        let coverage = &capture.common.coverage;
+        let fatal = flaw.as_ref().filter(|flaw| flaw.is_fatal);
+        coverage.note_failure(&name, fatal.map(|flaw| flaw.message.as_str()));
         match &flaw {
+            Some(flaw) if flaw.is_fatal && coverage.is_copy() => {}
             Some(flaw) => capture.warnings.set(&qualified(&name), &flaw.message),
             None => capture.warnings.clear(&qualified(&name)),
         }
@@ -258,16 +265,19 @@ async fn add_each(
     tables: &[Name],
 ) -> Result<bool, Error> {
     let mut is_changed = false;
-    for name in tables.iter().map(qualified) {
+    for table in tables {
+        let name = qualified(table);
         let statement = format!(
             "ALTER PUBLICATION {} ADD TABLE ONLY {name}",
             escape_identifier(&capture.publication)
         );
         match connection.query(&format!("{IMPATIENT}; {statement}")).await {
             Ok(_) => is_changed = true,
-            Err(error) => capture
-                .warnings
-                .set(&name, &format!("could not run {statement}: {error}")),
+            Err(error) => {
+                let message = format!("could not run {statement}: {error}");
+                capture.common.coverage.note_failure(table, Some(&message));
+                capture.warnings.set(&name, &message);
+            }
         }
     }
     Ok(is_changed)
@@ -337,7 +347,11 @@ pub(super) fn warn_of_unpublished(
         return capture.warnings.set(SUBJECT, &no_table(capture));
     }
     // Without an include list, a publication that the user manages chooses the tables alone.
-    if names.is_empty() || (!publication.is_managed && capture.common.tables.includes_all()) {
+    let is_chosen_by_user = !publication.is_managed && capture.common.tables.includes_all();
+    if names.is_empty()
+        || is_chosen_by_user
+        || (publication.is_managed && capture.common.coverage.is_copy())
+    {
         return capture.warnings.clear(SUBJECT);
     }
 

@@ -204,6 +204,13 @@ impl Rewrites {
         })
     }
 
+    /// Returns a number that changes with a table's columns and its primary key.
+    pub(super) fn version(&self, id: u32) -> u64 {
+        let json =
+            serde_json::to_vec(&self.known.tables.get(&id)).expect("numbers and texts are JSON");
+        twox_hash::XxHash3_64::oneshot(&json) ^ u64::from(id)
+    }
+
     /// Returns the tables whose rows may have got other values since the last check.
     pub(super) fn suspects(
         &self,
@@ -377,7 +384,10 @@ impl Difference {
         let place = jiff::Timestamp::now().to_string();
         coverage.note_changed_values(&dotted, &place, &self.changed);
         coverage.note_renames(&dotted, &place, &self.renamed);
-        if self.changed.is_empty() && !self.rewritten.is_empty() {
+        // A copy needs no person for a snapshot, so it takes one in doubt.
+        if coverage.is_copy() {
+            coverage.note_changed_values(&dotted, &place, &self.rewritten);
+        } else if self.changed.is_empty() && !self.rewritten.is_empty() {
             let message = format!(
                 "{dotted} was rewritten while the definition of {} changed; if that gave existing rows other values, as \
                  USING may, request a snapshot of it",

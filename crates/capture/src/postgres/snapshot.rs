@@ -127,6 +127,9 @@ pub(super) async fn take(
         }
     }
 
+    let names = sources.iter().map(|source| source.relation.name.clone());
+    capture.common.coverage.note_first_snapshot(names);
+
     let next = connection
         .query("SELECT pg_snapshot_xmax(pg_current_snapshot()), pg_backend_pid()")
         .await?

@@ -2,6 +2,7 @@
 
 use klamm_connect_api::data::Map;
 use klamm_connect_api::{Error, Outbox, SourceRecord, SourceTaskContext};
+use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::connection::Connection;
 use super::hidden::{self, Hidden};
@@ -35,6 +36,11 @@ pub(super) async fn run(
     outbox: &mut Outbox,
 ) -> Result<Start, Error> {
     let common = &capture.common;
+    if common.coverage.is_released() {
+        release(capture, connection).await?;
+        common.coverage.rest().await?;
+    }
+
     // The slot is read before the offsets. Otherwise the previous task's last confirmation could
     // look like that of another client.
     let mut slot = catalog::slot(connection, &capture.slot).await?;
@@ -171,6 +177,30 @@ pub(super) async fn run(
         snapshot,
         version,
     })
+}
+
+/// Drops the slot of a copy, and the publication if it is the copy's own.
+async fn release(capture: &Capture, connection: &mut Connection) -> Result<(), Error> {
+    // This fails while the previous task still has the slot, and the worker then starts this one again.
+    if catalog::slot(connection, &capture.slot).await?.is_some() {
+        let slot = escape_literal(&capture.slot);
+        connection
+            .query(&format!("SELECT pg_drop_replication_slot({slot})"))
+            .await?;
+    }
+
+    let query = format!(
+        "SELECT 1 FROM pg_publication WHERE pubname = {} AND pg_get_userbyid(pubowner) = current_user",
+        escape_literal(&capture.publication)
+    );
+    if capture.publication == capture.slot && !connection.query(&query).await?.is_empty() {
+        let publication = escape_identifier(&capture.publication);
+        connection
+            .query(&format!("DROP PUBLICATION {publication}"))
+            .await?;
+    }
+
+    Ok(())
 }
 
 /// Returns why the stream cannot continue from the stored offsets.

@@ -79,6 +79,7 @@ impl<'c> Stream<'c> {
                     self.changes.store_news()?;
                     if has_room {
                         self.changes.obey_topic()?;
+                        self.changes.follow_plan()?;
                     }
                     self.note_progress();
                     self.report(has_room).await?;

@@ -21,7 +21,7 @@ pub(super) struct Table<'c> {
     primary_key: Vec<usize>,
     /// `None` for a column that no event has.
     parsers: Vec<Option<Parser>>,
-    events: engine::Table,
+    pub(super) events: engine::Table,
 }
 
 enum Parser {
@@ -343,7 +343,16 @@ fn describe(
     is_key: bool,
 ) -> (Column, Option<Parser>) {
     if !capture.is_debezium() {
-        let kind = ColumnType::new(column, capture);
+        let base = description.bases.get(&column.type_id);
+        let (type_id, modifier) = base.copied().unwrap_or((column.type_id, column.modifier));
+        let kind = ColumnType::new(
+            &pgoutput::Column {
+                type_id,
+                modifier,
+                ..column.clone()
+            },
+            capture,
+        );
         let schema = Some(kind.schema().set_optional(!is_key));
         return (
             Column {

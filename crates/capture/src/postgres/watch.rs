@@ -15,11 +15,11 @@ use klamm_connect_api::Error;
 use super::catalog::{LOG_END, qualified};
 use super::connection::{Connection, SHUTTING_DOWN};
 use super::hidden::{self, Hidden};
-use super::identity::{Chosen, Identity};
+use super::identity::{Chosen, Identity, Publication};
 use super::rewrites::{self, Rewrites};
 use super::settings::Capture;
 use super::{generated, membership, publication};
-use crate::engine::{Backlog, Name};
+use crate::engine::{Backlog, Name, Seen};
 
 const SUBJECT: &str = "watch";
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -212,6 +212,9 @@ impl Watch<'_> {
                 }
             }
 
+            if capture.common.coverage.is_copy() {
+                note_tables(capture, &mut watched.identity, &watched.rewrites, &found);
+            }
             self.newest_id = found.newest_id;
             warn_of_stopped(capture, &watched.identity);
             publication::warn_of_unpublished(capture, &found, &watched.identity);
@@ -222,6 +225,42 @@ impl Watch<'_> {
         connection.close().await;
         Ok(())
     }
+}
+
+/// Tells a copy the tables of a check, after the identity has adopted them.
+fn note_tables(
+    capture: &Capture,
+    identity: &mut Identity,
+    rewrites: &Rewrites,
+    found: &Publication,
+) {
+    // A copy remembers a dropped table, so one with its name can join as any new table does.
+    identity
+        .tables
+        .retain(|name, _| found.tables.contains_key(name));
+    identity
+        .stopped
+        .retain(|name, _| found.tables.contains_key(name));
+
+    let captured = found
+        .tables
+        .iter()
+        .filter(|((schema, table), _)| capture.includes(schema, table).unwrap_or(true));
+    let tables = captured.map(|(name, chosen)| {
+        let replaced = || "it was replaced, or has left the publication".to_owned();
+        let stop = identity
+            .stopped
+            .get(name)
+            .cloned()
+            .or(identity.is_lost(name).then(replaced));
+        let seen = Seen {
+            version: rewrites.version(chosen.id),
+            is_left_out: !chosen.is_published && stop.is_none(),
+            stop,
+        };
+        (name.clone(), seen)
+    });
+    capture.common.coverage.note_tables(tables);
 }
 
 /// Returns the tables that have a topic, stopped or not.
@@ -249,7 +288,8 @@ pub(super) fn warn_of_stopped(capture: &Capture, identity: &Identity) {
     const SUBJECT: &str = " stopped tables";
     let reasons = Vec::from_iter(identity.stop_reasons());
     capture.common.coverage.set_stopped_tables(reasons.len());
-    if reasons.is_empty() {
+    // The states of a copy's tables have the reasons.
+    if reasons.is_empty() || capture.common.coverage.is_copy() {
         return capture.warnings.clear(SUBJECT);
     }
     let message = format!(

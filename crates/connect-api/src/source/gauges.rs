@@ -16,6 +16,7 @@ struct Figures {
     read_until_ms: Option<i64>,
     lag_bytes: Option<u64>,
     wants_commit: bool,
+    copy_facts: Option<serde_json::Value>,
 }
 
 /// The metrics that a reader adds to the worker's.
@@ -40,6 +41,18 @@ impl SourceGauges {
     /// Sets the size of the source's log after the task's position.
     pub fn set_lag_bytes(&self, bytes: u64) {
         self.0.lock().lag_bytes = Some(bytes);
+    }
+
+    /// Sets the states of the tables of a database's copy, for the task's status.
+    #[doc(hidden)]
+    pub fn set_copy_facts(&self, facts: serde_json::Value) {
+        self.0.lock().copy_facts = Some(facts);
+    }
+
+    /// Returns the facts that were set since the last call.
+    #[doc(hidden)]
+    pub fn take_copy_facts(&self) -> Option<serde_json::Value> {
+        self.0.lock().copy_facts.take()
     }
 
     pub(super) fn want_commit(&self) {

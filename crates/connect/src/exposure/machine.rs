@@ -41,6 +41,7 @@ const MONGODB_URLS: [&str; 2] = ["mongodb.connection.string", "connection.uri"];
 const SQL: &[&str] = &[
     "sql-source",
     "sql-sink",
+    "sql-copy-sink",
     "io.confluent.connect.jdbc.JdbcSourceConnector",
     "io.confluent.connect.jdbc.JdbcSinkConnector",
     "io.debezium.connector.jdbc.JdbcSinkConnector",

@@ -317,7 +317,14 @@ impl Run {
         let trace = error.map(|error| self.secrets.redact(&trace(error)));
 
         if let Some(gaps) = self.counters.source.gaps() {
-            self.facts = (gaps > 0).then(|| serde_json::json!({ "gaps": gaps }));
+            // The facts of a database's copy stay until the task sets others.
+            let earlier = || self.facts.take()?.as_object_mut()?.remove("copy");
+            let copy = self.counters.source.take_copy_facts().or_else(earlier);
+
+            let mut facts = serde_json::Map::new();
+            facts.extend((gaps > 0).then(|| ("gaps".to_owned(), gaps.into())));
+            facts.extend(copy.map(|copy| ("copy".to_owned(), copy)));
+            self.facts = (!facts.is_empty()).then(|| facts.into());
         }
         let warnings = [self.warnings.messages(), self.skips.messages()].concat();
         let is_unchanged = {

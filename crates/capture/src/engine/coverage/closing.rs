@@ -40,7 +40,7 @@ impl Coverage {
         if !job.is_requested
             || job.filter.is_some()
             || !job.after.is_empty()
-            || !state.has_gap(&table)
+            || !(state.has_gap(&table) || self.is_copy())
         {
             return false;
         }
@@ -106,8 +106,10 @@ impl Coverage {
                 tracing::info!(target: "klamm_connectors::capture::coverage::closing", "a snapshot has closed gap {} in {table}", gap.id);
             }
 
-            if let Some(problem) = problem.filter(|_| state.has_gap(&table)) {
-                self.warn_of_remains(&table, &problem);
+            match problem {
+                Some(problem) if self.is_copy() => state.note_failed_sweep(table, &problem),
+                Some(problem) if state.has_gap(&table) => self.warn_of_remains(&table, &problem),
+                _ => drop(state.work.failures.remove(&table)),
             }
             self.show(state);
         }
@@ -124,10 +126,10 @@ impl Coverage {
 
 impl GapLedger {
     /// Orders again the sweeps that the previous task may not have finished.
-    pub(super) fn resume_closing(&mut self) {
+    pub(super) fn resume_closing(&mut self, is_copy: bool) {
         let mut closing = std::mem::take(&mut self.closing);
         let stored_count = closing.len();
-        closing.retain(|table, _| self.has_gap(table));
+        closing.retain(|table, _| is_copy || self.has_gap(table));
         self.orders = closing
             .values()
             .filter(|order| order.step == SweepStep::Sweep)
@@ -135,6 +137,15 @@ impl GapLedger {
             .collect();
         self.is_unstored |= closing.len() < stored_count || !self.orders.is_empty();
         self.closing = closing;
+    }
+
+    /// Has a copy read the table again, also if it has no gap.
+    fn note_failed_sweep(&mut self, table: String, problem: &str) {
+        let reason = format!("its lost rows could not be deleted: {problem:.400}");
+        self.work
+            .changed
+            .insert(table.clone(), std::time::Instant::now());
+        self.work.failures.insert(table, reason);
     }
 
     pub(super) fn give_up_closing(&mut self, table: &str) {

@@ -8,12 +8,16 @@
 //! A table that gets another key has a gap too: its old records stay under their old keys, where no later change
 //! reaches them. So the key of each table is stored with the gaps.
 //!
-//! `topics.rs` finds the gaps of deleted topics and of reset offsets.
+//! `topics.rs` finds the gaps of deleted topics and of reset offsets. The source of a database's copy closes its gaps
+//! by itself (`copying.rs`), and shows them as the states of its tables (`states.rs`).
 //!
 //! The gaps are an offset of their own. A connector sends [`Coverage::take_record`] before the position that has
 //! passed the gap.
 
+mod budget;
 mod closing;
+mod copying;
+mod states;
 mod topics;
 
 use std::collections::BTreeMap;
@@ -29,8 +33,10 @@ use klamm_connect_api::{Error, SourceRecord, SourceTaskContext, Warnings};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::closing::{NO_TOMBSTONES, Output};
+use self::copying::{CopySettings, Sent, Work};
+pub(crate) use self::copying::{Seen, keyless_excess};
 use super::Patterns;
-use crate::limits::{GAPS_MAX, GAPS_SHOWN_MAX, KEYED_TABLES_MAX};
+use crate::limits::{COPY_GAPS_MAX, GAPS_MAX, GAPS_SHOWN_MAX, KEYED_TABLES_MAX};
 
 const ACCEPTED_TABLES: &str = "gaps.accept.tables";
 const ACCEPTED_RENAMES: &str = "gaps.accept.renames";
@@ -46,6 +52,7 @@ pub(crate) struct Coverage {
     accepted_tables: Patterns,
     #[cfg(any(feature = "postgres", feature = "mysql"))]
     accepts_renames: bool,
+    copy: Option<CopySettings>,
     warnings: Warnings,
     gauges: SourceGauges,
     sweeps: SweepOutcomes,
@@ -67,6 +74,9 @@ struct GapLedger {
     closing: BTreeMap<String, SweepOrder>,
     /// The orders that the worker has not got yet.
     orders: Vec<SweepOrder>,
+    /// The definitions of a copy's tables, by `SCHEMA.TABLE`. This is a stored format.
+    sent: BTreeMap<String, Sent>,
+    work: Work,
     /// A stored member has changed since the last `take_record`.
     is_unstored: bool,
 }
@@ -82,6 +92,9 @@ struct Gap {
     is_lasting: bool,
     #[serde(default, skip_serializing_if = "Harm::is_rows")]
     harm: Harm,
+    /// Its table's topic was deleted. Only a copy notes that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_of_topic: bool,
 }
 
 /// What a gap has done to the copies of its table. This is a stored format.
@@ -106,7 +119,7 @@ impl Harm {
 impl Coverage {
     pub(crate) fn config() -> ConfigDef {
         let list = |name, doc| Setting::list(name).default("").doc(doc);
-        ConfigDef::new()
+        CopySettings::config()
             .define(list(
                 ACCEPTED_IDS,
                 "The ids of gaps that the status need no longer show.",
@@ -134,6 +147,7 @@ impl Coverage {
             accepted_tables: Patterns::of_setting(config, ACCEPTED_TABLES)?,
             #[cfg(any(feature = "postgres", feature = "mysql"))]
             accepts_renames: config.get(ACCEPTED_RENAMES)?,
+            copy: CopySettings::new(config)?,
             warnings: Warnings::default(),
             gauges: SourceGauges::default(),
             sweeps: SweepOutcomes::default(),
@@ -162,6 +176,7 @@ impl Coverage {
         let keys = serde_json::from_str(json("keys").unwrap_or("{}")).map_err(malformed)?;
         let closing = serde_json::from_str(json("closing").unwrap_or("{}")).map_err(malformed)?;
         let topic_ids = serde_json::from_str(json("topics").unwrap_or("{}")).map_err(malformed)?;
+        let sent = serde_json::from_str(json("sent").unwrap_or("{}")).map_err(malformed)?;
         let stopped = stored
             .as_ref()
             .and_then(|offset| offset.get("stopped"))
@@ -178,15 +193,18 @@ impl Coverage {
             topic_ids,
             closing,
             orders: Vec::new(),
+            sent,
+            work: Work::default(),
         };
-        state.resume_closing();
+        state.resume_closing(self.is_copy());
         self.show(state);
         Ok(())
     }
 
     /// Notes a gap. `place` is its position in the log, which gives it the same id when the log is read again.
     pub(crate) fn open_gap(&self, table: &str, place: &str, reason: &str) {
-        self.add_gap(table, place, reason, Harm::Rows, table == ALL_TABLES);
+        let is_lasting = table == ALL_TABLES && !self.is_copy();
+        self.add_gap(table, place, reason, Harm::Rows, is_lasting);
     }
 
     /// Notes a gap that a snapshot does not close, since its cause remains.
@@ -197,6 +215,9 @@ impl Coverage {
     /// Notes that a table has given up its name.
     #[cfg(any(feature = "postgres", feature = "mysql"))]
     pub(crate) fn note_dropped(&self, table: &str, place: &str) {
+        if self.is_copy() {
+            return self.forget_table(&mut self.state(), table);
+        }
         let reason = "it was dropped or renamed, and its rows have no delete events";
         self.add_gap(table, place, reason, Harm::Table, false);
     }
@@ -213,12 +234,25 @@ impl Coverage {
             reason: format!("{reason:.400}"),
             is_lasting,
             harm,
+            is_of_topic: false,
         };
         if self.accepts(&gap) {
             return tracing::warn!(target: "klamm_connectors::capture::coverage", "an accepted gap in {table}: {reason}");
         }
 
         let state = &mut *self.state();
+        // One snapshot closes all gaps of a table, and a copy needs no ids for them.
+        let is_replaced = |known: &mut Gap| {
+            self.is_copy() && !is_lasting && !known.is_lasting && known.table == table
+        };
+        if state
+            .gaps
+            .extract_if(.., is_replaced)
+            .any(|known| known.harm != Harm::Values)
+        {
+            gap.harm = Harm::Rows;
+        }
+
         if let Some(known) = state.gaps.iter_mut().find(|known| known.id == gap.id) {
             // One statement may change values and lose rows too.
             if known.harm == Harm::Values && harm != Harm::Values {
@@ -228,14 +262,21 @@ impl Coverage {
             }
             return;
         }
-        if state.gaps.len() >= GAPS_SHOWN_MAX {
+        if self.is_copy() && !is_lasting {
+            tracing::info!(target: "klamm_connectors::capture::coverage", "{table} will be read again: {reason}");
+        } else if state.gaps.len() >= GAPS_SHOWN_MAX {
             tracing::warn!(target: "klamm_connectors::capture::coverage", "gap {} in {table}: {reason}", gap.id);
         }
 
         // One last entry stands for all further gaps. It takes the newest one's id, so accepting an
         // earlier id does not hide this gap.
-        if state.gaps.len() >= GAPS_MAX {
-            state.gaps.truncate(GAPS_MAX);
+        let count_max = if self.is_copy() {
+            COPY_GAPS_MAX
+        } else {
+            GAPS_MAX
+        };
+        if state.gaps.len() >= count_max {
+            state.gaps.truncate(count_max);
             gap.table = FURTHER_TABLES.to_owned();
             gap.reason = "the worker's log names them".to_owned();
             gap.is_lasting = true;
@@ -268,7 +309,8 @@ impl Coverage {
             earlier
         };
 
-        if let Some(earlier) = earlier.filter(|earlier| *earlier != key_hash) {
+        // A copy compares the whole definition, and its sinks begin a new table.
+        if let Some(earlier) = earlier.filter(|earlier| *earlier != key_hash && !self.is_copy()) {
             let reason = format!(
                 "its key has become ({fields}), and its earlier records stay under their old keys"
             );
@@ -349,6 +391,12 @@ impl Coverage {
                 serde_json::to_string(&state.topic_ids).expect("numbers are JSON"),
             );
         }
+        if !state.sent.is_empty() {
+            offset.insert(
+                "sent",
+                serde_json::to_string(&state.sent).expect("numbers are JSON"),
+            );
+        }
         if state.stopped_tables > 0 {
             offset.insert("stopped", state.stopped_tables as i64);
         }
@@ -375,6 +423,13 @@ impl Coverage {
     fn show(&self, state: &GapLedger) {
         self.gauges
             .set_gaps(state.gaps.len() + state.stopped_tables);
+        // The states of a copy's tables show the gaps that need no person.
+        let shown = Vec::from_iter(
+            state
+                .gaps
+                .iter()
+                .filter(|gap| gap.is_lasting || !self.is_copy()),
+        );
         for index in 0..GAPS_SHOWN_MAX {
             // Subjects are shown in their order, and the blank puts these first.
             let subject = format!(" gap {index:02}");
@@ -384,7 +439,8 @@ impl Coverage {
                 reason,
                 is_lasting,
                 harm,
-            }) = state.gaps.get(index)
+                ..
+            }) = shown.get(index)
             else {
                 self.warnings.clear(&subject);
                 continue;
@@ -406,7 +462,7 @@ impl Coverage {
             );
         }
 
-        if state.gaps.len() > GAPS_SHOWN_MAX {
+        if shown.len() > GAPS_SHOWN_MAX {
             let message = format!(
                 "there are further gaps; the offsets list them, and {ACCEPTED_TABLES} accepts many"
             );

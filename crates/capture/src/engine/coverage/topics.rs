@@ -11,13 +11,13 @@ impl Coverage {
     /// Notes that the task begins without a position in the log. That is a gap if the connector has written before.
     pub(crate) fn note_beginning(&self) {
         let is_noted = self.state().gaps.iter().any(|gap| gap.table == ALL_TABLES);
-        if !is_noted
-            && self
-                .topics
-                .earlier()
-                .iter()
-                .any(|topic| self.table_of(topic).is_some())
-        {
+        let has_written = self
+            .topics
+            .earlier()
+            .iter()
+            .any(|topic| self.table_of(topic).is_some());
+        let is_restarted = self.copy.is_some_and(|copy| copy.release.is_some());
+        if !is_noted && (has_written || is_restarted) {
             let reason = "the offsets were reset, so the rows that were deleted before the new beginning may have no \
                           events";
             self.open_gap_now(ALL_TABLES, reason);
@@ -44,6 +44,14 @@ impl Coverage {
                      that the table has lost"
                 );
                 self.open_lasting_gap(table, &format!("topic {earlier}"), &reason);
+                if let Some(gap) = self
+                    .state()
+                    .gaps
+                    .last_mut()
+                    .filter(|gap| gap.table == table && gap.is_lasting)
+                {
+                    gap.is_of_topic = self.is_copy();
+                }
             }
         }
     }

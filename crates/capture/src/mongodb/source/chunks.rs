@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use super::events::Change;
 use super::{Task, copy};
-use crate::engine::{Job, Name, Signal, TopicSignal};
-use crate::limits::MONGODB_CHUNKS_TIME;
+use crate::engine::{Job, Name, Seen, Signal, TopicSignal};
+use crate::limits::{MONGODB_CHUNKS_TIME, MONGODB_COPY_LIST_INTERVAL};
 use crate::mongodb::extended_json;
 use crate::mongodb::failure::{Failure, INVALID_OPTIONS};
 use crate::mongodb::server::Primary;
@@ -80,6 +80,11 @@ impl Task<'_> {
             }
         }
 
+        let coverage = &self.source.coverage;
+        if coverage.is_plan_due() {
+            self.follow_plan(primary).await?;
+        }
+
         let began = Instant::now();
         while let Some(job) = self
             .backlog
@@ -87,6 +92,12 @@ impl Task<'_> {
             .filter(|_| began.elapsed() < MONGODB_CHUNKS_TIME)
             .cloned()
         {
+            if !coverage.may_read(&job) {
+                // A job behind this one may need no budget.
+                self.backlog.postpone();
+                break;
+            }
+
             // A new stream's token is one step ahead of a quiet server, which refuses that time until its next write.
             let is_at_start = self.position.reached() == Some(self.position.start());
             match self.read_chunk(primary, &job).await {
@@ -98,7 +109,7 @@ impl Task<'_> {
         if self.backlog != self.sent_backlog {
             self.send(Vec::new()).await?;
         }
-        match self.backlog.jobs().next() {
+        match self.backlog.jobs().find(|_| !coverage.is_copy()) {
             Some(Job {
                 table: (database, collection),
                 ..
@@ -115,6 +126,21 @@ impl Task<'_> {
             }
             None => self.warnings.clear(PROGRESS),
         }
+        Ok(())
+    }
+
+    /// Tells a copy its collections if that is due, and adds the snapshots that it needs.
+    async fn follow_plan(&mut self, primary: &mut Primary) -> Result<(), Failure> {
+        let coverage = &self.source.coverage;
+        let now = Instant::now().into_std();
+        if now >= self.list_due {
+            let names = self.captured(primary).await?;
+            coverage.note_tables(names.into_iter().map(|name| (name, Seen::default())));
+            self.list_due = now + MONGODB_COPY_LIST_INTERVAL;
+        }
+
+        let jobs = coverage.plan(&self.backlog, now);
+        self.backlog.add_planned(jobs);
         Ok(())
     }
 
@@ -145,6 +171,11 @@ impl Task<'_> {
     async fn read_chunk(&mut self, primary: &mut Primary, job: &Job) -> Result<(), Failure> {
         let (database, collection) = &job.table;
         let namespace = (database.as_str(), collection.as_str());
+        if job.is_description() {
+            let definition = self.events.definition_record(namespace)?;
+            self.backlog.advance(None);
+            return Ok(self.send(Vec::from_iter(definition)).await?);
+        }
         if job.filter.is_some() {
             let reason =
                 "its snapshot was given up, since it has a condition that Debezium was given";
@@ -209,6 +240,7 @@ impl Task<'_> {
 
         self.position.note_history(primary).await?;
         if newest.is_none() {
+            records.extend(self.events.definition_record(namespace)?);
             self.source
                 .coverage
                 .end_closing(job, &self.source.output(namespace));

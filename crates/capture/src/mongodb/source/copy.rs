@@ -117,6 +117,13 @@ impl Task<'_> {
         }
 
         let listed = list(self.source, &mut primary.connection).await?;
+        if self.position.copied.is_none() {
+            let captured = listed.iter().filter(|collection| collection.has_stream);
+            let names =
+                captured.map(|collection| (collection.database.clone(), collection.name.clone()));
+            self.source.coverage.note_first_snapshot(names);
+        }
+
         // Two collections with one topic halt the task before either is copied.
         for collection in listed.iter().filter(|collection| collection.has_stream) {
             if let Some(copied) = copied.as_ref().filter(|_| is_new_copy)

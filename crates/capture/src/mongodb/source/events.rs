@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use bson::raw::cstr;
 use bson::{RawBsonRef, RawDocument, RawDocumentBuf, Timestamp};
+use klamm_columns::copy::Definition;
 use klamm_connect_api::data::{Schema, SchemaAndValue, Struct, Value};
 use klamm_connect_api::{Error, SourceRecord};
 
@@ -31,6 +32,16 @@ static SOURCE: LazyLock<Schema> = LazyLock::new(|| {
     )
     .field("ts_ms", Schema::int64())
     .field("ord", Schema::int64())
+});
+
+/// The key and the row of a copy. Documents' fields vary, so a document is one column.
+static COPY_KEY: LazyLock<Schema> =
+    LazyLock::new(|| Schema::structure().field("id", Schema::string()));
+static COPY_ROW: LazyLock<Schema> = LazyLock::new(|| {
+    COPY_KEY
+        .clone()
+        .field("document", from_bson::json_schema().optional())
+        .optional()
 });
 
 pub(super) struct Change<'d> {
@@ -122,7 +133,15 @@ impl<'s> Events<'s> {
             return Ok(());
         };
         if !std::mem::replace(&mut collection.has_events, true) {
+            if source.coverage.is_copy() {
+                source
+                    .coverage
+                    .note_definition(&collection.name, copy_definition());
+            }
             source.coverage.note_key(&collection.name, "_id");
+        }
+        if change.op == "r" && source.coverage.is_copy() {
+            source.coverage.note_read(&collection.name, 1);
         }
 
         let made = match &source.form {
@@ -147,6 +166,19 @@ impl<'s> Events<'s> {
         }
     }
 
+    /// Returns the record with which a job of a copy ends. `None` for other connectors.
+    pub(super) fn definition_record(
+        &mut self,
+        namespace: (&str, &str),
+    ) -> Result<Option<SourceRecord>, Error> {
+        let coverage = &self.source.coverage;
+        let Some(collection) = self.collection(namespace)?.filter(|_| coverage.is_copy()) else {
+            return Ok(None);
+        };
+        coverage.note_definition(&collection.name, copy_definition());
+        Ok(Some(copy_definition().record(&collection.topic)))
+    }
+
     /// Halts at a document that cannot be expressed, or skips it with a gap. The document stays in
     /// the oplog even after it is corrected, so only a setting gets the task past it.
     fn refuse(&self, change: &Change<'_>, error: &Error) -> Result<(), Error> {
@@ -161,7 +193,11 @@ impl<'s> Events<'s> {
         let problem =
             format!("the document {id:.200} of {name} cannot be expressed, because {error}");
 
-        if self.source.tolerates_documents {
+        // In a copy only this collection waits, until a snapshot finds the document corrected.
+        let coverage = &self.source.coverage;
+        if self.source.tolerates_documents || coverage.is_copy() {
+            let collection = (change.namespace.0.to_owned(), change.namespace.1.to_owned());
+            coverage.note_failure(&collection, Some(&problem));
             let place = format!("{} {id}", change.time);
             self.source
                 .coverage
@@ -235,10 +271,16 @@ impl Collection {
         self.key = Some(key.schema().clone());
 
         let before = change.before.or((change.op == "d").then_some(&only_id));
-        let images = [
+        let mut images = [
             self.image(source, before)?,
             self.image(source, change.after)?,
         ];
+        if source.coverage.is_copy() {
+            for image in images.iter_mut().filter(|image| !image.is_null()) {
+                let values = vec![key.values()[0].clone(), std::mem::take(image)];
+                *image = Struct::from_values(&COPY_ROW, values).into();
+            }
+        }
         let envelope = self.envelope(
             images
                 .each_ref()
@@ -316,6 +358,13 @@ impl Collection {
                 .field("ts_ms", Schema::int64().optional())
         };
         self.envelope.get_or_insert_with(new).clone()
+    }
+}
+
+fn copy_definition() -> Definition<'static> {
+    Definition {
+        key: &COPY_KEY,
+        row: &COPY_ROW,
     }
 }
 

@@ -22,7 +22,7 @@ mod stream;
 mod unwanted;
 mod vendor;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::Map;
@@ -99,6 +99,8 @@ struct Task<'s> {
     signals: TopicSignals,
     /// Connections that failed since the last progress.
     failures: u32,
+    /// The time at which a copy is next told its collections.
+    list_due: Instant,
 }
 
 impl Reader for Source {
@@ -148,6 +150,11 @@ impl Reader for Source {
             ));
         }
 
+        let coverage = Coverage::new(config)?;
+        if coverage.is_copy() && !is_set_to(config, "document.format", "json")? {
+            return Err(Error::config("database.copy needs document.format=json"));
+        }
+
         let has_post_images = is_set_to(config, "capture.mode.full.update.type", "post_image")?;
         Ok(Self {
             server: Server::new(config)?,
@@ -155,7 +162,7 @@ impl Reader for Source {
             database,
             collections: Collections::new(config)?,
             fields: Fields::new(config)?,
-            coverage: Coverage::new(config)?,
+            coverage,
             takes_copy: is_set_to(config, "snapshot.mode", "initial")?,
             has_pre_images: !is_set_to(config, "capture.mode", "change_streams_update_full")?,
             has_post_images,
@@ -179,6 +186,9 @@ impl Reader for Source {
 
     async fn run(mut self, context: SourceTaskContext, outbox: Outbox) -> Result<(), Error> {
         self.coverage.load(&context).await?;
+        if self.coverage.is_released() {
+            return self.coverage.rest().await;
+        }
         let stored = context.offset(&self.partition()).await?;
         if stored.is_none() {
             self.coverage.note_beginning();
@@ -213,6 +223,7 @@ impl Reader for Source {
             backlog,
             warnings,
             failures: 0,
+            list_due: Instant::now(),
         };
 
         loop {

@@ -9,9 +9,12 @@ use tokio::time::Instant;
 use super::Stream;
 use super::visibility::Range;
 use crate::engine::{
-    Backlog, Change, Job, Name, Op, Phase, Signal, TopicSignal, TopicSignals, Window,
+    Backlog, Change, Job, Name, Op, Phase, Seen, Signal, TopicSignal, TopicSignals, Window,
+    keyless_excess,
 };
-use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
+use crate::limits::{
+    CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES, KEYLESS_BYTES_MAX, KEYLESS_ROWS_MAX,
+};
 use crate::mysql::binlog::{FilePosition, Gtid};
 use crate::mysql::settings::{Capture, Origin, stop_subject};
 use crate::mysql::table::{KeyText, Table, dotted};
@@ -30,6 +33,8 @@ pub(super) struct Chunks {
     retry_at: Option<Instant>,
     /// A stopped table was resumed, so the mapping of its id is stale after this transaction.
     has_resumed: bool,
+    /// The version of the definitions and the stopped tables, when a copy was last told its tables.
+    listed: Option<(i64, Vec<String>)>,
 }
 
 struct Chunk {
@@ -51,6 +56,7 @@ impl Chunks {
             committed: Default::default(),
             retry_at: None,
             has_resumed: false,
+            listed: None,
         }
     }
 
@@ -202,9 +208,43 @@ impl Stream<'_> {
         self.batch.has_new_backlog = true;
     }
 
+    /// Tells a copy its tables if they have changed, and adds the snapshots that it needs.
+    fn follow_plan(&mut self) -> Result<(), Error> {
+        let coverage = &self.capture.common.coverage;
+        let stopped = Vec::from_iter(self.position.stopped.keys().cloned());
+        let version = Some((self.position.catalog, stopped));
+        if self.batch.has_new_definitions || self.chunks.listed != version {
+            let seen = |name: Name| {
+                let json = serde_json::to_vec(&self.catalog.definition(&name))
+                    .expect("a definition is JSON");
+                let seen = Seen {
+                    version: twox_hash::XxHash3_64::oneshot(&json),
+                    is_left_out: false,
+                    stop: self.position.stopped.get(&dotted(&name)).cloned(),
+                };
+                (name, seen)
+            };
+            coverage.note_tables(self.captured()?.into_iter().map(seen));
+            self.chunks.listed = version;
+        }
+
+        let jobs = coverage.plan(&self.chunks.backlog, Instant::now().into_std());
+        if !jobs.is_empty() {
+            let before = self.chunks.backlog.clone();
+            self.chunks.backlog.add_planned(jobs);
+            self.note_jobs(&before);
+            // A resumed table may stop again before the next plan.
+            self.chunks.listed = None;
+        }
+        Ok(())
+    }
+
     /// Reads the next chunk if one is due, and releases the open one once the stream has passed it.
     pub(super) async fn advance_chunks(&mut self) -> Result<(), Error> {
         self.obey_topic()?;
+        if self.capture.common.coverage.is_plan_due() {
+            self.follow_plan()?;
+        }
         let has_resumed = std::mem::take(&mut self.chunks.has_resumed);
         self.forget_mappings(has_resumed);
 
@@ -250,6 +290,20 @@ impl Stream<'_> {
             }
         }
 
+        if let Some(job) = self
+            .chunks
+            .backlog
+            .current()
+            .filter(|_| !is_stopped && chunk.after.is_none())
+        {
+            let definition = chunk
+                .table
+                .events
+                .definition_record(&self.capture.common, job);
+            self.batch.records.extend(definition);
+        }
+
+        chunk.table.events.begin_chunk();
         for row in chunk.window.close().filter(|_| !is_stopped) {
             let source = self
                 .capture
@@ -281,6 +335,13 @@ impl Stream<'_> {
         let name = dotted(&job.table);
         let warnings = &self.capture.warnings;
         let subject = format!("snapshot of {name}");
+        let coverage = &self.capture.common.coverage;
+        if !coverage.may_read(job) {
+            // A job behind this one may need no budget.
+            self.chunks.backlog.postpone();
+            self.chunks.retry_at = Some(Instant::now() + RETRY);
+            return Ok(());
+        }
         if self.catalog.tables.contains_key(&job.table) {
             self.claim_topic(&job.table)?;
         }
@@ -305,6 +366,12 @@ impl Stream<'_> {
             .query("SET SESSION lock_wait_timeout = DEFAULT")
             .await?;
 
+        let failure = read
+            .as_ref()
+            .err()
+            .filter(|_| is_wanted)
+            .map(Error::to_string);
+        coverage.note_failure(&job.table, failure.as_deref());
         match read {
             Ok(chunk) => {
                 warnings.clear(&subject);
@@ -316,6 +383,8 @@ impl Stream<'_> {
                 if is_wanted {
                     warnings.clear(&subject);
                     self.capture.common.coverage.open_gap_now(&name, &message);
+                } else if coverage.is_copy() {
+                    warnings.clear(&subject);
                 } else {
                     warnings.set(&subject, &message);
                 }
@@ -346,14 +415,19 @@ impl Stream<'_> {
         })?;
         self.check_hidden(&job.table, &definition).await?;
         let table = self.database.table(&job.table, &definition).await?;
-        if table.key.is_empty() {
+        let is_numbered = table.events.is_numbered();
+        if table.key.is_empty() && !is_numbered {
             return Err(Error::data(
                 "chunks need a primary key, or a unique key without NULLs",
             ));
         }
 
         let Range { query, last_key } = self.see_stream(&table, job).await?;
-        let limit = self.capture.common.requests.chunk_rows;
+        let (limit, bytes_max) = if is_numbered {
+            (KEYLESS_ROWS_MAX + 1, KEYLESS_BYTES_MAX + 1)
+        } else {
+            (self.capture.common.requests.chunk_rows, EVENT_BATCH_BYTES)
+        };
         let connection = &mut self.database.connection;
         let rows = Rows::select(connection, &format!("{query} LIMIT {limit}")).await?;
         let mut places = table.places(&rows);
@@ -363,11 +437,13 @@ impl Stream<'_> {
         while let Some(packet) = rows.next(connection).await? {
             // After an error or beyond the size limit, the remaining rows are only received.
             let Ok(known) = &places else { continue };
-            if bytes >= EVENT_BATCH_BYTES {
+            if bytes >= bytes_max {
                 continue;
             }
 
             match table.row(self.capture, &rows, known, &packet) {
+                // No change of the stream names a row without a key.
+                Ok(row) if is_numbered => found.push((found.len().to_string(), row)),
                 Ok(row) => found.push((window_key(&table, &row), row)),
                 Err(error) => places = Err(error),
             }
@@ -377,8 +453,16 @@ impl Stream<'_> {
 
         // The server's table may be newer than the stream's, or the user may yet fix the value.
         let places = places.map_err(|error| Error::retriable(error.to_string()))?;
+        if let Some(reason) = keyless_excess(found.len(), bytes).filter(|_| is_numbered) {
+            self.capture
+                .common
+                .coverage
+                .note_keyless_excess(&job.table, found.len(), &reason);
+            return Err(Error::data(reason));
+        }
+
         let mut after = last_key;
-        if let Some(last) = last.filter(|_| found.len() == limit || bytes >= EVENT_BATCH_BYTES) {
+        if let Some(last) = last.filter(|_| found.len() == limit || bytes >= bytes_max) {
             let key = table.key_text(&rows, &places, &last);
             after = Some(key.ok_or_else(|| {
                 Error::retriable("a value of its key does not fit its definition")

@@ -42,6 +42,7 @@ impl Stream<'_> {
             .or(last.as_ref().map(ToString::to_string));
 
         let has_seen = match gtids {
+            _ if job.is_description() => true,
             _ if self.database.is_mariadb() => {
                 cut::begin_on_mariadb(&mut self.database).await?.rank() >= place.rank()
             }
@@ -49,6 +50,8 @@ impl Stream<'_> {
                 let wait = format!("SELECT WAIT_FOR_EXECUTED_GTID_SET('{gtids}', 1)");
                 self.database.connection.first(&wait).await? == ["0"]
             }
+            // Such a table is read once more after its last change.
+            None if table.events.is_numbered() => true,
             None => {
                 let connection = &mut self.database.connection;
                 let range = next_range(

@@ -48,6 +48,8 @@ struct Tally {
     /// The other keys with a row, by partition, with the offset of that row. `None` for one that must be spared.
     earlier: BTreeMap<(Identity, i32), Option<i64>>,
     bytes_max: usize,
+    /// No sink takes one key for another, so no key is spared.
+    is_exact: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -103,6 +105,12 @@ impl<'c> Census<'c> {
             order,
             tally: Tally::new(hashes, bytes_max),
         }
+    }
+
+    /// Has every stale key of the table deleted, even one that resembles a present key. Other
+    /// records, such as a copy's definitions, are left alone without a word.
+    pub(super) fn compare_exactly(&mut self) {
+        self.tally.is_exact = true;
     }
 
     /// Takes a record after the mark. All of these come first.
@@ -183,6 +191,7 @@ impl Tally {
             shapes: BTreeSet::new(),
             earlier: BTreeMap::new(),
             bytes_max,
+            is_exact: false,
         }
     }
 
@@ -201,7 +210,8 @@ impl Tally {
         let place = (key.identity, partition);
         match last {
             Last::Deleted => self.earlier.remove(&place),
-            Last::Row(offset) if !self.may_hit_present(key) => {
+            Last::Foreign if self.is_exact => self.earlier.remove(&place),
+            Last::Row(offset) if self.is_exact || !self.may_hit_present(key) => {
                 self.earlier.insert(place, Some(offset))
             }
             Last::Row(_) | Last::Foreign => self.earlier.insert(place, None),

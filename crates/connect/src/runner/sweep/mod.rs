@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use self::deletes::Deletes;
 use self::keys::{Census, Hashes, Stale};
-use self::reading::{Offsets, Reading, list};
+use self::reading::{Offsets, Reading, is_only_compacted, list};
 use super::Run;
 use super::pipeline::Pipeline;
 use crate::config::Config;
@@ -38,6 +38,8 @@ pub(super) struct Sweeper {
     queue: VecDeque<Sweep>,
     /// The round of the first sweep, while its deletes are sent.
     round: Option<Round>,
+    /// The source is that of a database's copy, whose sinks compare keys exactly and whose topics are compacted.
+    is_copy: bool,
 }
 
 struct Sweep {
@@ -78,6 +80,10 @@ impl Sweeper {
             warnings: context.warnings().clone(),
             queue: VecDeque::new(),
             round: None,
+            is_copy: config
+                .settings()
+                .get("database.copy")
+                .is_some_and(|name| !name.is_empty()),
         }
     }
 
@@ -174,11 +180,16 @@ impl Sweeper {
             )));
         }
 
+        // Compaction moves a topic's start too, and loses no key by that.
+        let has_moved = starts.values().any(|start| *start > 0);
+        let is_whole = !has_moved || (self.is_copy && is_only_compacted(&consumer, topic).await?);
+
         let mut before = BTreeMap::new();
         let mut behind = BTreeMap::new();
         for (partition, end) in ends {
             let [start, marked] =
                 [&starts, &mark.ends].map(|offsets| offsets.get(&partition).copied().unwrap_or(0));
+            let marked = if is_whole { marked.max(start) } else { marked };
             if !(start..=end).contains(&marked) {
                 return Err(Error::new(format!(
                     "{topic}-{partition} has lost records of the snapshot"
@@ -190,6 +201,9 @@ impl Sweeper {
 
         // The census needs all keys after the mark before it sees the earlier records.
         let mut census = Census::new(pipeline, order, *hashes, SWEEP_BYTES_MAX);
+        if self.is_copy {
+            census.compare_exactly();
+        }
         for (ranges, is_behind_mark) in [(behind, true), (before, false)] {
             let mut reading = Reading::start(self.consumer()?, topic, ranges)?;
             while let Some((records, end)) = reading.next().await? {
@@ -219,7 +233,7 @@ impl Sweeper {
             hashes,
             deletes,
             spared,
-            has_lost_start: starts.values().any(|start| *start > 0),
+            has_lost_start: !is_whole,
         })
     }
 

@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use klamm_client::{
-    AdminError, Consumer, ErrorCode, Event, IsolationLevel, OffsetSpec, Records, StartAt,
-    TopicPartition,
+    AdminError, ConfigResource, Consumer, ErrorCode, Event, IsolationLevel, OffsetSpec, Records,
+    StartAt, TopicPartition,
 };
 use tokio::time::{Instant, timeout};
 
@@ -60,6 +60,22 @@ pub(super) async fn list(
         return Err(Error::new(failed));
     }
     Ok((Some(topic.id.to_string()), offsets))
+}
+
+/// Whether a topic is compacted, and no retention deletes its records.
+pub(super) async fn is_only_compacted(consumer: &Consumer, topic: &str) -> Result<bool, Error> {
+    let failed = format!("the settings of {topic} cannot be read");
+    let resources = [ConfigResource::topic(topic)];
+    let described = consumer.admin().describe_configs(&resources, false).await;
+
+    let mut entries = Vec::new();
+    for (_, outcome) in described.context(&failed)? {
+        entries.extend(outcome.map_err(|refusal| Error::new(format!("{failed}: {refusal}")))?);
+    }
+    let policy = entries
+        .into_iter()
+        .find(|entry| entry.name == "cleanup.policy");
+    Ok(policy.and_then(|entry| entry.value).as_deref() == Some("compact"))
 }
 
 impl Reading {

@@ -1,0 +1,561 @@
+//! Keeps the tables of a database's copy whole without a person: it plans the snapshots that close gaps, resume
+//! stopped tables, read tables without a key, and send definitions.
+//!
+//! A connector tells which tables exist ([`Coverage::note_tables`]), and adds the jobs of [`Coverage::plan`] to its
+//! backlog. `klamm_columns::copy` says what the sinks do with a changed definition; each change after which they
+//! may lack values is a gap here.
+//!
+//! No event can name a row of a table without a key, since two rows may be equal. So its changes are not sent.
+//! They make a snapshot due, which numbers the rows. That is not stored, since each task reads such tables anyway.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use klamm_columns::copy::{self, Definition, signature};
+use klamm_connect_api::Error;
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+use klamm_connect_api::unstable::SweepStep;
+use serde::{Deserialize, Serialize};
+use twox_hash::XxHash3_64;
+
+use super::budget::Budget;
+use super::{ALL_TABLES, Coverage, FURTHER_TABLES, GapLedger};
+use crate::engine::{Backlog, Job, Name};
+use crate::limits::{DROPPED_TABLES_MAX, KEYLESS_BYTES_MAX, KEYLESS_ROWS_MAX};
+
+const BUDGET: &str = "database.copy.rows.per.hour";
+const RELEASE: &str = "database.copy.release";
+const NEW: &str = "database.copy.new";
+
+const PLAN_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause between two snapshots of a table. It doubles while they do not close its gap.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+/// A table without a key rests this long for each row that its last snapshot has read.
+const PAUSE_PER_ROW: Duration = Duration::from_millis(1);
+/// The type of a column that the table no longer has. No signature is 0.
+const DROPPED: u32 = 0;
+
+/// The settings of a source that is part of a copy.
+#[derive(Clone, Copy)]
+pub(crate) struct CopySettings {
+    pub(super) rows_per_hour: u64,
+    /// `Some(false)` once the copy has given up a position, so that its topics are older than its offsets.
+    pub(super) release: Option<bool>,
+    /// The check is that of a copy which does not exist yet.
+    pub(super) is_new: bool,
+}
+
+/// A table of the database, as a connector finds it.
+#[derive(Default)]
+pub(crate) struct Seen {
+    /// Changes whenever the table's columns or its key may have changed.
+    pub(crate) version: u64,
+    /// It is not captured yet, so no snapshot can read it.
+    pub(crate) is_left_out: bool,
+    /// The reason why its changes are not sent.
+    pub(crate) stop: Option<String>,
+}
+
+/// The last definition that was sent of a table. This is a stored format.
+#[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Sent {
+    key: u32,
+    /// The signatures of the columns by the hashes of their names.
+    columns: BTreeMap<u32, u32>,
+    /// No table has had this name since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_gone: bool,
+}
+
+/// The part of a copy's state that a task finds again by itself.
+#[derive(Default)]
+pub(super) struct Work {
+    /// By `SCHEMA.TABLE`.
+    pub(super) tables: BTreeMap<String, Known>,
+    /// Whether `tables` has all tables, and the first snapshot is over.
+    pub(super) is_streaming: bool,
+    /// The reasons why tables cannot be published or read.
+    pub(super) failures: BTreeMap<String, String>,
+    /// The times of the last changes of the tables without a key that no snapshot is sure to have.
+    pub(super) changed: BTreeMap<String, Instant>,
+    /// The tables that the backlog reads whole, and those whose definitions it sends.
+    pub(super) jobs: BTreeSet<String>,
+    pub(super) described: BTreeSet<String>,
+    pub(super) budget: Budget,
+    planned_at: Option<Instant>,
+}
+
+#[derive(Default)]
+pub(super) struct Known {
+    pub(super) name: Name,
+    pub(super) seen: Seen,
+    /// The version whose definition is sent or in the backlog.
+    pub(super) described: Option<u64>,
+    /// The rows that its running or its last snapshot has read.
+    pub(super) rows_read: u64,
+    /// The snapshots that were begun since it was last whole.
+    attempts: u32,
+    begun_at: Option<Instant>,
+}
+
+impl CopySettings {
+    pub(super) fn config() -> ConfigDef {
+        ConfigDef::new()
+            .define(
+                Setting::string(copy::NAME)
+                    .default("")
+                    .doc("The copy that this connector is a part of; klamm database copy sets it."),
+            )
+            .define(
+                Setting::long(BUDGET)
+                    .default("36000000")
+                    .at_least(1)
+                    .doc("The rows that a copy's snapshots beside the stream may read in an hour."),
+            )
+            .define(
+                Setting::boolean(RELEASE)
+                    .optional()
+                    .doc("A copy's task drops its slot and reads nothing; klamm database sets it."),
+            )
+            .define(Setting::boolean(NEW).default("false").doc(
+                "A check refuses what another copy of this name has left; klamm database sets it.",
+            ))
+    }
+
+    /// `None` for a connector that is no part of a copy.
+    pub(super) fn new(config: &Config) -> Result<Option<Self>, Error> {
+        if config.get::<String>(copy::NAME)?.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Self {
+            rows_per_hour: config.get::<usize>(BUDGET)? as u64,
+            release: config.get(RELEASE)?,
+            is_new: config.get(NEW)?,
+        }))
+    }
+}
+
+/// Returns why a table without a key is not read if a snapshot has found this much in it.
+pub(crate) fn keyless_excess(rows: usize, bytes: usize) -> Option<String> {
+    (rows > KEYLESS_ROWS_MAX || bytes > KEYLESS_BYTES_MAX).then(|| {
+        format!(
+            "it has no key, and more than {KEYLESS_ROWS_MAX} rows or {} MiB; add a primary key, or leave it out",
+            KEYLESS_BYTES_MAX >> 20
+        )
+    })
+}
+
+impl Coverage {
+    pub(crate) fn is_copy(&self) -> bool {
+        self.copy.is_some()
+    }
+
+    pub(crate) fn is_new_copy(&self) -> bool {
+        self.copy.is_some_and(|copy| copy.is_new)
+    }
+
+    /// Whether the task is to free what it holds in the database, and then call [`Self::rest`].
+    pub(crate) fn is_released(&self) -> bool {
+        self.copy.is_some_and(|copy| copy.release == Some(true))
+    }
+
+    /// Notes the tables that the first snapshot is going to read, for the status.
+    pub(crate) fn note_first_snapshot(&self, names: impl Iterator<Item = Name>) {
+        if self.is_copy() {
+            let state = &mut *self.state();
+            let known = |name: Name| {
+                (
+                    dotted(&name),
+                    Known {
+                        name,
+                        ..Known::default()
+                    },
+                )
+            };
+            state.work.tables = names.map(known).collect();
+            self.report(state);
+        }
+    }
+
+    /// Takes all tables that the settings choose. The gaps of any other are closed if it comes back.
+    pub(crate) fn note_tables(&self, tables: impl IntoIterator<Item = (Name, Seen)>) {
+        let mut reopened = Vec::new();
+        {
+            let state = &mut *self.state();
+            let mut earlier = std::mem::take(&mut state.work.tables);
+            for (name, seen) in tables {
+                let table = dotted(&name);
+                let known = earlier.remove(&table).filter(|_| state.work.is_streaming);
+                if state.sent.get(&table).is_some_and(|sent| sent.is_gone) {
+                    reopened.push((table.clone(), "it was dropped and made again".to_owned()));
+                }
+                state.work.tables.insert(
+                    table,
+                    Known {
+                        name,
+                        seen,
+                        ..known.unwrap_or_default()
+                    },
+                );
+            }
+            state.work.is_streaming = true;
+
+            let gaps = state.gaps.iter().map(|gap| &gap.table);
+            let mut absent = BTreeSet::from_iter(gaps.chain(state.sent.keys()).cloned());
+            absent.retain(|table| {
+                !state.work.tables.contains_key(table)
+                    && ![ALL_TABLES, FURTHER_TABLES].contains(&table.as_str())
+            });
+            for table in &absent {
+                self.forget_table(state, table);
+            }
+            let Work {
+                tables,
+                failures,
+                changed,
+                ..
+            } = &mut state.work;
+            failures.retain(|table, _| tables.contains_key(table));
+            changed.retain(|table, _| tables.contains_key(table));
+
+            // A snapshot closes only the gaps of its own table.
+            if let Some(gap) = state
+                .gaps
+                .iter()
+                .find(|gap| gap.table == ALL_TABLES && !gap.is_lasting)
+            {
+                let tables = state.work.tables.keys();
+                reopened.extend(tables.map(|table| (table.clone(), gap.reason.clone())));
+            }
+        }
+
+        // The new gaps open before their causes are forgotten, since the ledger may be stored in between.
+        for (table, reason) in &reopened {
+            self.open_gap_now(table, reason);
+        }
+        let state = &mut *self.state();
+        for (table, _) in &reopened {
+            if let Some(sent) = state.sent.get_mut(table) {
+                sent.is_gone = false;
+            }
+        }
+        let count = state.gaps.len();
+        state
+            .gaps
+            .retain(|gap| gap.table != ALL_TABLES || gap.is_lasting);
+        state.is_unstored |= state.gaps.len() < count || !reopened.is_empty();
+        self.show(state);
+    }
+
+    /// Notes that no table has this name now. Its copies keep their rows, which is no gap.
+    pub(super) fn forget_table(&self, state: &mut GapLedger, table: &str) {
+        let has_records = state
+            .keys
+            .contains_key(&XxHash3_64::oneshot(table.as_bytes()));
+        if has_records || state.sent.contains_key(table) {
+            let sent = state.sent.entry(table.to_owned()).or_default();
+            state.is_unstored |= !std::mem::replace(&mut sent.is_gone, true);
+        }
+
+        // A lasting gap may name its table as a topic spells it.
+        let count = state.gaps.len();
+        let is_spelled = state
+            .work
+            .tables
+            .values()
+            .any(|known| self.topic_of(&known.name) == format!("{}.{table}", self.prefix));
+        state
+            .gaps
+            .retain(|gap| gap.table != table || (gap.is_lasting && is_spelled));
+        state.is_unstored |= state.gaps.len() < count;
+        state.give_up_closing(table);
+
+        // Beyond the limit only the names stay, in `keys`.
+        if state.sent.values().filter(|sent| sent.is_gone).count() > DROPPED_TABLES_MAX {
+            state.sent.remove(table);
+        }
+    }
+
+    /// Notes the definition with which a table's records are sent, and opens a gap if the sinks may lose values by it.
+    pub(crate) fn note_definition(&self, table: &str, definition: Definition<'_>) {
+        let mut reason = None;
+        let mut sent = self.state().sent.get(table).cloned().unwrap_or_default();
+        let is_known = sent.key != 0;
+        let has_records = self
+            .state()
+            .keys
+            .contains_key(&XxHash3_64::oneshot(table.as_bytes()));
+        if !is_known && has_records {
+            reason = Some("its topic has records of an earlier table".to_owned());
+        }
+
+        let mut columns = BTreeMap::from_iter(sent.columns.keys().map(|name| (*name, DROPPED)));
+        for field in definition.row.fields() {
+            let name = copy::hash(&field.name);
+            let of = signature(&field.schema);
+            if sent
+                .columns
+                .get(&name)
+                .is_some_and(|earlier| *earlier != of)
+            {
+                reason = Some(format!(
+                    "its column {} has another type, or is back after a drop",
+                    field.name
+                ));
+            }
+            columns.insert(name, of);
+        }
+
+        let key = signature(definition.key);
+        if is_known && sent.key != key {
+            reason = Some("its key has changed".to_owned());
+        }
+        if sent.key == key && sent.columns == columns {
+            return;
+        }
+
+        if let Some(reason) = reason {
+            self.open_gap_now(table, &reason);
+        }
+        sent.key = key;
+        sent.columns = columns;
+        let state = &mut *self.state();
+        state.sent.insert(table.to_owned(), sent);
+        state.is_unstored = true;
+    }
+
+    /// Notes that a table without a key has to be read again.
+    pub(crate) fn note_keyless_change(&self, table: &str) {
+        let changed = &mut self.state().work.changed;
+        match changed.get_mut(table) {
+            Some(time) => *time = Instant::now(),
+            None => drop(changed.insert(table.to_owned(), Instant::now())),
+        }
+    }
+
+    /// Counts rows that a snapshot has read.
+    pub(crate) fn note_read(&self, table: &str, rows: u64) {
+        /// The first snapshot has no plan that would report it.
+        const REPORTED_ROWS: u64 = 10_000;
+
+        let state = &mut *self.state();
+        if state.work.is_streaming {
+            state.work.budget.spend(rows);
+        }
+        let Some(known) = state.work.tables.get_mut(table) else {
+            return;
+        };
+        known.rows_read += rows;
+        if !state.work.is_streaming && known.rows_read % REPORTED_ROWS == 1 {
+            state.work.jobs = BTreeSet::from([table.to_owned()]);
+            self.report(state);
+        }
+    }
+
+    /// Notes why a table cannot be published or read, or with `None` that it can.
+    pub(crate) fn note_failure(&self, name: &Name, reason: Option<&str>) {
+        let failures = &mut self.state().work.failures;
+        match reason.filter(|_| self.is_copy()) {
+            Some(reason) => drop(failures.insert(dotted(name), format!("{reason:.400}"))),
+            None => drop(failures.remove(&dotted(name))),
+        }
+    }
+
+    /// Notes that the snapshot of a table without a key was given up after this many rows, and is still due.
+    pub(crate) fn note_keyless_excess(&self, name: &Name, rows: usize, reason: &str) {
+        self.note_failure(name, Some(reason));
+        self.note_keyless_change(&dotted(name));
+        self.state().work.budget.spend(rows as u64);
+    }
+
+    /// Whether the budget lets a job read its next chunk.
+    pub(crate) fn may_read(&self, job: &Job) -> bool {
+        !self.is_copy() || job.is_description() || !self.state().work.budget.is_spent()
+    }
+
+    /// Whether [`Self::plan`] has anything to do now.
+    pub(crate) fn is_plan_due(&self) -> bool {
+        self.is_copy()
+            && self
+                .state()
+                .work
+                .planned_at
+                .is_none_or(|at| at.elapsed() >= PLAN_INTERVAL)
+    }
+
+    /// Returns the jobs to [add](Backlog::add_planned) to the backlog, and reports the tables' states. The
+    /// connector must resume a stopped table that a job reads whole.
+    pub(crate) fn plan(&self, backlog: &Backlog, now: Instant) -> Vec<Job> {
+        let Some(settings) = self.copy else {
+            return Vec::new();
+        };
+        let state = &mut *self.state();
+        let work = &mut state.work;
+        work.planned_at = Some(now);
+        work.budget.refill(settings.rows_per_hour, now);
+        if !work.is_streaming {
+            return Vec::new();
+        }
+
+        let tables_of = |is_description: bool| {
+            let jobs = backlog
+                .jobs()
+                .filter(|job| job.is_description() == is_description);
+            BTreeSet::from_iter(jobs.map(|job| dotted(&job.table)))
+        };
+        let earlier_jobs = std::mem::replace(&mut work.jobs, tables_of(false));
+        work.described = tables_of(true);
+
+        let open = state.gaps.iter().filter(|gap| !gap.is_lasting);
+        let with_gaps = BTreeSet::from_iter(open.map(|gap| &gap.table));
+        let mut jobs = Vec::new();
+        for (table, known) in work
+            .tables
+            .iter_mut()
+            .filter(|(_, known)| !known.seen.is_left_out)
+        {
+            let is_damaged = with_gaps.contains(table) || known.seen.stop.is_some();
+            let is_failing = work.failures.contains_key(table);
+            let is_swept = state
+                .closing
+                .get(table)
+                .is_some_and(|order| order.step == SweepStep::Sweep);
+            let is_busy = is_swept || work.jobs.contains(table);
+            if !is_damaged && !is_failing && !is_busy {
+                known.attempts = 0;
+            }
+            if work.jobs.contains(table) && !earlier_jobs.contains(table) {
+                known.rows_read = 0;
+            }
+
+            if known.described != Some(known.seen.version) && known.seen.stop.is_none() {
+                known.described = Some(known.seen.version);
+                work.described.insert(table.clone());
+                jobs.push(Job::description(known.name.clone()));
+            }
+
+            let is_due = is_damaged || work.changed.contains_key(table);
+            if is_due && !is_busy && known.has_rested(is_damaged, now) {
+                // A change is logged before queries see it, so a recent one needs a further snapshot.
+                if work
+                    .changed
+                    .get(table)
+                    .is_some_and(|at| now.saturating_duration_since(*at) >= PAUSE_MIN)
+                {
+                    work.changed.remove(table);
+                }
+                known.attempts += 1;
+                known.begun_at = Some(now);
+                known.rows_read = 0;
+                known.seen.stop = None;
+                work.jobs.insert(table.clone());
+                jobs.push(Job::whole(known.name.clone()));
+            }
+        }
+
+        self.report(state);
+        jobs
+    }
+}
+
+impl Known {
+    fn has_rested(&self, is_damaged: bool, now: Instant) -> bool {
+        let mut pause =
+            PAUSE_MIN.saturating_mul(2_u32.saturating_pow(self.attempts.saturating_sub(1)));
+        if !is_damaged {
+            pause = pause.max(PAUSE_PER_ROW * self.rows_read.min(KEYLESS_ROWS_MAX as u64) as u32);
+        }
+        self.begun_at
+            .is_none_or(|at| now.saturating_duration_since(at) >= pause.min(PAUSE_MAX))
+    }
+}
+
+pub(super) fn dotted((namespace, table): &Name) -> String {
+    format!("{namespace}.{table}")
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_connect_api::data::Schema;
+
+    use super::super::tests::start;
+    use super::*;
+
+    const COPY: &[(&str, &str)] = &[("database.copy", "shop")];
+
+    fn exist(coverage: &Coverage, tables: &[&str]) {
+        let seen = |table: &&str| (("d".to_owned(), (*table).to_owned()), Seen::default());
+        coverage.note_tables(tables.iter().map(seen));
+    }
+
+    /// Returns the tables that a plan at this time reads whole.
+    fn read(coverage: &Coverage, now: Instant) -> Vec<String> {
+        let mut jobs = coverage.plan(&Backlog::default(), now);
+        jobs.retain(|job| !job.is_description());
+        jobs.into_iter().map(|job| job.table.1).collect()
+    }
+
+    fn define(coverage: &Coverage, key: Schema, columns: &[(&str, Schema)]) {
+        let add = |row: Schema, (name, of): &(&str, Schema)| row.field(*name, of.clone());
+        let row = columns.iter().fold(Schema::structure(), add);
+        let key = Schema::structure().field("id", key);
+        coverage.note_definition(
+            "d.t",
+            Definition {
+                key: &key,
+                row: &row,
+            },
+        );
+    }
+
+    #[tokio::test]
+    async fn a_change_that_may_empty_a_column_is_a_gap_also_after_a_restart() {
+        let int = Schema::int32;
+        for (key, steps, gaps) in [
+            (
+                Schema::int64(),
+                vec![vec![("a", Schema::int64()), ("b", int())]],
+                0,
+            ),
+            (int(), vec![vec![]], 0),
+            (int(), vec![vec![("a", Schema::string())]], 1),
+            (int(), vec![vec![], vec![("a", int())]], 1),
+            (Schema::string(), vec![vec![("a", int())]], 1),
+        ] {
+            let (first, _) = start(COPY, None).await;
+            define(&first, int(), &[("a", int())]);
+
+            let (second, context) = start(COPY, first.take_record()).await;
+            for columns in &steps {
+                define(&second, key.clone(), columns);
+            }
+            assert_eq!(context.gauges().gaps(), Some(gaps), "{steps:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_dropped_table_is_no_gap_until_its_name_comes_back() {
+        let (first, context) = start(COPY, None).await;
+        define(&first, Schema::int32(), &[]);
+        first.open_gap("d.t", "7", "it was truncated");
+        exist(&first, &["u"]);
+        assert_eq!(context.gauges().gaps(), Some(0));
+
+        let (second, _) = start(COPY, first.take_record()).await;
+        exist(&second, &["t", "u"]);
+        assert_eq!(read(&second, Instant::now()), ["t"]);
+    }
+
+    #[tokio::test]
+    async fn a_gap_of_all_tables_has_each_read_at_growing_intervals() {
+        let (coverage, _) = start(COPY, None).await;
+        coverage.open_gap_now(ALL_TABLES, "the offsets were reset");
+        exist(&coverage, &["t", "u"]);
+
+        let began = Instant::now();
+        let is_read =
+            |second: &u64| read(&coverage, began + Duration::from_secs(*second)) == ["t", "u"];
+        assert_eq!(Vec::from_iter((0..40).filter(is_read)), [0, 2, 6, 14, 30]);
+    }
+}

@@ -1,0 +1,125 @@
+//! Reports the state of each table of a copy, in the facts of the task's status. `klamm_operations::databases`
+//! reads them.
+
+use klamm_connect_api::Error;
+use klamm_connect_api::unstable::SweepStep;
+use serde_json::{Value, json};
+
+use super::copying::Known;
+use super::{ALL_TABLES, Coverage, FURTHER_TABLES, GapLedger};
+use crate::engine::Name;
+use crate::engine::naming::TOPIC_BYTES_MAX;
+use crate::names::topic_name;
+
+/// Each change of the facts is a record of the status topic, so the time in them moves in steps.
+const TIME_STEP_MS: i64 = 5000;
+
+impl Coverage {
+    /// Reports that a [released](Self::is_released) task holds nothing in the database. Never returns.
+    pub(crate) async fn rest(&self) -> Result<(), Error> {
+        self.gauges.set_copy_facts(json!({ "is_released": true }));
+        std::future::pending().await
+    }
+
+    pub(super) fn topic_of(&self, (namespace, table): &Name) -> String {
+        let mut topic = topic_name(&format!("{}.{namespace}.{table}", self.prefix));
+        topic.truncate(TOPIC_BYTES_MAX);
+        topic
+    }
+
+    pub(super) fn report(&self, state: &GapLedger) {
+        let present = state.work.tables.iter();
+        let mut tables =
+            Vec::from_iter(present.map(|(table, known)| self.facts(state, table, known)));
+
+        let is_absent =
+            |table: &&String| state.work.is_streaming && !state.work.tables.contains_key(*table);
+        for table in state.sent.keys().filter(is_absent) {
+            let (namespace, table) = table.split_once('.').unwrap_or_default();
+            let mut facts = self.named(&(namespace.to_owned(), table.to_owned()));
+            facts["state"] = "dropped".into();
+            tables.push(facts);
+        }
+
+        let now_ms = jiff::Timestamp::now().as_millisecond();
+        let read_until_ms = self
+            .gauges
+            .lag_ms(now_ms)
+            .map(|lag| (now_ms - lag) / TIME_STEP_MS * TIME_STEP_MS);
+        self.gauges
+            .set_copy_facts(json!({ "tables": tables, "read_until_ms": read_until_ms }));
+    }
+
+    fn named(&self, name: &Name) -> Value {
+        json!({ "schema": name.0, "table": name.1, "topic": self.topic_of(name) })
+    }
+
+    fn facts(&self, state: &GapLedger, table: &str, known: &Known) -> Value {
+        let work = &state.work;
+        let mut facts = self.named(&known.name);
+        // The gap of a deleted topic names its table as the topic does.
+        let spelled = topic_name(table);
+        let names = [table, &spelled, ALL_TABLES, FURTHER_TABLES];
+        let gaps = Vec::from_iter(
+            state
+                .gaps
+                .iter()
+                .filter(|gap| names.contains(&gap.table.as_str())),
+        );
+
+        let lost_topic =
+            Vec::from_iter(gaps.iter().filter(|gap| gap.is_of_topic).map(|gap| &gap.id));
+        if !lost_topic.is_empty() {
+            facts["lost_topic_gaps"] = json!(lost_topic);
+        }
+        let lasting = gaps.iter().find(|gap| gap.is_lasting).map(|gap| {
+            let advice = if gap.is_of_topic {
+                "; resync it with --rebuild"
+            } else {
+                ""
+            };
+            format!("{}{advice}", gap.reason)
+        });
+        let obstacle = work
+            .failures
+            .get(table)
+            .or(known.seen.stop.as_ref())
+            .cloned()
+            .or(lasting);
+
+        let cause = gaps.first().map(|gap| gap.reason.clone());
+        let has_job = work.jobs.contains(table);
+        let is_swept = state
+            .closing
+            .get(table)
+            .is_some_and(|order| order.step == SweepStep::Sweep);
+        let is_undescribed =
+            known.described != Some(known.seen.version) || work.described.contains(table);
+
+        let (word, reason) = match obstacle {
+            Some(reason) => ("waiting", Some(reason)),
+            None if has_job && work.budget.is_spent() => (
+                "queued",
+                Some("snapshots have used up their budget, and go on at its rate".to_owned()),
+            ),
+            None if is_swept || (has_job && known.rows_read > 0) => ("copying", cause),
+            None if has_job || cause.is_some() || known.seen.is_left_out => ("queued", cause),
+            None if !work.is_streaming && known.rows_read == 0 => ("queued", None),
+            None if work.changed.contains_key(table) => (
+                "behind",
+                Some("it has no key, so it is read again after changes".to_owned()),
+            ),
+            None if is_undescribed => ("behind", None),
+            None => ("current", None),
+        };
+
+        facts["state"] = word.into();
+        if let Some(reason) = reason {
+            facts["reason"] = reason.into();
+        }
+        if has_job || is_swept || !work.is_streaming {
+            facts["rows"] = known.rows_read.into();
+        }
+        facts
+    }
+}
