@@ -56,6 +56,8 @@ pub fn plugins() -> Plugins {
             #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
             Plugin::writer::<sql::SqlSink>("sql-sink").strict(originals::SQL_SINK),
             #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
+            Plugin::sink::<sql::CopySink>("sql-copy-sink").strict(originals::NONE),
+            #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]
             Plugin::reader::<sql::JdbcSource>("io.confluent.connect.jdbc.JdbcSourceConnector")
                 .strict(confluent::JDBC_SOURCE),
             #[cfg(any(feature = "postgres", feature = "mysql", feature = "sqlite"))]

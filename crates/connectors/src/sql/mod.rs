@@ -2,6 +2,7 @@
 
 mod capacity;
 mod check;
+mod copy;
 mod database;
 mod dialect;
 mod feed;
@@ -15,6 +16,7 @@ mod source;
 mod table;
 mod widening;
 
+pub(crate) use self::copy::CopySink;
 pub(crate) use self::jdbc::{DebeziumSink, JdbcSink, JdbcSource};
 pub(crate) use self::sink::SqlSink;
 pub(crate) use self::source::SqlSource;

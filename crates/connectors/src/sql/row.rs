@@ -237,7 +237,7 @@ impl Layout {
         }
     }
 
-    fn cell(&self, name: &str, field: Typed<'_>, is_key: bool) -> Result<Cell, Error> {
+    pub(super) fn cell(&self, name: &str, field: Typed<'_>, is_key: bool) -> Result<Cell, Error> {
         let dialect = self.dialect;
         dialect.check_name(name)?;
         let is_unchanged = !is_key && field.is_unchanged();

@@ -23,8 +23,10 @@ use crate::names::expand;
 const KEY_SHOWN_CHARS_MAX: usize = 100;
 
 pub(crate) struct SqlSink {
-    database: Database,
-    layout: Layout,
+    pub(super) database: Database,
+    pub(super) layout: Layout,
+    /// The table of all records, which a copy's task sets before each write.
+    pub(super) fixed_table: Option<TableName>,
     table_format: String,
     /// The listed topics, unless a transform may rename them.
     topics: Vec<String>,
@@ -208,6 +210,7 @@ impl SqlSink {
                 None => config.get::<Option<_>>("topics")?.unwrap_or_default(),
                 Some(_) => Vec::new(),
             },
+            fixed_table: None,
             catalog: None,
             debezium: None,
             upserts: mode == "upsert",
@@ -222,9 +225,15 @@ impl SqlSink {
         })
     }
 
+    /// Has the tables looked up again, since their columns are going to change.
+    pub(super) fn forget_tables(&mut self) {
+        self.tables.clear();
+    }
+
     /// Returns the table of a record with this value; `None` if it needs no write.
     fn table(&self, topic: &str, value: &Value) -> Result<Option<TableName>, Error> {
         match &self.debezium {
+            _ if self.fixed_table.is_some() => Ok(self.fixed_table.clone()),
             Some(manner) => manner
                 .table(topic, value)?
                 .map(|name| self.jdbc_table(&name))
@@ -327,7 +336,7 @@ impl SqlSink {
 
     /// Warns if another topic goes to the record's table.
     fn note_route(&mut self, record: &SinkRecord, table: &TableName) {
-        if !self.merges.needs(record) {
+        if self.fixed_table.is_some() || !self.merges.needs(record) {
             return;
         }
 

@@ -89,6 +89,11 @@ impl Table {
         self.column(cell).is_some()
     }
 
+    /// Returns the names of the columns, as the database compares them.
+    pub(super) fn folded_names(&self) -> impl Iterator<Item = &String> {
+        self.columns.keys()
+    }
+
     pub(super) fn requires(&self, column: &str) -> bool {
         self.required.contains(&self.dialect.folded(column))
     }

@@ -1,0 +1,283 @@
+//! Creates the tables of a copy, and gives them the columns of a definition.
+
+use klamm_columns::copy::Definition;
+use klamm_connect_api::data::Value;
+use klamm_connect_api::{Error, SinkTaskContext};
+
+use crate::change::Typed;
+use crate::sql::database::{Database, cell_text};
+use crate::sql::dialect::{Dialect, TableName};
+use crate::sql::sink::SqlSink;
+use crate::sql::table::Table;
+
+/// Each holds all values of those before it.
+const INTEGERS: [&str; 3] = ["smallint", "integer", "bigint"];
+
+struct Column {
+    name: String,
+    /// As `CREATE TABLE` has it.
+    of: String,
+    is_key: bool,
+}
+
+/// The change that gives an existing column another type.
+#[derive(Debug, PartialEq)]
+enum Retyping {
+    None,
+    /// It must keep the values, since no snapshot follows.
+    Widen,
+    /// It may lose them.
+    Convert,
+}
+
+/// Returns a table's comment. `None` if there is no such table.
+pub(super) async fn mark(
+    database: &mut Database,
+    table: &TableName,
+) -> Result<Option<String>, Error> {
+    for name in table.0.iter().chain([&table.1]) {
+        database.dialect.check_name(name)?;
+    }
+    let Some(query) = database.dialect.comment_query(table) else {
+        return Ok(None);
+    };
+    if Table::read(database, table).await?.is_none() {
+        return Ok(None);
+    }
+    let rows = database.query(query).await?.rows;
+    Ok(Some(
+        rows.first()
+            .map(|row| cell_text(row, 0))
+            .unwrap_or_default(),
+    ))
+}
+
+/// Creates an empty table with a comment. With `replaces`, the table of that name is dropped first.
+pub(super) async fn create(
+    sink: &mut SqlSink,
+    table: &TableName,
+    definition: Definition<'_>,
+    mark: &str,
+    replaces: bool,
+    context: &SinkTaskContext,
+) -> Result<(), Error> {
+    let columns = columns(sink, definition).await?;
+    let database = &mut sink.database;
+    let dialect = database.dialect;
+    let name = dialect.table(table);
+
+    let mut statements = String::new();
+    if replaces {
+        statements += &format!("; DROP TABLE {name}");
+    }
+    // IF NOT EXISTS would need the right to create schemas, even for one that exists.
+    if let Some(schema) = &table.0 {
+        let query = format!(
+            "SELECT 1 FROM pg_namespace WHERE nspname = {}",
+            dialect.string(schema)
+        );
+        if database.query(query).await?.rows.is_empty() {
+            statements += &format!("; CREATE SCHEMA {}", dialect.name(schema));
+        }
+    }
+
+    let quoted = |column: &Column| dialect.name(&column.name);
+    let list = Vec::from_iter(
+        columns
+            .iter()
+            .map(|column| format!("{} {}", quoted(column), column.of)),
+    );
+    let key = definition
+        .key
+        .fields()
+        .iter()
+        .map(|field| dialect.name(&field.name));
+    let key = Vec::from_iter(key).join(", ");
+    statements += &format!(
+        "; CREATE TABLE {name} ({}, PRIMARY KEY ({key}))",
+        list.join(", ")
+    );
+    statements += &match dialect {
+        Dialect::Postgres => format!("; COMMENT ON TABLE {name} IS {}", dialect.string(mark)),
+        _ => format!(" COMMENT = {}", dialect.string(mark)),
+    };
+
+    tracing::info!("running {:?}", statements.trim_start_matches([';', ' ']));
+    database.transact(&statements, context).await
+}
+
+/// Drops, adds and converts columns until the table has those of the definition. Each step can be repeated.
+pub(super) async fn change(
+    sink: &mut SqlSink,
+    table: &TableName,
+    definition: Definition<'_>,
+    context: &SinkTaskContext,
+) -> Result<(), Error> {
+    let wanted = columns(sink, definition).await?;
+    let database = &mut sink.database;
+    let dialect = database.dialect;
+    let name = dialect.table(table);
+    let present = Table::read(database, table).await?;
+    let present = present.ok_or_else(|| Error::retriable(format!("{name} was dropped")))?;
+
+    // A rewrite of a large table outlasts the limits of a write's transaction.
+    let mut alter = async |action: String| {
+        context.confirm_assignment().await?;
+        let statement = format!("ALTER TABLE {name} {action}");
+        tracing::info!("running {statement:?}");
+        database.query(statement).await.map(drop)
+    };
+
+    for surplus in present.folded_names() {
+        if wanted
+            .iter()
+            .all(|column| dialect.folded(&column.name) != *surplus)
+        {
+            alter(format!("DROP COLUMN {}", dialect.name(surplus))).await?;
+        }
+    }
+
+    for Column { name, of, is_key } in &wanted {
+        let quoted = dialect.name(name);
+        let Some(present_type) = present.column_type(name) else {
+            alter(format!("ADD COLUMN {quoted} {of}")).await?;
+            continue;
+        };
+
+        let conversion = match dialect {
+            Dialect::Postgres => format!("ALTER {quoted} TYPE {of} USING {quoted}::text::{of}"),
+            _ if *is_key => format!("MODIFY {quoted} {of} NOT NULL"),
+            _ => format!("MODIFY {quoted} {of}"),
+        };
+        match retyping(dialect, present_type, of) {
+            Retyping::None => {}
+            Retyping::Widen => alter(conversion).await?,
+            // Converted values serve readers better than nulls until the snapshot has come.
+            Retyping::Convert => match alter(conversion).await {
+                Err(error) if error.is_data() && !is_key => {
+                    alter(format!("DROP COLUMN {quoted}, ADD COLUMN {quoted} {of}")).await?;
+                }
+                converted => converted?,
+            },
+        }
+    }
+    Ok(())
+}
+
+/// Returns the row's columns in their order, and then those that only the key has.
+async fn columns(sink: &mut SqlSink, definition: Definition<'_>) -> Result<Vec<Column>, Error> {
+    let Definition { key, row } = definition;
+    let only_in_key = key
+        .fields()
+        .iter()
+        .filter(|field| row.field_index(&field.name).is_none());
+
+    let mut columns = Vec::new();
+    for field in row.fields().iter().chain(only_in_key) {
+        let is_key = key.field_index(&field.name).is_some();
+        let null = Typed {
+            schema: Some(&field.schema),
+            value: &Value::Null,
+        };
+        let of = sink
+            .layout
+            .cell(&field.name, null, is_key)?
+            .column_type
+            .unwrap_or_default();
+        columns.push(Column {
+            name: field.name.clone(),
+            of: sink.database.unpadded(&of).await?,
+            is_key,
+        });
+    }
+    Ok(columns)
+}
+
+/// Compares a type as the database prints it with one as the sink writes it.
+fn retyping(dialect: Dialect, present: &str, wanted: &str) -> Retyping {
+    let (present, was_array) = plain_type(present);
+    let (wanted, is_array) = plain_type(wanted);
+    let rank = |name: &str| INTEGERS.iter().position(|integer| *integer == name);
+    // MariaDB's JSON is a LONGTEXT.
+    let is_alias = dialect == Dialect::MySql && present == "longtext" && wanted == "json";
+
+    match rank(&present).zip(rank(&wanted)) {
+        _ if was_array != is_array => Retyping::Convert,
+        Some((present, wanted)) if present < wanted => Retyping::Widen,
+        Some(_) => Retyping::None,
+        None if present == wanted || is_alias => Retyping::None,
+        None => Retyping::Convert,
+    }
+}
+
+/// Returns one name for all spellings of a type, and whether it is that of an array's items.
+fn plain_type(text: &str) -> (String, bool) {
+    let text = text.to_ascii_lowercase();
+    let item = text.trim_end_matches("[]");
+    let first_word = item.split(' ').next().unwrap_or_default();
+
+    // Older servers of MySQL print a width with each integer.
+    let plain = match (item, first_word.split('(').next().unwrap_or_default()) {
+        ("timestamp with time zone", _) => "timestamptz",
+        ("tinyint(1)", _) => "boolean",
+        (_, "int") => "integer",
+        (_, name @ ("smallint" | "bigint")) => name,
+        _ => first_word,
+    };
+    (plain.to_owned(), item.len() < text.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Dialect::{MySql, Postgres};
+    use super::*;
+
+    #[test]
+    fn only_another_type_changes_a_column_and_an_integer_never_shrinks() {
+        for (dialect, present, wanted, expected) in [
+            (
+                Postgres,
+                "timestamp without time zone[]",
+                "timestamp[]",
+                Retyping::None,
+            ),
+            (
+                Postgres,
+                "timestamp with time zone",
+                "timestamptz",
+                Retyping::None,
+            ),
+            (
+                Postgres,
+                "timestamp with time zone",
+                "timestamp",
+                Retyping::Convert,
+            ),
+            (Postgres, "numeric(6,2)", "numeric(12,4)", Retyping::Convert),
+            (Postgres, "integer[]", "bigint[]", Retyping::Widen),
+            (Postgres, "bigint", "integer", Retyping::None),
+            (Postgres, "bigint", "bigint[]", Retyping::Convert),
+            (MySql, "int(11)", "BIGINT", Retyping::Widen),
+            (MySql, "tinyint(1)", "BOOLEAN", Retyping::None),
+            (MySql, "longtext", "JSON", Retyping::None),
+            (
+                MySql,
+                "json",
+                "LONGTEXT CHARACTER SET utf8mb4",
+                Retyping::Convert,
+            ),
+            (
+                MySql,
+                "varchar(255)",
+                "VARCHAR(255) COLLATE utf8mb4_0900_bin",
+                Retyping::None,
+            ),
+        ] {
+            assert_eq!(
+                retyping(dialect, present, wanted),
+                expected,
+                "{present} {wanted}"
+            );
+        }
+    }
+}
