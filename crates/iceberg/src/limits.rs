@@ -68,6 +68,7 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Tables in the status of one task, and the length of an error there.
 pub(crate) const REPORTED_TABLES_MAX: usize = 500;
+pub(crate) const REPORTED_COPIED_TABLES_MAX: usize = 2000;
 pub(crate) const REPORTED_ERROR_BYTES: usize = 1000;
 
 /// This many files of a similar size in one partition are merged; the same holds for delete files

@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_connect_api::config;
-use klamm_connect_api::{Context, Error};
+use klamm_connect_api::{Error, config};
 
-use crate::catalog::{Catalog, Dropped, TableName};
+use crate::catalog::{Catalog, TableName};
 use crate::sink::outgrown::{self, Needs};
 use crate::sink::settings::Settings;
 use crate::table::Target;
 use crate::table::mark::{self, Mark};
-use crate::upkeep::expire;
+use crate::upkeep::removal;
 use crate::waiter::{Job, Owner, Waiter};
 
 /// The tables of a catalog. Their names are `NAMESPACE.TABLE`.
@@ -91,23 +90,7 @@ impl Tables {
     /// Removes a table, if it exists. Returns false if its files stay, because its property `gc.enabled` is false.
     pub(crate) async fn remove(&self, table: &str) -> Result<bool, Error> {
         let target = self.target(table)?;
-        let work = move || {
-            let Some(table) = target.open_unchecked()? else {
-                return Ok(true);
-            };
-
-            // Other tables or branches may share the files of such a table.
-            let purges = table.metadata.property("gc.enabled")?.unwrap_or(true);
-            if target.catalog.remove(&target.name, purges)? == Dropped::WithoutFiles && purges {
-                let location = &table.metadata.location;
-                expire::remove_all_files(&table).context(format!(
-                    "the table {} is dropped, but files of it remain in {location}",
-                    target.name
-                ))?;
-                target.catalog.tidy(location);
-            }
-            Ok(purges)
-        };
+        let work = move || removal::remove(&target);
         Job::start(work).outcome().await?
     }
 

@@ -2,9 +2,14 @@
 //!
 //! Columns are added as optional ones, and widened. A column that records no longer have stays, and becomes optional.
 
+use klamm_columns::change::Typed;
+use klamm_columns::copy::Definition;
 use klamm_connect_api::Error;
+use klamm_connect_api::data::Value;
 
-use super::names::{ColumnMatch, Names, ROOT};
+use super::infer::{self, Trust};
+use super::input::Input;
+use super::names::{ColumnMatch, Names, ROOT, field_name};
 use super::shape::Shape;
 use crate::format::schema::{Field, Primitive, Type};
 use crate::limits::{FIELDS_MAX, PRECISION_MAX};
@@ -24,6 +29,35 @@ pub(crate) struct Wanted {
 }
 
 impl Wanted {
+    /// Returns the columns of a copy's table.
+    pub(crate) fn of_definition(definition: Definition<'_>) -> Result<Self, Error> {
+        let columns = |schema| {
+            let null = Typed {
+                schema: Some(schema),
+                value: &Value::Null,
+            };
+            infer::columns(Input::Typed(null), "", Trust::Schema)
+        };
+        let mut found = columns(definition.key)?;
+        super::require_key(&mut found)?;
+        unite(&mut found, columns(definition.row)?);
+        Ok(Self {
+            found,
+            is_from_schema: true,
+            is_event: true,
+            ..Self::default()
+        })
+    }
+
+    /// Returns the shape with exactly the wanted columns. One that cannot take its new type gives way to an empty one.
+    pub(crate) fn replacing(&self, shape: &Shape) -> Result<Shape, Error> {
+        let mut kept = shape.clone();
+        kept.schema
+            .fields
+            .retain(|column| self.found.iter().any(|field| takes(column, field)));
+        self.applied_to(&kept)
+    }
+
     /// Returns the shape with the wanted columns.
     pub(crate) fn applied_to(&self, shape: &Shape) -> Result<Shape, Error> {
         let mut changed = shape.clone();
@@ -108,6 +142,23 @@ impl Wanted {
             _ => Ok(changed),
         }
     }
+}
+
+/// Whether a column is that of a field, and holds its values as it is or after a promotion.
+fn takes(column: &Field, field: &Field) -> bool {
+    let has_type = match (&column.of, &field.of) {
+        (Type::Primitive(Primitive::Long), Type::Primitive(Primitive::Int)) => true,
+        (Type::Primitive(of), Type::Primitive(wanted)) => {
+            of == wanted || is_promotion(*of, *wanted)
+        }
+        (of, wanted) => {
+            let mut pairs = of.parts().iter().zip(wanted.parts());
+            std::mem::discriminant(of) == std::mem::discriminant(wanted)
+                && of.parts().len() == wanted.parts().len()
+                && pairs.all(|(part, wanted)| takes(part, wanted))
+        }
+    };
+    has_type && field_name(column) == field.name
 }
 
 /// Adds the wanted fields that have no column yet, as optional ones. With `widens` it also widens

@@ -112,6 +112,23 @@ impl Shaping {
     }
 }
 
+/// Makes the columns of an upsert's key required. Fails if Iceberg does not allow them as identifier fields.
+fn require_key(columns: &mut [Field]) -> Result<(), Error> {
+    for column in &mut *columns {
+        column.required = true;
+    }
+    let is_plain = |column: &Field| match column.of {
+        Type::Primitive(of) => !matches!(of, Primitive::Float | Primitive::Double),
+        _ => false,
+    };
+    if columns.is_empty() || !columns.iter().all(is_plain) {
+        return Err(Error::data(
+            "a key's fields must not be null, nested or floating-point numbers",
+        ));
+    }
+    Ok(())
+}
+
 fn input<'r>(
     part: &str,
     data: &'r SchemaAndValue,
@@ -166,18 +183,7 @@ impl<'r> Change<'r> {
         let mut columns = Vec::new();
         if self.shaping.is_upsert {
             columns = infer::columns(self.key, &self.shaping.key_column, Trust::Schema)?;
-            for column in &mut columns {
-                column.required = true;
-            }
-            let is_plain = |column: &Field| match column.of {
-                Type::Primitive(of) => !matches!(of, Primitive::Float | Primitive::Double),
-                _ => false,
-            };
-            if columns.is_empty() || !columns.iter().all(is_plain) {
-                return Err(Error::data(
-                    "a key's fields must not be null, nested or floating-point numbers",
-                ));
-            }
+            require_key(&mut columns)?;
         }
 
         let trust = if self.is_document() {

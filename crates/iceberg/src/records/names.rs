@@ -139,6 +139,11 @@ impl Names {
         Ok(names)
     }
 
+    /// Forgets the earlier names and the aliases.
+    pub(crate) fn forget_others(&mut self) {
+        self.others.clear();
+    }
+
     /// Finds a field among the columns of the struct `parent`. The search begins at `first`.
     #[inline]
     pub(crate) fn find(

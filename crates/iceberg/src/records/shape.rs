@@ -18,6 +18,8 @@ pub(crate) struct Declared {
     pub(crate) columns: Vec<Field>,
     /// The name of the column for values that fit no other.
     pub(crate) rescue: Option<String>,
+    /// The table has exactly the columns of its source, so the name of a dropped column is free again.
+    pub(crate) is_copy: bool,
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -55,6 +57,9 @@ impl Shape {
             has_events: metadata.property(&envelope::property(topic))?,
             ..Self::empty(declared)
         };
+        if declared.is_copy {
+            shape.names.forget_others();
+        }
         shape.find_declared();
         Ok(shape)
     }

@@ -16,7 +16,7 @@ use super::outgrown::{self, Needs};
 use super::resume::{self, Resume};
 use super::rows::{Added, Rows};
 use super::settings::Settings;
-use super::{beginning, unmet};
+use super::{beginning, copying, unmet};
 use crate::limits::{
     BACKOFF_MAX, CHECK_INTERVAL, CLOCK_SKEW_MAX, FIRST_COMMIT, KEY_SHOWN_CHARS_MAX, REJECTED_MAX,
     REPORTED_ERROR_BYTES,
@@ -27,7 +27,7 @@ use crate::table::writer::{Columns, Figures, Progress, Span, Writer};
 use crate::waiter::Job;
 
 pub(super) struct Feed {
-    settings: Arc<Settings>,
+    pub(super) settings: Arc<Settings>,
     context: SinkTaskContext,
     pub(super) target: Target,
     pub(super) partitions: BTreeSet<i32>,
@@ -125,14 +125,32 @@ impl Feed {
         self.context.pause(&self.assigned());
     }
 
-    /// A retriable failure delays the table. Any other fails the task.
+    /// Forgets a table that was dropped. Its successor has none of its offsets and keys.
+    pub(super) fn forget_table(&mut self) {
+        self.span.from.clear();
+        if let Some(writer) = &mut self.writer {
+            *writer = Writer::new(self.target.clone(), self.settings.shaping.is_upsert);
+        }
+    }
+
+    /// A retriable failure delays the table. Any other fails the task, but in a copy only its table waits.
     fn recover(&mut self, error: Error) -> Result<(), Error> {
-        if !error.is_retriable() {
+        let is_copy = self.settings.copy.is_some();
+        if !error.is_retriable() && !is_copy {
             return Err(error);
         }
+        if error.is_halt() {
+            self.forget_table();
+        }
+
         let message = format!("the table {} is delayed: {error}", self.target.name);
-        self.context.warnings().set(&self.target.topic, &message);
-        self.error = Some(message[..message.floor_char_boundary(REPORTED_ERROR_BYTES)].to_owned());
+        let shown = message[..message.floor_char_boundary(REPORTED_ERROR_BYTES)].to_owned();
+        if !is_copy {
+            self.context.warnings().set(&self.target.topic, &message);
+        } else if self.error.as_ref() != Some(&shown) {
+            tracing::warn!("{message}");
+        }
+        self.error = Some(shown);
         self.backoff = (self.backoff * 2).clamp(BACKOFF_MAX / 32, BACKOFF_MAX);
         self.rewind();
         Ok(())
@@ -144,12 +162,22 @@ impl Feed {
         self.backoff = Duration::ZERO;
     }
 
-    /// Turns records into rows. A record that needs a change of the table is tried again after that
-    /// change.
-    pub(super) async fn accept(&mut self, mut records: &[SinkRecord]) -> Result<(), Error> {
+    pub(super) async fn accept(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
         if self.has_gone_back(records) {
             self.rewind();
         }
+
+        let settings = Arc::clone(&self.settings);
+        let Some(copy) = &settings.copy else {
+            return self.accept_rows(records).await;
+        };
+        let accepted = self.accept_of_copy(copy, records).await;
+        accepted.or_else(|error| self.recover(error))
+    }
+
+    /// Turns records into rows. A record that needs a change of the table is tried again after that
+    /// change.
+    pub(super) async fn accept_rows(&mut self, mut records: &[SinkRecord]) -> Result<(), Error> {
         self.note_records(records);
 
         while let (Some(rows), [record, rest @ ..]) = (&mut self.rows, records) {
@@ -176,6 +204,7 @@ impl Feed {
                     continue;
                 }
                 Err(error) if !error.is_data() => return Err(error),
+                Err(error) if self.settings.copy.is_some() => return Err(self.explain(record, &error, Needs::new()).await),
                 Err(_) if self.rejected.contains(&(record.original_partition, record.offset)) => {}
                 Err(error) => {
                     let needs = rows.needs(record);
@@ -243,7 +272,7 @@ impl Feed {
     }
 
     /// Notes the oldest timestamp, and each partition's last record. A rewind forgets both.
-    fn note_records(&mut self, records: &[SinkRecord]) {
+    pub(super) fn note_records(&mut self, records: &[SinkRecord]) {
         if self.rows.is_none() {
             return;
         }
@@ -502,13 +531,18 @@ impl Feed {
         let settings = Arc::clone(&self.settings);
 
         self.start(move |writer| {
+            if let Some(copy) = &settings.copy && copying::remove_if_stale(copy, &target)? {
+                *writer = Writer::new(target.clone(), true);
+            }
+
             let table = writer.load()?;
             let mark = table.map(|table| table.mark()).transpose()?.unwrap_or_default();
             mark.check_topic(topic_id.as_deref(), &target)?;
             let lacks_consumed = consumed.iter().any(|(assigned, offset)| {
                 *offset > 0 && !mark.offsets.contains_key(&assigned.partition)
             });
-            if lacks_consumed {
+            // The compacted topic of a copy still has all rows.
+            if lacks_consumed && settings.copy.is_none() {
                 return Err(target.gone());
             }
 

@@ -2,6 +2,7 @@
 //! alone says at which offset a partition continues.
 
 mod beginning;
+mod copying;
 mod expiry;
 mod feed;
 pub(crate) mod outgrown;

@@ -15,7 +15,7 @@ use crate::records::shape::Shape;
 use crate::records::{declared, envelope};
 use crate::table::Target;
 use crate::table::stamp::Origin;
-use crate::table::writer::{Batch, Columns, Row};
+use crate::table::writer::{Batch, COPY_MARK, Columns, Row};
 use crate::waiter::Job;
 
 /// The memory of a row besides its bytes, until its file is written.
@@ -32,6 +32,8 @@ pub(super) struct Rows {
     pub(super) memory: usize,
     tapes: [Tape; 2],
     known_schemas: Vec<[Option<data::Schema>; 2]>,
+    /// The key and the row of the definition that a copy's table has.
+    pub(super) aligned: Option<[data::Schema; 2]>,
 }
 
 pub(super) enum Added {
@@ -53,6 +55,7 @@ impl Rows {
             memory: 0,
             tapes: Default::default(),
             known_schemas: Vec::new(),
+            aligned: None,
         }
     }
 
@@ -205,7 +208,7 @@ impl Rows {
                     return Err(target.gone());
                 }
                 let Some(table) = found else {
-                    create(&settings, &target, &wanted)?;
+                    create(&settings, &target, &wanted, None)?;
                     continue;
                 };
 
@@ -237,9 +240,15 @@ impl Rows {
     }
 }
 
-fn create(settings: &Settings, target: &Target, wanted: &Wanted) -> Result<(), Error> {
+pub(super) fn create(
+    settings: &Settings,
+    target: &Target,
+    wanted: &Wanted,
+    copy_mark: Option<&str>,
+) -> Result<(), Error> {
     let schema = wanted.applied_to(&Shape::empty(&settings.declared))?.schema;
     let mut properties = settings.table_properties();
+    properties.extend(copy_mark.map(|mark| (COPY_MARK.to_owned(), mark.to_owned())));
     if settings.shaping.is_upsert {
         properties.insert(
             envelope::property(&target.topic),

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_columns::copy::Destination;
 use klamm_config::RemoteConfig;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{self, Config, ConfigDef, Harm, NameRule, Setting};
@@ -88,6 +89,8 @@ pub(crate) struct Settings {
     /// `None` without upkeep.
     pub(super) upkeep_interval: Option<Duration>,
     pub(super) orphan_age: Duration,
+    /// Set if the sink is a part of a database's copy.
+    pub(super) copy: Option<Destination>,
 }
 
 pub(super) fn definition() -> ConfigDef {
@@ -166,6 +169,7 @@ pub(super) fn definition() -> ConfigDef {
     settings
         .into_iter()
         .fold(ConfigDef::new(), ConfigDef::define)
+        .and(Destination::config())
 }
 
 impl Settings {
@@ -187,6 +191,7 @@ impl Settings {
             .into_iter()
             .filter(|(_, value)| !value.is_empty());
 
+        let copy = Destination::new(config)?;
         let settings = Self {
             catalog: catalog.collect(),
             remote: klamm_remote::settings(config.settings().clone())
@@ -204,6 +209,7 @@ impl Settings {
             declared: Arc::new(Declared {
                 columns: declared::columns(&text("columns")?)?,
                 rescue: filled("rescue.column")?,
+                is_copy: copy.is_some(),
             }),
             evolves: config.get("schema.evolve")?,
             partitioning: declared::partitioning(&text("partition.by")?)?,
@@ -217,6 +223,7 @@ impl Settings {
             upkeep_interval: Some(config.get("upkeep.interval.ms")?)
                 .filter(|interval: &Duration| !interval.is_zero()),
             orphan_age: config.get("upkeep.orphan.age.ms")?,
+            copy,
         };
         settings.check().map(|()| settings)
     }
@@ -236,6 +243,16 @@ impl Settings {
         {
             return Err(Error::config(
                 "value.envelope=debezium and unavailable.values=null need mode=upsert",
+            ));
+        }
+        let has_own_columns = !self.declared.columns.is_empty()
+            || self.declared.rescue.is_some()
+            || !self.shaping.extras.is_empty()
+            || !self.partitioning.is_empty();
+        if self.copy.is_some() && (has_own_columns || !self.evolves || !self.shaping.is_upsert) {
+            return Err(Error::config(
+                "the tables of a copy follow their source, so it needs mode=upsert and schema.evolve, and takes no \
+                 columns, kafka.columns, rescue.column or partition.by",
             ));
         }
         let is_rescue = |column: &str| self.declared.rescue.as_deref() == Some(column);
@@ -279,9 +296,13 @@ impl Settings {
         catalog: &Arc<dyn Catalog>,
         waiter: &Waiter,
     ) -> Target {
+        let in_copy = self.copy.as_ref().map(|copy| copy.flat_table(topic));
         Target {
             topic: topic.to_owned(),
-            name: TableName::split(&table_name(&self.table, topic)),
+            name: TableName::split(&table_name(
+                &self.table,
+                in_copy.as_deref().unwrap_or(topic),
+            )),
             catalog: Arc::clone(catalog),
             remote: self.remote.clone(),
             waiter: waiter.clone(),

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use super::feed::Feed;
 use super::settings::Settings;
 use crate::catalog::Catalog;
-use crate::limits::{REPORT_INTERVAL, REPORTED_TABLES_MAX, ROOM_WAIT};
+use crate::limits::{REPORT_INTERVAL, REPORTED_COPIED_TABLES_MAX, REPORTED_TABLES_MAX, ROOM_WAIT};
 use crate::upkeep::Upkeep;
 use crate::waiter::{Job, Owner, Waiter};
 
@@ -145,7 +145,11 @@ impl Task {
                 .feeds
                 .values()
                 .filter(|feed| !feed.partitions.is_empty())
-                .take(REPORTED_TABLES_MAX);
+                .take(if self.settings.copy.is_some() {
+                    REPORTED_COPIED_TABLES_MAX
+                } else {
+                    REPORTED_TABLES_MAX
+                });
             self.context
                 .set_facts(json!({ "tables": feeds.map(Feed::facts).collect::<Vec<_>>() }));
         }

@@ -24,6 +24,9 @@ use crate::format::schema::Schema;
 use crate::limits::STAGED_FILES_MAX;
 use crate::records::shape::{Declared, Shape};
 
+/// The property of a copy's table that names the copy. This is a stored format.
+pub(crate) const COPY_MARK: &str = "klamm.copy";
+
 /// Rows in the order of their records. Each row of an upsert ends with its [`Stamp`].
 #[derive(Default)]
 pub(crate) struct Batch {
@@ -44,6 +47,7 @@ pub(crate) struct Row {
 pub(crate) struct Columns {
     pub(crate) table_uuid: String,
     pub(crate) shape: Shape,
+    pub(crate) copy_mark: Option<String>,
 }
 
 /// The offsets between which the records of the next commit lie.
@@ -87,6 +91,7 @@ impl Columns {
         Ok(Arc::new(Self {
             table_uuid: table.metadata.table_uuid.clone(),
             shape,
+            copy_mark: table.metadata.properties.get(COPY_MARK).cloned(),
         }))
     }
 

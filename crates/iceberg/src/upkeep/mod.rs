@@ -2,6 +2,7 @@
 
 mod compact;
 pub(crate) mod expire;
+pub(crate) mod removal;
 mod schemas;
 
 use std::collections::HashSet;

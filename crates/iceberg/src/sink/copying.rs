@@ -1,0 +1,192 @@
+//! The sink as a part of a database's copy: it gives each table the definition of its records, as
+//! `klamm_columns::copy` lays down.
+//!
+//! Rows that wait are committed before a table changes. Otherwise a rewind would read records of the
+//! earlier definition again, and change the table back without end.
+
+use std::sync::Arc;
+
+use klamm_columns::copy::{Definition, Destination, is_alike, is_definition, signature};
+use klamm_connect_api::{Error, SinkRecord};
+
+use super::feed::Feed;
+use super::rows::{self, Rows};
+use super::settings::Settings;
+use crate::limits::{ROOM_WAIT, SCHEMA_ATTEMPTS};
+use crate::records::evolve::Wanted;
+use crate::table::Target;
+use crate::table::writer::{COPY_MARK, Columns};
+use crate::upkeep::removal;
+use crate::waiter::Job;
+
+impl Feed {
+    /// Takes a copy's records. It stops early if the feed rewinds.
+    pub(super) async fn accept_of_copy(
+        &mut self,
+        copy: &Destination,
+        records: &[SinkRecord],
+    ) -> Result<(), Error> {
+        if self.partitions.iter().any(|partition| *partition > 0) {
+            return Err(Error::new(
+                "its topic has several partitions, so its rows and its migrations have no order",
+            ));
+        }
+
+        // The table has these already, and they prove that the log was not cut.
+        let next = self.span.to.get(&0).copied().unwrap_or(0);
+        let (known, records) =
+            records.split_at(records.partition_point(|record| record.offset < next));
+        self.accept_rows(known).await?;
+
+        let start = copy.start(&self.target.topic, self.span.topic_id.as_deref());
+        let (skipped, records) =
+            records.split_at(records.partition_point(|record| record.offset < start));
+        self.note_records(skipped);
+
+        for run in records.chunk_by(|one, other| is_alike(one, other)) {
+            let first = &run[0];
+            if let Some(definition) = run.iter().find_map(|record| Definition::of(record)) {
+                self.align(copy, definition, first.offset).await?;
+            }
+
+            // A definition has no row, and the table has no row with a key of another kind.
+            let key = first.key.schema.as_ref().map(signature);
+            if !is_definition(first) && key.is_some() && self.table_key(copy)? == key {
+                self.accept_rows(run).await?;
+            } else {
+                self.note_records(run);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the signature of the table's key. `None` while there is no table, or it is not loaded.
+    fn table_key(&self, copy: &Destination) -> Result<Option<u32>, Error> {
+        match self.rows.as_ref().and_then(|rows| rows.columns.as_ref()) {
+            Some(columns) => key_of(copy, &self.target, columns.copy_mark.as_deref()),
+            None => Ok(None),
+        }
+    }
+
+    /// Gives the table a definition, which holds from this offset on.
+    async fn align(
+        &mut self,
+        copy: &Destination,
+        definition: Definition<'_>,
+        offset: i64,
+    ) -> Result<(), Error> {
+        let schemas = [definition.key.clone(), definition.row.clone()];
+        let Some(rows) = self
+            .rows
+            .as_ref()
+            .filter(|rows| rows.aligned.as_ref() != Some(&schemas))
+        else {
+            return Ok(());
+        };
+
+        let wanted = Wanted::of_definition(definition)?;
+        let key = signature(definition.key);
+        let present = rows.columns.clone();
+        let replaces = self.table_key(copy)?.is_some_and(|present| present != key);
+        let is_fit = match present.filter(|_| !replaces) {
+            Some(columns) => wanted.replacing(&columns.shape)?.schema == columns.shape.schema,
+            None => false,
+        };
+
+        if !is_fit {
+            self.commit_before(offset).await?;
+            if self.rows.is_none() {
+                return Ok(());
+            }
+
+            let settings = Arc::clone(&self.settings);
+            let target = self.target.clone();
+            let mark = copy.mark(&target.topic, key);
+            let work = move || {
+                if replaces {
+                    removal::remove(&target)?;
+                }
+                change(&settings, &target, &wanted, &mark)
+            };
+            let columns = Job::start(work).outcome().await??;
+
+            if replaces {
+                self.forget_table();
+            }
+            self.rows = Some(Rows::new(
+                Arc::clone(&self.settings),
+                &self.target.topic,
+                Some(columns),
+            ));
+        }
+
+        if let Some(rows) = &mut self.rows {
+            rows.aligned = Some(schemas);
+        }
+        Ok(())
+    }
+
+    /// Commits the rows that wait, all of which are before this offset. If that fails, the feed rewinds.
+    async fn commit_before(&mut self, offset: i64) -> Result<(), Error> {
+        while self.is_busy() || self.memory() > 0 {
+            if !self.is_busy() {
+                self.span.to.insert(0, offset);
+                self.write();
+            }
+            self.collect(ROOM_WAIT).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Drops a table from before a rebuild, or of an earlier copy. Returns whether it did, and fails if
+/// the table is not the copy's.
+pub(super) fn remove_if_stale(copy: &Destination, target: &Target) -> Result<bool, Error> {
+    let Some(table) = target.open_unchecked()? else {
+        return Ok(false);
+    };
+    let mark = table.metadata.properties.get(COPY_MARK);
+    if key_of(copy, target, mark.map(String::as_str))?.is_some() {
+        return Ok(false);
+    }
+    removal::remove(target).map(|_| true)
+}
+
+fn key_of(copy: &Destination, target: &Target, mark: Option<&str>) -> Result<Option<u32>, Error> {
+    copy.key_in(
+        &target.name.to_string(),
+        &target.topic,
+        mark.unwrap_or_default(),
+    )
+}
+
+/// Creates or changes the table until it has exactly the wanted columns, and returns them.
+fn change(
+    settings: &Settings,
+    target: &Target,
+    wanted: &Wanted,
+    mark: &str,
+) -> Result<Arc<Columns>, Error> {
+    let mut table = None;
+    for _ in 0..SCHEMA_ATTEMPTS {
+        let Some(table) = target.reload(&mut table)? else {
+            rows::create(settings, target, wanted, Some(mark))?;
+            continue;
+        };
+
+        // Another topic may have taken the name since the table was looked for.
+        let present = Columns::of(table, &settings.declared)?;
+        if present.copy_mark.as_deref() != Some(mark) {
+            break;
+        }
+        let changed = wanted.replacing(&present.shape)?;
+        if changed.schema == present.shape.schema {
+            return Ok(present);
+        }
+        table.set_schema(changed.schema, &changed.names)?;
+    }
+    Err(Error::retriable(format!(
+        "the table {} could not be created or changed",
+        target.name
+    )))
+}
