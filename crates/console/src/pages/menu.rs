@@ -52,6 +52,8 @@ async fn closed_sections(visit: &Visit) -> Result<Vec<&'static str>> {
         let decides = timeout(CALL_TIMEOUT / 4, visit.connect_decides()).await;
         if matches!(decides, Ok(Ok(false))) {
             closed.push("connectors");
+            // Without a worker that page only says how to make a copy.
+            closed.extend(visit.console.connect.is_some().then_some("databases"));
         }
 
         // Asking for the rights on a topic that is hidden would put a denial into the brokers' audit log.

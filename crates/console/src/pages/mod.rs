@@ -10,6 +10,7 @@ mod connectors;
 mod copies;
 mod cost;
 mod damage;
+mod databases;
 mod doctor;
 mod events;
 mod facts;

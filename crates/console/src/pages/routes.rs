@@ -118,6 +118,8 @@ routes! {
         ["topics", topic, "produce"] => topic::show(visit, topic, "produce"),
         ["topics", topic, "records", partition, offset] => record::show(visit, topic, partition, offset),
         ["topics", topic, "records", partition, offset, "send"] => resend::show(visit, topic, partition, offset),
+        ["databases"] => databases::list(visit),
+        ["databases", copy] => databases::show(visit, copy),
         ["connectors"] => connectors::list(visit),
         ["connectors", connector] => connectors::show(visit, connector, ""),
         ["connectors", connector, "offsets"] => connectors::show(visit, connector, "offsets"),

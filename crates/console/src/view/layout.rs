@@ -39,6 +39,11 @@ const MENU: &[(&str, &[Section])] = &[
                 "M6 1v4M10 1v4M4 5h8v3a4 4 0 0 1-8 0zM8 12v3",
             ),
             (
+                "databases",
+                "Databases",
+                "M3 4c0-3 10-3 10 0S3 7 3 4v8c0 3 10 3 10 0V4M3 8c0 3 10 3 10 0",
+            ),
+            (
                 "streams",
                 "Streams",
                 "M1 4h3c4 0 3 4 7 4h4M1 12h3c4 0 3-4 7-4",

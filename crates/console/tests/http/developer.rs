@@ -63,7 +63,7 @@ async fn her_menu_has_only_what_she_may_use_and_refusals_name_the_right() {
     })
     .await;
     let all = menu(&admin.get("/topics").await);
-    assert_eq!(all.len(), 19);
+    assert_eq!(all.len(), 20);
     for address in &all {
         assert_eq!(
             ann.get(address).await.status == 200,

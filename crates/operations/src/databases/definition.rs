@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::address::{Address, Engine, decoded, encoded, with_user};
-use super::{DatabaseCopy, ID, NAME, RELEASE, Role, STARTS};
+use super::{CONDITIONS, DatabaseCopy, ID, NAME, RELEASE, Role, STARTS};
 use crate::definitions::Settings;
 
 /// PostgreSQL's limit for a slot's name, less the prefix.
@@ -14,7 +14,8 @@ const WEEK_MS: &str = "604800000";
 const ICEBERG: &str = "iceberg:";
 const HOME: &str = "database.copy.home";
 /// The settings that `klamm database` changes while a copy runs. They are no part of its definition.
-const MANAGED: [&str; 6] = [
+const MANAGED: [&str; 7] = [
+    CONDITIONS,
     ID,
     STARTS,
     RELEASE,
@@ -23,7 +24,7 @@ const MANAGED: [&str; 6] = [
     "gaps.accept.list",
 ];
 /// Families of settings that would let a copy skip, hide or mix up rows without a word.
-const FORBIDDEN: [&str; 9] = [
+const FORBIDDEN: [&str; 10] = [
     "transforms",
     "errors.",
     "skipped.operations",
@@ -33,6 +34,7 @@ const FORBIDDEN: [&str; 9] = [
     "message.key.columns",
     "topics",
     "topic.prefix",
+    "topic.delimiter",
 ];
 
 /// A copy of a database.

@@ -21,5 +21,7 @@ pub const ID: &str = "database.copy.id";
 pub const STARTS: &str = "database.copy.starts";
 /// A source's setting that makes its task free what it holds in the database, and read nothing.
 pub const RELEASE: &str = "database.copy.release";
+/// A source's setting that limits a requested snapshot to some rows.
+pub const CONDITIONS: &str = "snapshot.request.conditions";
 /// A source's setting with the rows that its snapshots beside the stream may read in an hour.
 pub const BUDGET: &str = "database.copy.rows.per.hour";

@@ -249,6 +249,13 @@ impl DatabaseCopy {
             let own = connector.jobs().flat_map(|job| items(&job["warnings"]));
             warnings.extend(own.filter_map(Value::as_str).map(named));
         }
+        if self.source.state() == "FAILED" {
+            problems.push(format!(
+                "source: once the cause is fixed, run klamm database resume {0}; to begin again with a new snapshot, \
+                 run klamm database resync {0} --restart",
+                self.name
+            ));
+        }
         if self.source.is_released() {
             problems.push("source: it has freed its slot and reads nothing; run the interrupted command again".to_owned());
         }

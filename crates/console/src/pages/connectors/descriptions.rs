@@ -57,6 +57,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "Writes records into Redis as hashes or stream entries.",
     ),
     (
+        "sql-copy-sink",
+        "Writes the SQL tables of a database's copy. klamm database copy creates it.",
+    ),
+    (
         "sql-sink",
         "Inserts or upserts records into PostgreSQL, MySQL, MariaDB or SQLite.",
     ),

@@ -95,7 +95,7 @@ impl Resync {
         Ok(present)
     }
 
-    /// A task without a position finds that its topics are older than it, and sweeps each of them.
+    /// The setting stays as `false`, which tells a task without a position to sweep each topic.
     async fn restart(&self, copy: &DatabaseCopy) -> Result<(), Failure> {
         self.consent.confirm(|| {
             let source = copy.source_url().unwrap_or_default();
@@ -104,7 +104,7 @@ impl Resync {
 
         worker::release(&self.api, copy).await?;
         worker::forget_position(&self.api, copy).await?;
-        worker::patch(&self.api, &copy.source.name, &json!({ RELEASE: null })).await?;
+        worker::patch(&self.api, &copy.source.name, &json!({ RELEASE: "false" })).await?;
         worker::order(&self.api, &copy.source.name, "resume").await
     }
 }

@@ -1,9 +1,10 @@
 //! Finds copies on a worker, and changes their connectors.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::databases::{Connector, DatabaseCopy, RELEASE, STARTS, Table};
+use klamm_operations::databases::{CONDITIONS, Connector, DatabaseCopy, RELEASE, STARTS, Table};
 use klamm_operations::offsets::look_up;
 use klamm_operations::tables::QUERY;
 use klamm_operations::time::now_ms;
@@ -60,10 +61,21 @@ pub(super) async fn request_snapshot(
     copy: &DatabaseCopy,
     tables: &[String],
 ) -> Result<(), Failure> {
+    request_rows(api, copy, tables, &BTreeMap::new()).await
+}
+
+/// The same, but of a table with a condition it reads only those rows, and deletes none.
+pub(super) async fn request_rows(
+    api: &Api,
+    copy: &DatabaseCopy,
+    tables: &[String],
+    conditions: &BTreeMap<String, String>,
+) -> Result<(), Failure> {
     let patterns = Vec::from_iter(tables.iter().map(|name| exact_pattern(name)));
     let request = json!({
         "snapshot.request.tables": patterns.join(","),
         "snapshot.request.id": now_ms().to_string(),
+        CONDITIONS: (!conditions.is_empty()).then(|| json!(conditions).to_string()),
     });
     patch(api, &copy.source.name, &request).await
 }
@@ -78,7 +90,7 @@ pub(super) async fn rebuild(
 ) -> Result<(), Failure> {
     let mut starts = Vec::new();
     for table in tables {
-        starts.extend(start(admin, &table.topic).await?);
+        starts.push(start(admin, &table.topic).await?);
     }
 
     // The snapshot is requested first. If the command ends here, the targets have lost nothing.
@@ -115,11 +127,12 @@ pub(super) async fn rebuild(
     Ok(())
 }
 
-/// Returns a topic's end as an entry of [`STARTS`]. `None` if it does not exist.
-async fn start(admin: &Admin, topic: &str) -> Result<Option<String>, Failure> {
+/// Returns a topic's end as an entry of [`STARTS`].
+async fn start(admin: &Admin, topic: &str) -> Result<String, Failure> {
     let failed = || format!("cannot find the end of {topic}");
     if !topics(admin, topic).await?.iter().any(|name| name == topic) {
-        return Ok(None);
+        // No topic has this id, so the sinks read the coming one from its start.
+        return Ok(format!("{topic}:{}:0", now_ms()));
     }
     let mut described = admin.describe_topics([topic]).await.context(failed)?;
     let (_, found) = described.pop().ok_or_else(|| Failure::new(failed()))?;
@@ -136,7 +149,7 @@ async fn start(admin: &Admin, topic: &str) -> Result<Option<String>, Failure> {
     let end = ends
         .get(&partition[0])
         .ok_or_else(|| Failure::new(failed()))?;
-    Ok(Some(format!("{topic}:{id}:{end}")))
+    Ok(format!("{topic}:{id}:{end}"))
 }
 
 /// Returns the topics whose names begin so.

@@ -27,10 +27,12 @@ pub(super) struct Catalog {
     catalog: Option<String>,
 }
 
-/// Returns the URL or the folder by which a connector reaches a catalog; without `url`, that of `klamm dev`.
+/// Returns the URL or the folder by which a connector reaches a catalog; without `url`, the one that `klamm table` uses.
 pub(crate) async fn locate_catalog(url: Option<&str>) -> Result<String, Failure> {
     let catalog = Catalog {
-        catalog: url.map(str::to_owned),
+        catalog: url
+            .map(str::to_owned)
+            .or(std::env::var("KLAMM_CATALOG").ok()),
     };
     let (_, place) = catalog.setting().await.map_err(|failure| match url {
         Some(_) => failure,

@@ -3,12 +3,16 @@
 //! Reading is strict, because a part that is skipped would be a change that is not made, or with pruning a
 //! deletion. Writing is stable: the same definitions give the same bytes.
 
+mod copies;
 mod parse;
 mod queues;
 mod tree;
 mod write;
 
+use std::collections::BTreeMap;
+
 use super::Definitions;
+use crate::databases::CopyDefinition;
 
 const PROTECT_RECORDS: &str = "protect-records";
 
@@ -23,6 +27,8 @@ pub struct File {
     /// Whether it has queues, but not both `topics` and `groups`. Its definitions have these parts for the queues'
     /// sake, so pruning would remove topics or groups that the file was never meant to manage.
     pub forbids_pruning: bool,
+    /// The copies of databases, which a Connect worker has and not the cluster. `None` leaves them alone.
+    pub copies: Option<BTreeMap<String, CopyDefinition>>,
 }
 
 impl File {
@@ -32,6 +38,7 @@ impl File {
             definitions,
             protects_records: true,
             forbids_pruning: false,
+            copies: None,
         }
     }
 
@@ -42,7 +49,8 @@ impl File {
         } else {
             String::new()
         };
-        key + &self.definitions.to_yaml()
+        let copies = self.copies.as_ref().map(write::copies);
+        key + &self.definitions.to_yaml() + &copies.unwrap_or_default()
     }
 }
 

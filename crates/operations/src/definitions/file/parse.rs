@@ -15,10 +15,10 @@ use super::super::{
     Version, is_managed, word,
 };
 use super::tree::{self, Node};
-use super::{File, PROTECT_RECORDS, Result, queues};
+use super::{File, PROTECT_RECORDS, Result, copies, queues};
 use crate::units::{QUOTAS, parse_quota, without_unit};
 
-const PARTS: [&str; 8] = [
+const PARTS: [&str; 9] = [
     "topics",
     "queues",
     "brokers",
@@ -27,6 +27,7 @@ const PARTS: [&str; 8] = [
     "acls",
     "quotas",
     "schemas",
+    "copies",
 ];
 const ENTITIES: [&str; 3] = ["user", "client-id", "ip"];
 const CLUSTER_NAME: &str = "kafka-cluster";
@@ -89,6 +90,10 @@ impl File {
             definitions,
             protects_records,
             forbids_pruning,
+            copies: parts
+                .get("copies")
+                .map(|node| copies::read(node))
+                .transpose()?,
         })
     }
 }

@@ -10,6 +10,7 @@ use super::super::schema_plan::{json_characters, without_spaces};
 use super::super::{
     AclEntry, Definitions, Quota, Schemas, Settings, TopicDefinition, Version, word,
 };
+use crate::databases::{CopyDefinition, Password};
 
 /// Words that some YAML readers do not parse as text.
 const RESERVED: [&str; 9] = ["null", "y", "n", "yes", "no", "on", "off", "true", "false"];
@@ -70,6 +71,27 @@ impl Definitions {
         }
         out.text
     }
+}
+
+/// Returns the part `copies` of a file.
+pub(super) fn copies(copies: &BTreeMap<String, CopyDefinition>) -> String {
+    let mut out = Writer::default();
+    out.map(0, "copies", copies, |out, name, copy| {
+        out.line(1, &format!("{}:", quoted(name)));
+        out.field(2, "from", &copy.from);
+        out.list(2, "to", &copy.to, |out, url| out.line(4, &quoted(url)));
+        for (side, password) in [("from", &copy.from_password), ("to", &copy.to_password)] {
+            match password {
+                Some(Password::File(path)) => out.field(2, &format!("{side}-password-file"), path),
+                Some(Password::Variable(name)) => {
+                    out.field(2, &format!("{side}-password-variable"), name)
+                }
+                None => {}
+            }
+        }
+        out.settings(2, "settings", &copy.settings);
+    });
+    out.text
 }
 
 impl Writer {
