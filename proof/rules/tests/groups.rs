@@ -8,6 +8,8 @@ use super::{assert_none, members, root, sources};
 /// The crates of the proof that other proofs and the tests of any crate may use.
 const FOR_TESTS: &[&str] = &["harness", "peers", "random", "features", "own-features"];
 
+const OWN_CONVERSIONS: &str = "a comparison cannot see a fault that it shares with the pipeline";
+
 /// Arrows that the order would allow, and why they must not exist.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
     (
@@ -18,6 +20,9 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("streams", "serdes", "streams-serdes joins the two"),
     ("connectors", "iceberg", "the binary composes the plug-ins"),
     ("capture", "connectors", "the binary composes the plug-ins"),
+    ("verify", "columns", OWN_CONVERSIONS),
+    ("verify", "connectors", OWN_CONVERSIONS),
+    ("verify", "converters", OWN_CONVERSIONS),
     ("iceberg", "capture", "the binary composes the plug-ins"),
     ("iceberg", "connectors", "the binary composes the plug-ins"),
 ];

@@ -128,7 +128,7 @@ pub(super) fn is_hidden(name: &str, value: &str) -> bool {
     !is_variable && is_secret(name, value)
 }
 
-fn password(place: &Password, folder: &Path) -> Result<String, String> {
+pub(super) fn password(place: &Password, folder: &Path) -> Result<String, String> {
     match place {
         Password::File(path) => {
             let text = read_file(&folder.join(path));

@@ -5,6 +5,7 @@ mod copy;
 mod delete;
 mod resync;
 mod status;
+mod verify;
 mod worker;
 
 use clap::{Args, Subcommand};
@@ -31,6 +32,7 @@ pub(crate) enum DatabaseCommand {
     #[command(after_help = "Examples:\n  klamm database resume shop")]
     Resume(Named),
     Resync(resync::Resync),
+    Verify(Box<verify::Verify>),
     Delete(delete::Delete),
 }
 
@@ -43,6 +45,7 @@ impl DatabaseCommand {
             Self::Pause(command) => command.pause(&mut output).await,
             Self::Resume(command) => command.resume(&mut output).await,
             Self::Resync(command) => command.run(&mut output).await,
+            Self::Verify(command) => command.run(&mut output).await,
             Self::Delete(command) => command.run(&mut output).await,
         };
         output.flush().and(outcome)

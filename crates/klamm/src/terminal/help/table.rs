@@ -120,6 +120,7 @@ pub(super) const EFFECTS: &[(&str, Effect)] = &[
     ("database pause", Acts),
     ("database resume", Acts),
     ("database resync", Acts),
+    ("database verify", ReadsUnless("--repair")),
     ("database delete", Acts),
     ("table create", Acts),
     ("table list", Reads),

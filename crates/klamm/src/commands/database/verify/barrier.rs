@@ -1,0 +1,243 @@
+//! Finds out whether a target has all changes of a table from before a moment.
+//!
+//! That takes two steps. The source reports that it has read its log beyond the moment. The sink then commits an offset
+//! behind which the table's topic, as it was by then, has no record.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use klamm_client::{Consumer, Event, IsolationLevel, OffsetSpec, StartAt, TopicPartition};
+use klamm_operations::databases::{DatabaseCopy, Role, Table, TableState};
+use klamm_operations::offsets::look_up;
+use klamm_operations::time::now_ms;
+use klamm_verify::Progress;
+use serde_json::Value;
+
+use super::Verify;
+use crate::commands::database::worker;
+use crate::terminal::failure::{Context, Failure};
+
+/// The worker's answers serve all tables for this long.
+const FRESH_FOR: Duration = Duration::from_millis(500);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(super) struct Barrier<'v> {
+    command: &'v Verify,
+    role: Role,
+    /// The marks by their topics.
+    marks: HashMap<String, Mark>,
+    seen: Option<Seen>,
+    consumer: Option<Consumer>,
+}
+
+#[derive(Default)]
+struct Mark {
+    at_ms: i64,
+    /// The source's first report after the mark. It has to move too, in case this machine's clock is slow.
+    first_read_until_ms: Option<i64>,
+    /// The topic's end, once the source has passed the mark.
+    end: Option<i64>,
+    /// The sink's offset behind which a record was found last.
+    short_at: Option<i64>,
+}
+
+/// The worker's last answers.
+struct Seen {
+    at: Instant,
+    copy: DatabaseCopy,
+    /// The sink's committed offsets, as the REST API has them.
+    offsets: Value,
+}
+
+/// The first thing that a consumer finds from an offset on, with its offset.
+enum Next {
+    Record(i64),
+    /// The topic's end, or the start of an open transaction.
+    End(i64),
+}
+
+impl<'v> Barrier<'v> {
+    pub(super) fn new(command: &'v Verify, role: Role) -> Self {
+        Self {
+            command,
+            role,
+            marks: HashMap::new(),
+            seen: None,
+            consumer: None,
+        }
+    }
+
+    pub(super) fn mark(&mut self, table: &Table) {
+        let mark = Mark {
+            at_ms: now_ms(),
+            ..Mark::default()
+        };
+        self.marks.insert(table.topic.clone(), mark);
+    }
+
+    /// A worker or a broker that does not answer may be restarting, so that only means more waiting.
+    pub(super) async fn progress(&mut self, table: &Table) -> Progress {
+        let mut mark = self.marks.remove(&table.topic).unwrap_or_default();
+        let progress = self.examine(&table.topic, &mut mark).await;
+        self.marks.insert(table.topic.clone(), mark);
+        progress.unwrap_or_else(|failure| Progress::Behind(failure.to_string()))
+    }
+
+    async fn examine(&mut self, topic: &str, mark: &mut Mark) -> Result<Progress, Failure> {
+        let role = self.role;
+        let seen = self.look().await?;
+        let committed = committed(&seen.offsets, topic);
+        if let Some(progress) = obstacle(&seen.copy, role, topic, mark) {
+            return Ok(progress);
+        }
+
+        if role == Role::Source {
+            return Ok(Progress::CaughtUp);
+        }
+
+        let end = match mark.end {
+            Some(end) => end,
+            None => *mark.end.insert(self.end_of(topic).await?),
+        };
+        let behind = Progress::Behind(format!(
+            "the sink has committed offset {committed} of {end}"
+        ));
+        if mark.short_at == Some(committed) {
+            return Ok(behind);
+        }
+
+        // The markers of transactions take offsets too, so only a read tells whether a record is left.
+        if committed >= end {
+            return Ok(Progress::CaughtUp);
+        }
+        Ok(match self.next_at(topic, committed).await? {
+            Next::Record(offset) | Next::End(offset) if offset >= end => Progress::CaughtUp,
+            Next::Record(_) => {
+                mark.short_at = Some(committed);
+                behind
+            }
+            Next::End(_) => behind,
+        })
+    }
+
+    async fn look(&mut self) -> Result<&Seen, Failure> {
+        let Verify { api, name, .. } = self.command;
+        let seen = match self
+            .seen
+            .take()
+            .filter(|seen| seen.at.elapsed() < FRESH_FOR)
+        {
+            Some(seen) => seen,
+            None => Seen {
+                copy: worker::find(api, name).await?,
+                offsets: api
+                    .get(&["connectors", &self.role.connector(name), "offsets"])
+                    .await?,
+                at: Instant::now(),
+            },
+        };
+        Ok(self.seen.insert(seen))
+    }
+
+    async fn end_of(&mut self, topic: &str) -> Result<i64, Failure> {
+        let partition = [TopicPartition::new(topic, 0)];
+        let admin = self.consumer()?.admin();
+        let isolation = IsolationLevel::ReadUncommitted;
+        let ends = look_up(&admin, &partition, OffsetSpec::Latest, isolation).await?;
+        let end = ends.get(&partition[0]).copied();
+        end.ok_or_else(|| Failure::new(format!("cannot find the end of {topic}")))
+    }
+
+    async fn next_at(&mut self, topic: &str, offset: i64) -> Result<Next, Failure> {
+        let failed = || format!("cannot read {topic}");
+        let consumer = self.consumer()?;
+        consumer
+            .assign([(TopicPartition::new(topic, 0), StartAt::Offset(offset))])
+            .context(failed)?;
+
+        let next = loop {
+            let event = tokio::time::timeout(FETCH_TIMEOUT, consumer.next()).await;
+            match event.context(failed)?.context(failed)? {
+                Event::Records(records) => {
+                    if let Some(record) = (&records).into_iter().next() {
+                        break Next::Record(record.context(failed)?.offset);
+                    }
+                }
+                Event::EndOfPartition { offset, .. } => break Next::End(offset),
+                _ => {}
+            }
+        };
+        consumer.assign([]).context(failed)?;
+        Ok(next)
+    }
+
+    fn consumer(&mut self) -> Result<&mut Consumer, Failure> {
+        let consumer = match self.consumer.take() {
+            Some(consumer) => consumer,
+            None => {
+                let config = self.command.consumer_config()?;
+                Consumer::new(config).context(|| "cannot reach the cluster".to_owned())?
+            }
+        };
+        Ok(self.consumer.insert(consumer))
+    }
+}
+
+/// Returns why the topic may still lack a change from before the mark, or why the sink will not write it.
+fn obstacle(copy: &DatabaseCopy, role: Role, topic: &str, mark: &mut Mark) -> Option<Progress> {
+    let is_on_the_way = |own: Role| own == role || own == Role::Source;
+    for (own, connector) in copy.connectors().filter(|(own, _)| is_on_the_way(*own)) {
+        let reason = || {
+            format!(
+                "the {} connector is {}",
+                own.word(),
+                connector.state().to_lowercase()
+            )
+        };
+        match connector.state() {
+            "RUNNING" => {}
+            "PAUSED" | "STOPPED" => return Some(Progress::Halted(reason())),
+            _ => return Some(Progress::Behind(reason())),
+        }
+    }
+
+    // The other sink's troubles do not concern this target.
+    let mut alone = copy.clone();
+    alone.sql.take_if(|_| role != Role::Sql);
+    alone.iceberg.take_if(|_| role != Role::Iceberg);
+    let now_ms = now_ms();
+    let status = alone.status(now_ms);
+    let Some(table) = status.tables.iter().find(|table| table.topic == topic) else {
+        return Some(Progress::Behind(
+            "the source does not report the table".to_owned(),
+        ));
+    };
+    let reason = table
+        .reason
+        .clone()
+        .unwrap_or_else(|| format!("the table is {}", table.state.word()));
+    match table.state {
+        TableState::Current | TableState::Behind => {}
+        TableState::Dropped | TableState::Waiting => return Some(Progress::Halted(reason)),
+        _ => {
+            // A snapshot adds records that the end of the topic has to include.
+            mark.end = None;
+            return Some(Progress::Behind(reason));
+        }
+    }
+
+    let read_until_ms = status.lag_ms.map(|lag_ms| now_ms - lag_ms);
+    mark.first_read_until_ms = mark.first_read_until_ms.or(read_until_ms);
+    let has_passed = read_until_ms >= Some(mark.at_ms) && read_until_ms > mark.first_read_until_ms;
+    (!has_passed && mark.end.is_none())
+        .then(|| Progress::Behind("the source has not read its log so far yet".to_owned()))
+}
+
+/// A sink that has committed nothing stands at the start.
+fn committed(offsets: &Value, topic: &str) -> i64 {
+    let mut entries = offsets["offsets"].as_array().into_iter().flatten();
+    let entry = entries.find(|entry| entry["partition"]["kafka_topic"] == topic);
+    entry
+        .and_then(|entry| entry["offset"]["kafka_offset"].as_i64())
+        .unwrap_or(0)
+}

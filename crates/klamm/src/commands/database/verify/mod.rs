@@ -1,0 +1,244 @@
+//! `klamm database verify`.
+
+mod barrier;
+mod comparison;
+mod repair;
+mod shown;
+
+use std::path::Path;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use klamm_client::ConsumerConfig;
+use klamm_operations::databases::{DatabaseCopy, Password, Role, Table, TableState};
+use klamm_operations::time::{self, now_ms};
+use klamm_verify::{Login, Options, Report, Verdict};
+
+use super::{changes, worker};
+use crate::commands::connect::Api;
+use crate::connection::Connection;
+use crate::terminal::count::counted;
+use crate::terminal::failure::Failure;
+use crate::terminal::output::{Output, outlive_reader};
+use crate::terminal::question::Consent;
+
+const EXAMPLES: &str = "\
+Examples:
+  klamm database verify shop
+  klamm database verify shop public.orders --target iceberg --repair
+  # where the worker hides the passwords, or reaches the databases by other names
+  klamm database verify shop --from postgresql://ann@localhost/shop --from-password-file ann.txt \\
+    --to-password-variable BOB
+
+The exit code is 1 if a table differs, is behind, or could not be compared.";
+
+/// Compare a copy with its source value by value, and name the rows that differ
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Verify {
+    /// The copy
+    name: String,
+
+    /// Tables as SCHEMA.TABLE [default: all]
+    tables: Vec<String>,
+
+    /// Only this target [default: each sink of the copy, or else its topics]
+    #[arg(long)]
+    target: Option<Target>,
+
+    /// Copy the rows that differ again, and compare their tables once more
+    #[arg(long)]
+    repair: bool,
+
+    /// How long the copy may take to catch up
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = time::parse_duration)]
+    wait: i64,
+
+    /// Reach the source at this URL [default: as the worker does]
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+
+    /// Reach the SQL target at this URL [default: as the worker does]
+    #[arg(long, value_name = "URL")]
+    to: Option<String>,
+
+    /// A file with the source's password
+    #[arg(long, value_name = "FILE")]
+    from_password_file: Option<String>,
+
+    /// A variable of the environment with the source's password
+    #[arg(long, value_name = "NAME", conflicts_with = "from_password_file")]
+    from_password_variable: Option<String>,
+
+    /// A file with the password of the SQL target
+    #[arg(long, value_name = "FILE")]
+    to_password_file: Option<String>,
+
+    /// A variable of the environment with the password of the SQL target
+    #[arg(long, value_name = "NAME", conflicts_with = "to_password_file")]
+    to_password_variable: Option<String>,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
+    api: Api,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum Target {
+    Sql,
+    Iceberg,
+    Topics,
+}
+
+/// The purpose of a comparison.
+#[derive(Clone, Copy, PartialEq)]
+enum Pass {
+    First,
+    /// It gives a repair time to arrive.
+    AfterRepair,
+    /// It only waits until a rebuild has removed the extra rows, and is not shown.
+    DuringRebuild,
+    AfterRebuild,
+}
+
+/// The result for one table in one target.
+struct Finding {
+    table: Table,
+    role: Role,
+    report: Report,
+}
+
+impl Verify {
+    pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        // The exit code is the verdict, so a reader that leaves early must not turn it into a success.
+        outlive_reader();
+        let copy = worker::find(&self.api, &self.name).await?;
+        let tables = self.chosen(&copy)?;
+
+        let mut findings = Vec::new();
+        for role in self.roles(&copy)? {
+            findings.extend(
+                self.compare(&copy, role, &tables, Pass::First, output)
+                    .await?,
+            );
+        }
+        if self.repair {
+            self.repair(&mut findings, output).await?;
+        }
+        if self.json {
+            output.json(&findings.iter().map(shown::as_json).collect())?;
+        }
+
+        let unequal = findings
+            .iter()
+            .filter(|finding| finding.report.verdict != Verdict::Equal);
+        let advice = match unequal.clone().any(Finding::differs) {
+            true if !self.repair => "; --repair copies the rows that differ again",
+            _ => "",
+        };
+        match unequal.count() {
+            0 => Ok(()),
+            count => Err(Failure::new(format!(
+                "{count} of {} did not come out equal{advice}",
+                counted(findings.len() as u64, "comparison")
+            ))),
+        }
+    }
+
+    /// Returns the tables that the source reports, or those of them that the user has named.
+    fn chosen(&self, copy: &DatabaseCopy) -> Result<Vec<Table>, Failure> {
+        let mut tables = copy.status(now_ms()).tables;
+        tables.retain(|table| table.state != TableState::Dropped);
+        let is_unknown = |name: &&String| tables.iter().all(|table| table.name() != **name);
+        let unknown = self.tables.iter().find(is_unknown);
+        if unknown.is_some() || tables.is_empty() {
+            return Err(Failure::new(format!(
+                "copy {0} reports no table{1}; see klamm database status {0}",
+                self.name,
+                unknown.map(|name| format!(" {name}")).unwrap_or_default()
+            )));
+        }
+
+        tables.retain(|table| self.tables.is_empty() || self.tables.contains(&table.name()));
+        Ok(tables)
+    }
+
+    /// Returns the connectors whose output is compared. The output of the source is the topics.
+    fn roles(&self, copy: &DatabaseCopy) -> Result<Vec<Role>, Failure> {
+        let sinks = Vec::from_iter(copy.sinks().map(|(role, _)| role));
+        let role = match self.target {
+            None if !sinks.is_empty() => return Ok(sinks),
+            None | Some(Target::Topics) => return Ok(vec![Role::Source]),
+            Some(Target::Sql) => Role::Sql,
+            Some(Target::Iceberg) => Role::Iceberg,
+        };
+        if !sinks.contains(&role) {
+            let message = format!("copy {} has no {} target", self.name, role.word());
+            return Err(Failure::new(message));
+        }
+        Ok(vec![role])
+    }
+
+    fn options(&self, pass: Pass) -> Options {
+        Options {
+            patience: Duration::from_millis(self.wait.max(0).unsigned_abs()),
+            awaits_repair: matches!(pass, Pass::AfterRepair | Pass::DuringRebuild),
+        }
+    }
+
+    fn consumer_config(&self) -> Result<ConsumerConfig, Failure> {
+        self.connection.consumer_config(&[
+            ("isolation.level", "read_committed".to_owned()),
+            ("auto.offset.reset", "earliest".to_owned()),
+            ("enable.partition.eof", "true".to_owned()),
+        ])
+    }
+
+    fn source_login(&self) -> Result<Login, Failure> {
+        login(
+            &self.from,
+            &self.from_password_file,
+            &self.from_password_variable,
+        )
+    }
+
+    fn target_login(&self) -> Result<Login, Failure> {
+        login(&self.to, &self.to_password_file, &self.to_password_variable)
+    }
+}
+
+impl Finding {
+    fn target(&self) -> &'static str {
+        match self.role {
+            Role::Source => "topics",
+            sink => sink.word(),
+        }
+    }
+
+    fn differs(&self) -> bool {
+        matches!(self.report.verdict, Verdict::Differs(_))
+    }
+}
+
+fn login(
+    url: &Option<String>,
+    file: &Option<String>,
+    variable: &Option<String>,
+) -> Result<Login, Failure> {
+    let place = file.clone().map(Password::File);
+    let place = place.or(variable.clone().map(Password::Variable));
+    let password = place.map(|place| changes::password(&place, Path::new("")));
+    Ok(Login {
+        url: url.clone(),
+        password: password.transpose().map_err(Failure::usage)?,
+    })
+}
