@@ -1,13 +1,17 @@
 //! `klamm export` and `klamm apply`: a cluster's definitions in a file for version control.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use klamm_operations::databases::CopyDefinition;
 use klamm_operations::definitions::{Change, Cluster, Definitions, File, Options, Plan};
 use klamm_text::encoding::{TextReader, read_file};
 use serde_json::{Value, json};
 
+use crate::commands::connect::Api;
+use crate::commands::database::{CopiesPlan, export_copies};
 use crate::commands::registry::RegistryAddress;
 use crate::connection::Connection;
 use crate::terminal::count::counted;
@@ -21,6 +25,8 @@ Examples:
   klamm export > cluster.yaml
   # with the schemas
   klamm export --registry http://127.0.0.1:8081 > cluster.yaml
+  # with the copies of databases
+  klamm export --connect http://127.0.0.1:8083 > cluster.yaml
   klamm export --only topics,acls
 
 Records, offsets and passwords are not in the file; klamm backup keeps those.";
@@ -46,6 +52,9 @@ pub(crate) struct Export {
 
     #[command(flatten)]
     registry: RegistryAddress,
+
+    #[command(flatten)]
+    worker: Worker,
 
     #[command(flatten)]
     connection: Connection,
@@ -92,6 +101,9 @@ pub(crate) struct Apply {
     registry: RegistryAddress,
 
     #[command(flatten)]
+    worker: Worker,
+
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -100,6 +112,32 @@ struct Parts {
     /// Only these parts; several are separated by commas
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     only: Vec<Part>,
+}
+
+/// The worker has no default address here. If a cluster is named, the default would belong to another one.
+#[derive(Args, Debug)]
+struct Worker {
+    /// A Connect worker, for the copies of databases
+    #[arg(long, value_name = "URL")]
+    connect: Option<String>,
+
+    /// An OAuth token, for a worker that checks rights
+    #[arg(
+        long,
+        value_name = "TOKEN",
+        env = "KLAMM_CONNECT_TOKEN",
+        hide_env_values = true
+    )]
+    connect_token: Option<String>,
+}
+
+impl Worker {
+    fn api(&self) -> Result<Api, Failure> {
+        let url = self.connect.clone().ok_or_else(|| {
+            Failure::usage("copies of databases need their worker; name it with --connect, or choose parts with --only")
+        })?;
+        Ok(Api::at(url, self.connect_token.clone()))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -111,11 +149,16 @@ enum Part {
     Acls,
     Quotas,
     Schemas,
+    Copies,
 }
 
 impl Parts {
+    fn has(&self, part: Part) -> bool {
+        self.only.is_empty() || self.only.contains(&part)
+    }
+
     fn select(&self, all: Definitions) -> Definitions {
-        let has = |part| self.only.is_empty() || self.only.contains(&part);
+        let has = |part| self.has(part);
         Definitions {
             topics: all.topics.filter(|_| has(Part::Topics)),
             brokers: all.brokers.filter(|_| has(Part::Brokers)),
@@ -155,12 +198,21 @@ impl Export {
                 .unread
                 .push("the schemas are left out; name their registry with --registry".to_owned());
         }
+
+        let mut copies = None;
+        if self.parts.only.contains(&Part::Copies)
+            || (self.worker.connect.is_some() && self.parts.has(Part::Copies))
+        {
+            copies = Some(export_copies(&self.worker.api()?, &mut definitions).await?);
+        }
         for sentence in &definitions.unread {
             note(sentence);
         }
 
+        let mut file = File::protecting(definitions);
+        file.copies = copies;
         let mut output = Output::stdout();
-        output.bytes(File::protecting(definitions).to_yaml().as_bytes())?;
+        output.bytes(file.to_yaml().as_bytes())?;
         output.flush()
     }
 }
@@ -177,8 +229,9 @@ impl Apply {
 
         let protects_records =
             self.protect_records || file.protects_records && !self.allow_data_loss;
-        let want = self.parts.select(file.definitions);
-        if want == Definitions::default() {
+        let mut want = self.parts.select(file.definitions);
+        let wanted_copies = file.copies.filter(|_| self.parts.has(Part::Copies));
+        if want == Definitions::default() && wanted_copies.is_none() {
             return Err(Failure::usage(
                 "the file has none of the parts that --only names",
             ));
@@ -202,7 +255,14 @@ impl Apply {
             admin: &admin,
             registry: registry.as_ref(),
         };
+        let mut copies = None;
+        if let Some(wanted) = &wanted_copies {
+            copies = Some(self.plan_copies(cluster, wanted, &mut want).await?);
+        }
+        let copy_lines = copies.as_ref().map(CopiesPlan::lines).unwrap_or_default();
         let mut plan = Plan::make(cluster, &want, &Options::pruning(self.prune)).await?;
+        plan.obstacles
+            .extend(copies.iter().flat_map(|copies| copies.obstacles.clone()));
 
         if protects_records {
             let remedy = if self.protect_records {
@@ -220,15 +280,17 @@ impl Apply {
 
         let mut output = Output::stdout();
         if !self.json {
-            print_plan(&mut output, &plan)?;
+            print_plan(&mut output, &plan, &copy_lines)?;
         }
 
         let mut made = 0;
-        let outcome = self.carry_out(cluster, &plan, &mut made).await;
+        let outcome = self
+            .carry_out(cluster, &plan, copies.as_ref(), &mut made)
+            .await;
         if self.json {
-            output.json(&as_json(&plan, made))?;
+            output.json(&as_json(&plan, &copy_lines, made))?;
         } else if outcome.is_ok() {
-            output.line(match plan.changes.len() as u64 {
+            output.line(match (plan.changes.len() + copy_lines.len()) as u64 {
                 0 => "No change is needed.".to_owned(),
                 count if self.execute => format!("Made {}.", counted(count, "change")),
                 count => format!(
@@ -238,6 +300,37 @@ impl Apply {
             })?;
         }
         output.flush().and(outcome)
+    }
+
+    /// Plans the copies. Their topics are theirs, so `want` gets them as they are.
+    async fn plan_copies(
+        &self,
+        cluster: Cluster<'_>,
+        wanted: &BTreeMap<String, CopyDefinition>,
+        want: &mut Definitions,
+    ) -> Result<CopiesPlan, Failure> {
+        let folder = self.file.parent().unwrap_or(Path::new(""));
+        let plan = CopiesPlan::make(&self.worker.api()?, cluster.admin, wanted, folder).await?;
+        for name in &plan.spared {
+            note(&format!(
+                "the file lacks copy {name}, which only klamm database delete removes"
+            ));
+        }
+
+        if let Some(topics) = &mut want.topics {
+            let like = Definitions {
+                topics: Some(BTreeMap::new()),
+                ..Definitions::default()
+            };
+            let present = Definitions::read_like(cluster, &like)
+                .await?
+                .topics
+                .unwrap_or_default();
+            for (topic, definition) in present.into_iter().filter(|(topic, _)| plan.owns(topic)) {
+                topics.entry(topic).or_insert(definition);
+            }
+        }
+        Ok(plan)
     }
 
     fn read(&self) -> Result<File, Failure> {
@@ -258,9 +351,11 @@ impl Apply {
         &self,
         cluster: Cluster<'_>,
         plan: &Plan,
+        copies: Option<&CopiesPlan>,
         made: &mut usize,
     ) -> Result<(), Failure> {
-        let changes = counted(plan.changes.len() as u64, "change");
+        let count = plan.changes.len() + copies.map_or(0, |copies| copies.lines().len());
+        let changes = counted(count as u64, "change");
         if !plan.obstacles.is_empty() {
             return Err(Failure::new(format!(
                 "the file cannot be applied, and nothing was changed:{}",
@@ -268,7 +363,7 @@ impl Apply {
             )));
         }
 
-        if self.check && !plan.changes.is_empty() {
+        if self.check && count > 0 {
             return Err(Failure::new(format!(
                 "the cluster differs from the file by {changes}"
             )));
@@ -281,19 +376,26 @@ impl Apply {
             self.consent
                 .confirm(|| format!("This cannot be taken back:{}", listed(&plan.irreversible)))?;
         }
-        let outcome = plan
+        let mut outcome = plan
             .apply(cluster, &mut |_| *made += 1)
             .await
             .map_err(Failure::from);
+        // The copies come after the ACLs that their connectors may need.
+        if let Some(copies) = copies.filter(|_| outcome.is_ok()) {
+            outcome = copies.carry_out(&self.worker.api()?, made).await;
+        }
         outcome.context(|| {
             format!("stopped after {made} of {changes}, and the same command continues")
         })
     }
 }
 
-fn print_plan(output: &mut Output, plan: &Plan) -> Result<(), Failure> {
+fn print_plan(output: &mut Output, plan: &Plan, copy_lines: &[String]) -> Result<(), Failure> {
     for change in &plan.changes {
         output.line(printable(&change.to_string()))?;
+    }
+    for line in copy_lines {
+        output.line(printable(line))?;
     }
     for consequence in &plan.irreversible {
         output.line(format!("! {}", printable(consequence)))?;
@@ -307,10 +409,15 @@ fn print_plan(output: &mut Output, plan: &Plan) -> Result<(), Failure> {
     output.flush()
 }
 
-fn as_json(plan: &Plan, made: usize) -> Value {
+fn as_json(plan: &Plan, copy_lines: &[String], made: usize) -> Value {
     let lines = |changes: &[Change]| changes.iter().map(ToString::to_string).collect::<Value>();
+    let changes = plan
+        .changes
+        .iter()
+        .map(ToString::to_string)
+        .chain(copy_lines.iter().cloned());
     json!({
-        "changes": lines(&plan.changes),
+        "changes": changes.collect::<Value>(),
         "irreversible": plan.irreversible,
         "destructive": plan.destructive,
         "obstacles": plan.obstacles,

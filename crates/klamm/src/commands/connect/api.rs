@@ -29,6 +29,10 @@ pub(crate) struct Api {
 }
 
 impl Api {
+    pub(crate) fn at(url: String, token: Option<String>) -> Self {
+        Self { url, token }
+    }
+
     pub(crate) async fn get(&self, path: &[&str]) -> Result<Value, Failure> {
         self.call("GET", path, "", None).await
     }

@@ -1,6 +1,6 @@
 //! Plans and makes the changes of connectors that give a copy its definition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use klamm_client::Admin;
@@ -23,6 +23,8 @@ pub(super) struct Changes {
     wanted: BTreeMap<Role, Settings>,
     /// The sinks of the targets that the definition no longer has.
     surplus: Vec<Role>,
+    /// The names of the settings that change, each after its connector's word.
+    differences: BTreeSet<String>,
 }
 
 impl Changes {
@@ -45,6 +47,7 @@ impl Changes {
             existing: Vec::new(),
             wanted: BTreeMap::new(),
             surplus: Vec::new(),
+            differences: BTreeSet::new(),
         };
         for (role, connector) in existing.into_iter().flat_map(DatabaseCopy::connectors) {
             changes.existing.push(role);
@@ -54,6 +57,12 @@ impl Changes {
             };
             CopyDefinition::keep(&mut settings, &connector.settings, &is_hidden);
             if settings != connector.settings {
+                let names = settings.keys().chain(connector.settings.keys());
+                let differing =
+                    names.filter(|name| settings.get(*name) != connector.settings.get(*name));
+                changes
+                    .differences
+                    .extend(differing.map(|name| format!("{}.{name}", role.word())));
                 changes.wanted.insert(role, settings);
             }
         }
@@ -72,6 +81,26 @@ impl Changes {
         self.surplus.is_empty() && self.wanted.keys().all(|role| !self.existing.contains(role))
     }
 
+    /// Returns a line of a plan. It has no values, since those may be secret.
+    pub(super) fn line(&self) -> String {
+        if self.existing.is_empty() {
+            return format!("+ copy {}", self.name);
+        }
+
+        let added = self
+            .wanted
+            .keys()
+            .filter(|role| !self.existing.contains(role));
+        let mut parts = Vec::from_iter(added.map(|role| format!("add the {} target", role.word())));
+        parts.extend(
+            self.surplus
+                .iter()
+                .map(|role| format!("stop writing the {} target", role.word())),
+        );
+        parts.extend(self.differences.iter().cloned());
+        format!("~ copy {}: {}", self.name, parts.join(", "))
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.surplus.is_empty() && self.wanted.is_empty()
     }
@@ -81,7 +110,11 @@ impl Changes {
     pub(super) async fn check(&self, api: &Api, admin: &Admin) -> Result<Vec<String>, Failure> {
         let mut obstacles = Vec::new();
         for (role, settings) in &self.wanted {
-            obstacles.extend(validate(api, &role.connector(&self.name), settings, true).await?);
+            let mut settings = settings.clone();
+            if *role == Role::Source && self.existing.is_empty() {
+                settings.insert("database.copy.new".to_owned(), "true".to_owned());
+            }
+            obstacles.extend(validate(api, &role.connector(&self.name), &settings, true).await?);
         }
 
         // The rows in such topics would reach the new targets, and no snapshot would delete them.

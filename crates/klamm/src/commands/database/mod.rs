@@ -2,6 +2,7 @@
 
 mod changes;
 mod copy;
+mod declared;
 mod delete;
 mod resync;
 mod status;
@@ -10,6 +11,7 @@ mod worker;
 
 use clap::{Args, Subcommand};
 
+pub(crate) use self::declared::{CopiesPlan, export_copies};
 use crate::commands::connect::Api;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
