@@ -22,6 +22,8 @@ pub(crate) const IN_FLIGHT_RECORDS_MAX: usize = 16_000;
 pub(crate) const TRANSACTION_RECORDS_MAX: usize = 100_000;
 /// A sink's `put` gets no further batch once it has this many bytes.
 pub(crate) const PUT_BYTES: usize = 256 << 10;
+/// A record of a compressed batch counts towards those as at least this many.
+pub(crate) const COMPRESSED_RECORD_BYTES_MIN: usize = 128;
 /// An idle sink's `put` is called this often.
 pub(crate) const IDLE_PUT_INTERVAL: Duration = Duration::from_millis(500);
 /// A sink with `topics.regex` looks for new topics this often.

@@ -59,6 +59,7 @@ impl OwnOffsets {
         let positions = each(Consumer::position);
         let high_watermarks = each(Consumer::high_watermark);
         wishes.positions = positions;
-        wishes.high_watermarks = high_watermarks;
+        // A fetch session does not repeat the end of an idle partition that a rebalance has given back.
+        wishes.high_watermarks.extend(high_watermarks);
     }
 }

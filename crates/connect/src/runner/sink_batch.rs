@@ -11,7 +11,7 @@ use klamm_records::TimestampType;
 use super::Tolerance;
 use super::dead_letters::Letter;
 use super::pipeline::{Failure, Pipeline};
-use crate::limits::PUT_BYTES;
+use crate::limits::{COMPRESSED_RECORD_BYTES_MIN, PUT_BYTES};
 use crate::unstable::RawRecord;
 use crate::{Error, Offsets, Record, SinkRecord};
 
@@ -36,7 +36,15 @@ impl SinkBatch {
     }
 
     pub(super) fn push(&mut self, records: Records) {
-        self.bytes += records.size();
+        // A well compressed batch is far larger than it seems.
+        let count = usize::try_from(records.header().count).unwrap_or(0);
+        let is_compressed = records.header().attributes.compression_id() != 0;
+        let least = if is_compressed {
+            count.saturating_mul(COMPRESSED_RECORD_BYTES_MIN)
+        } else {
+            0
+        };
+        self.bytes += records.size().max(least);
         self.pending.push(records);
     }
 
@@ -79,6 +87,8 @@ impl SinkBatch {
                     Error::new(format!("{from} holds a damaged record: {error}"))
                 })?;
                 count += 1;
+                // The thread may serve the worker's heartbeats too.
+                tokio::task::consume_budget().await;
 
                 let record = match self.pipeline.decode_at_once(from, &read) {
                     Some(record) => record,

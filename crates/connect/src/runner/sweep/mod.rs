@@ -131,7 +131,10 @@ impl Sweeper {
             "the stream waits while {} is searched for deleted rows",
             order.topic
         );
-        self.warnings.set(PROGRESS, &message);
+        // A copy sweeps as a matter of course, and its table's state shows that.
+        if !self.is_copy {
+            self.warnings.set(PROGRESS, &message);
+        }
         true
     }
 
