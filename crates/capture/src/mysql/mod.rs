@@ -190,6 +190,9 @@ async fn prepare<'c>(
             if position.is_in_snapshot && capture.snapshot_mode != SnapshotMode::NoData {
                 let mut snapshot = Snapshot::begin(&mut database).await?;
                 snapshot.follow(capture, &catalog);
+                common
+                    .coverage
+                    .note_first_snapshot(catalog.tables.keys().cloned(), 0);
                 // Its definitions are only checked, since the stream continues from the older ones.
                 snapshot.catalog(capture, &catalog)?;
                 snapshot.read(&mut database, &mut position, outbox).await?;
@@ -339,7 +342,7 @@ async fn begin(
     capture
         .common
         .coverage
-        .note_first_snapshot(catalog.tables.keys().cloned());
+        .note_first_snapshot(catalog.tables.keys().cloned(), 0);
 
     store(
         capture,

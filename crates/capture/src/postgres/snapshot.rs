@@ -111,6 +111,8 @@ pub(super) async fn take(
         .iter()
         .position(|source| qualified(&source.relation.name) == text("snapshot_table"));
     let done = current.unwrap_or_else(|| published.partition_point(is_done));
+    let names = published.iter().map(|source| source.relation.name.clone());
+    capture.common.coverage.note_first_snapshot(names, done);
 
     for source in published.into_iter().skip(done) {
         let name = &source.relation.name;
@@ -126,9 +128,6 @@ pub(super) async fn take(
             sources.push(source);
         }
     }
-
-    let names = sources.iter().map(|source| source.relation.name.clone());
-    capture.common.coverage.note_first_snapshot(names);
 
     let next = connection
         .query("SELECT pg_snapshot_xmax(pg_current_snapshot()), pg_backend_pid()")

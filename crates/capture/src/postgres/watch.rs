@@ -27,6 +27,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A large catalog is read less often, so that this takes a twentieth of the time at most.
 const PAUSE_FACTOR: u32 = 20;
 const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// Only a check proves that the quiet tables of a copy are current.
+const COPY_PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// The state that the watch and the stream share. Only the stream stores it.
 pub(super) struct SharedWatch(Mutex<Watched>);
@@ -218,8 +220,13 @@ impl Watch<'_> {
             self.newest_id = found.newest_id;
             warn_of_stopped(capture, &watched.identity);
             publication::warn_of_unpublished(capture, &found, &watched.identity);
+            let pause_max = if capture.common.coverage.is_copy() {
+                COPY_PAUSE_MAX
+            } else {
+                PAUSE_MAX
+            };
             self.check_due =
-                began + (began.elapsed() * PAUSE_FACTOR).clamp(CHECK_INTERVAL, PAUSE_MAX);
+                began + (began.elapsed() * PAUSE_FACTOR).clamp(CHECK_INTERVAL, pause_max);
         }
 
         connection.close().await;

@@ -191,6 +191,10 @@ impl Task {
         };
         if let Some((topic, mut job)) = self.running_upkeep.take_if(|(_, job)| job.is_done()) {
             let (upkeep, outcome) = job.outcome().await?;
+            // A copy replaces its tables, and the next upkeep opens the new one.
+            if self.settings.copy.is_some() && outcome.as_ref().is_err_and(Error::is_halt) {
+                return Ok(());
+            }
             let subject = format!("upkeep of {topic}");
             match &outcome {
                 Ok(_) => self.context.warnings().clear(&subject),

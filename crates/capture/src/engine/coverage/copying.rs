@@ -94,6 +94,8 @@ pub(super) struct Known {
     pub(super) described: Option<u64>,
     /// The rows that its running or its last snapshot has read.
     pub(super) rows_read: u64,
+    /// An earlier task has done its part of the first snapshot.
+    pub(super) was_read: bool,
     /// The snapshots that were begun since it was last whole.
     attempts: u32,
     begun_at: Option<Instant>,
@@ -160,20 +162,21 @@ impl Coverage {
         self.copy.is_some_and(|copy| copy.release == Some(true))
     }
 
-    /// Notes the tables that the first snapshot is going to read, for the status.
-    pub(crate) fn note_first_snapshot(&self, names: impl Iterator<Item = Name>) {
+    /// Notes the tables that the first snapshot reads, for the status. An earlier task has read the first `done`.
+    pub(crate) fn note_first_snapshot(&self, names: impl Iterator<Item = Name>, done: usize) {
         if self.is_copy() {
             let state = &mut *self.state();
-            let known = |name: Name| {
+            let known = |(index, name): (usize, Name)| {
                 (
                     dotted(&name),
                     Known {
                         name,
+                        was_read: index < done,
                         ..Known::default()
                     },
                 )
             };
-            state.work.tables = names.map(known).collect();
+            state.work.tables = names.enumerate().map(known).collect();
             self.report(state);
         }
     }
@@ -337,7 +340,7 @@ impl Coverage {
     /// Counts rows that a snapshot has read.
     pub(crate) fn note_read(&self, table: &str, rows: u64) {
         /// The first snapshot has no plan that would report it.
-        const REPORTED_ROWS: u64 = 10_000;
+        const REPORTED_ROWS: u64 = 2000;
 
         let state = &mut *self.state();
         if state.work.is_streaming {

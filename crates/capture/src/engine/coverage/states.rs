@@ -104,7 +104,9 @@ impl Coverage {
             ),
             None if is_swept || (has_job && known.rows_read > 0) => ("copying", cause),
             None if has_job || cause.is_some() || known.seen.is_left_out => ("queued", cause),
-            None if !work.is_streaming && known.rows_read == 0 => ("queued", None),
+            None if !work.is_streaming && known.rows_read == 0 && !known.was_read => {
+                ("queued", None)
+            }
             None if work.changed.contains_key(table) => (
                 "behind",
                 Some("it has no key, so it is read again after changes".to_owned()),
@@ -117,7 +119,7 @@ impl Coverage {
         if let Some(reason) = reason {
             facts["reason"] = reason.into();
         }
-        if has_job || is_swept || !work.is_streaming {
+        if has_job || is_swept || !(work.is_streaming || known.was_read) {
             facts["rows"] = known.rows_read.into();
         }
         facts

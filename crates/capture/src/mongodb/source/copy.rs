@@ -121,7 +121,7 @@ impl Task<'_> {
             let captured = listed.iter().filter(|collection| collection.has_stream);
             let names =
                 captured.map(|collection| (collection.database.clone(), collection.name.clone()));
-            self.source.coverage.note_first_snapshot(names);
+            self.source.coverage.note_first_snapshot(names, 0);
         }
 
         // Two collections with one topic halt the task before either is copied.

@@ -15,6 +15,8 @@ use crate::sql::sink::SqlSink;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A quiet table is looked at this often, since someone may have dropped it.
+const EXAMINE_INTERVAL: Duration = Duration::from_secs(60);
 const BATCH_RECORDS: usize = 1000;
 const BATCH_BYTES: usize = 2 << 20;
 
@@ -30,6 +32,7 @@ pub(super) struct Feed {
     partition: TopicPartition,
     table: TableName,
     state: State,
+    examined_at: Instant,
     /// The last record whose definition the table was given.
     aligned: Option<SinkRecord>,
     /// The last failure, until a record is written.
@@ -64,6 +67,7 @@ impl Feed {
             partition,
             table,
             state: State::Unknown(None),
+            examined_at: Instant::now(),
             aligned: None,
             failure: None,
         }
@@ -119,12 +123,19 @@ impl Feed {
         target: &mut Target,
         records: &mut &[SinkRecord],
     ) -> Result<(), Error> {
-        if let State::Unknown(_) = self.state {
+        let is_due = match self.state {
+            State::Unknown(_) => true,
+            State::Missing => false,
+            State::Made(_) => self.examined_at.elapsed() >= EXAMINE_INTERVAL,
+        };
+        if is_due {
             let partition = std::slice::from_ref(&self.partition);
             self.state = self.examine(target).await?;
+            self.examined_at = Instant::now();
             target.context.resume(partition);
             if self.state == State::Missing {
                 target.context.seek_to_start(partition);
+                self.aligned = None;
                 *records = &[];
             } else if self.lag(&target.context) == Some(0) && records.is_empty() {
                 self.failure = None;
