@@ -38,6 +38,7 @@ TESTS = {
         TRASH + "a_stray_stays_until_a_person_removes_it",
         "crates/klamm/tests/bad_input/lost_quorum.rs::a_new_controller_gets_the_metadata_from_a_broker",
     ],
+    "database-copy.md": ["proof/systems/copies/test_copy.py::test_the_commands_of_the_page_run"] * 3,
     "filters.md": [PAGES + "test_filters_select_records"],
     "from-kafka.md": [OPERATING + "test_migrate.py::test_from_kraft_with_all_definitions"] * 6,
     "install.md": [

@@ -18,7 +18,7 @@ POSTGRES_PORT = 5433
 # A first run downloads and compiles the clients.
 COMMAND_SECONDS_MAX = 600
 # These commands show a state that is reached in the background, so a reader would try them again.
-REPEATABLE = re.compile(r"klamm group describe|klamm consume .*--until-end|query\.py|pg_isready|pg_drop_replication")
+REPEATABLE = re.compile(r"klamm (group describe|database status|consume .*--until-end)|query\.py|pg_isready")
 # Java ends with 130 after SIGINT, as a shell reports it.
 INTERRUPTED_STATUSES = (0, 128 + signal.SIGINT)
 

@@ -1,0 +1,1 @@
+"""`klamm database copy`: whole databases, kept equal through their migrations."""

@@ -1,0 +1,254 @@
+"""`klamm database copy` and its commands, with each kind of source and the changes that used to need a person."""
+
+import json
+import re
+import unittest
+from pathlib import Path
+
+from copies.command import Copy
+from copies.readers import Sql, differences
+from harness.databases import MariaDbWithLog, MySql
+from harness.launcher import KLAMM, http, run, scratch
+from harness.mongo import ReplicaSet
+from harness.servers import PASSWORD, MariaDb, Postgres
+from harness.waiting import becomes, until
+from tables.lake import Dev
+
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "database-copy.md"
+
+
+class CopyCase(unittest.TestCase):
+    def setUp(self):
+        self.dev = self.started(Dev())
+        self.addCleanup(lambda: print(self.dev.log()))
+        self.copy = Copy(self.dev, "shop")
+
+    def started(self, server):
+        self.addCleanup(server.kill)
+        return server
+
+    def start(self, source, target, *options):
+        self.source = source
+        self.target = target
+        return self.copy.run("copy", "--from", source.url, "--to", target.url, self.copy.into_lake, *options)
+
+    def become_equal(self, *without):
+        copies = [Sql(self.target.url), self.copy.lake]
+        becomes(lambda: differences(Sql(self.source.url), *copies, without=without), [])
+
+    def migrate(self, *steps):
+        for statements in steps:
+            self.source.sql(statements)
+            self.become_equal()
+        self.copy.becomes_current()
+
+
+class OfPostgres(CopyCase):
+    def setUp(self):
+        super().setUp()
+        self.source = self.started(Postgres())
+        self.source.sql("CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a VALUES (1, 'x'), (2, '2')")
+
+    def test_tables_follow_new_keys_types_and_names(self):
+        self.source.sql("""CREATE TABLE b (id int PRIMARY KEY, n numeric(6,2), f float8, list int[], gone text);
+            INSERT INTO b VALUES (1, 1.5, 'NaN', '{1,NULL}', 'old'), (2, NULL, '-Infinity', NULL, 'old')""")
+        self.start(self.source, self.started(Postgres()))
+        self.become_equal()
+        self.migrate(
+            """ALTER TABLE a ALTER v TYPE int USING length(v), ALTER id TYPE bigint;
+            INSERT INTO a VALUES (5000000000, 1); ALTER TABLE b ALTER n TYPE numeric, DROP gone""",
+            "ALTER TABLE b ADD gone text; ALTER TABLE a DROP CONSTRAINT a_pkey, ADD PRIMARY KEY (v, id)",
+            "TRUNCATE b; ALTER TABLE a RENAME TO c; CREATE TABLE a (id text PRIMARY KEY); INSERT INTO a VALUES ('n')",
+            "DROP TABLE c; CREATE TABLE c (id bigint, v int, PRIMARY KEY (v, id)); INSERT INTO c VALUES (8, 9)",
+        )
+
+        self.source.sql("DROP TABLE c")
+        until(self.copy.tables, lambda tables: tables["c"]["state"] == "dropped")
+        self.assertEqual(self.target.sql("SELECT * FROM c"), "8|9")
+
+    def test_a_table_that_cannot_be_carried_waits_alone(self):
+        self.source.sql("""CREATE TABLE keyless (n int); INSERT INTO keyless VALUES (1), (1);
+            CREATE TABLE prices (id int PRIMARY KEY, n numeric(6,2)); INSERT INTO prices VALUES (1, 1);
+            CREATE TABLE floats (id int PRIMARY KEY, f float8); INSERT INTO floats VALUES (1, 1);
+            CREATE TABLE taken (id int PRIMARY KEY)""")
+        target = self.started(MariaDb())
+        target.sql("CREATE TABLE taken (mine int); INSERT INTO taken VALUES (1)")
+        self.start(self.source, target)
+        self.become_equal("keyless", "taken")
+
+        self.source.sql("UPDATE prices SET n = 'NaN'; UPDATE floats SET f = 'NaN'; INSERT INTO a VALUES (3, 'on')")
+        self.copy.waits("keyless", "REPLICA IDENTITY FULL")
+        self.copy.waits("taken", "has not made")
+        self.copy.waits("prices", "NaN")
+        self.copy.waits("floats", "key 1")
+        self.become_equal("keyless", "taken", "prices", "floats")
+        with self.assertRaisesRegex(OSError, "needs attention"):
+            self.copy.run("status")
+        self.assertEqual(target.sql("SELECT mine FROM taken"), "1")
+
+        self.source.sql("ALTER TABLE keyless REPLICA IDENTITY FULL; UPDATE prices SET n = 2; UPDATE floats SET f = 2")
+        target.sql("DROP TABLE taken")
+        self.copy.run("resync", "public.floats", "--rebuild")
+        self.become_equal()
+        self.copy.becomes_current()
+
+    def test_pause_resync_and_a_lost_slot(self):
+        self.start(self.source, self.started(Postgres()))
+        self.become_equal()
+
+        self.target.sql("UPDATE a SET v = 'by hand'")
+        self.copy.run("resync", "public.a")
+        self.become_equal()
+
+        self.copy.run("pause")
+        until(self.copy.status, lambda status: status["state"] == "paused")
+        self.target.sql("DROP TABLE a")
+        self.source.sql("INSERT INTO a VALUES (3, 'later')")
+        self.copy.run("resume")
+        self.become_equal()
+
+        self.dev.kill()
+        until(lambda: self.source.sql("SELECT 1 FROM pg_drop_replication_slot('klamm_copy_shop')"))
+        self.source.sql("DELETE FROM a WHERE id = 1")
+        self.dev.start()
+        until(self.copy.status, lambda status: "--restart" in str(status["problems"]))
+        self.copy.run("resync", "--restart")
+        self.become_equal()
+        self.copy.becomes_current()
+
+        # A later copy of this name must not take the tables of this one for its own state.
+        self.copy.run("delete")
+        self.source.sql("DELETE FROM a WHERE id = 2")
+        self.start(self.source, self.target)
+        self.become_equal()
+
+    def test_snapshots_wait_for_their_budget(self):
+        self.source.sql("INSERT INTO a SELECT n, 'x' FROM generate_series(3, 3000) n")
+        self.start(self.source, self.started(Postgres()), "--budget=100")
+        self.become_equal()
+
+        self.source.sql("ALTER TABLE a ADD n int DEFAULT 1")
+        until(self.copy.tables, lambda tables: "budget" in str(tables["a"]["reason"]))
+        self.assertNotEqual(self.target.sql("SELECT count(*) FROM a WHERE to_jsonb(a) ->> 'n' = '1'"), "3000")
+
+        self.start(self.source, self.target, "--replace")
+        self.become_equal()
+
+    def test_export_and_apply_know_a_copy_and_show_no_password(self):
+        folder = scratch()
+        (folder / "password").write_text(f"{PASSWORD}\n")
+        url = self.source.url.replace(f":{PASSWORD}", "")
+        options = ["--from-password-file", folder / "password", "--exclude-columns=public.a.v"]
+        self.copy.run("copy", "--from", url, "--to=topics", *options)
+        self.copy.becomes_current()
+
+        exported = self.dev.tool("export", "--connect", self.dev.connect)
+        self.assertNotIn(PASSWORD, exported)
+        self.assertNotIn("copy-shop.public.a", exported)
+        file = folder / "cluster.yaml"
+        file.write_text(exported)
+
+        def apply(*options):
+            return self.dev.tool("apply", file, "--connect", self.dev.connect, *options)
+
+        self.assertEqual(apply("--prune", "--check"), "No change is needed.")
+        self.copy.run("delete")
+        file.write_text(exported.replace("  shop:\n", "  shop:\n    from-password-file: password\n"))
+        self.assertIn("+ copy shop", apply("--execute"))
+        self.copy.becomes_current()
+        rows = [event["after"] for event in self.dev.events("copy-shop.public.a") if event["op"] == "r"]
+        self.assertEqual(rows, [{"id": 1}, {"id": 2}])
+
+        console = next(flag for flag in self.dev.command if flag.startswith("--console-port")).partition("=")[2]
+        for path, words in [("databases", "shop"), ("databases/shop", "public.a")]:
+            _, page = http("GET", f"http://127.0.0.1:{console}/{path}")
+            self.assertIn(words, page)
+            self.assertNotIn(PASSWORD, page)
+
+    def test_the_commands_of_the_page_run(self):
+        target = self.started(Postgres())
+        folder = scratch()
+        (folder / "password.txt").write_text(PASSWORD)
+        places = {"ann@db/shop": f"test@{self.source.address}/test", "bob@reports/shop": f"test@{target.address}/test"}
+        environment = {"KLAMM_CONNECT_URL": self.dev.connect, "KLAMM_BOOTSTRAP": self.dev.address}
+        environment |= {"BOB": PASSWORD, "PATH": f"{Path(KLAMM).parent}:/usr/bin:/bin"}
+        self.source.sql("ALTER TABLE a RENAME TO orders")
+
+        blocks = re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)
+        commands = "".join(blocks).replace("\\\n", "").splitlines()
+        self.assertGreater(len(commands), 5)
+        for command in commands:
+            for written, real in places.items():
+                command = command.replace(written, real)
+            run("sh", "-c", command, folder=folder, environment=environment)
+            if not re.search("pause|delete", command):
+                self.copy.becomes_current()
+
+
+class OfMySql(CopyCase):
+    def follow_migrations(self, source, target):
+        source.sql("""CREATE TABLE a (id int PRIMARY KEY, v varchar(9), big bigint unsigned, at datetime, ok boolean);
+            INSERT INTO a VALUES (1, 'x', 18446744073709551615, '0050-01-02', 2), (2, 'é😀', NULL, NULL, 0);
+            CREATE TABLE pairs (l int, r int); INSERT INTO pairs VALUES (1, 2), (1, 2);
+            CREATE TABLE unused (id int PRIMARY KEY)""")
+        self.start(source, target)
+        self.become_equal()
+        self.migrate(
+            """ALTER TABLE a CHANGE v w text, ADD n decimal(6,2) NOT NULL DEFAULT 1.5, MODIFY ok boolean;
+            DELETE FROM pairs LIMIT 1; INSERT INTO pairs VALUES (NULL, 3); ALTER TABLE unused ADD note text""",
+            """ALTER TABLE a MODIFY n decimal(12,4), DROP big; ALTER TABLE pairs ADD id serial PRIMARY KEY;
+            DROP TABLE unused; CREATE TABLE unused (name varchar(9) PRIMARY KEY); INSERT INTO unused VALUES ('a')""",
+            "TRUNCATE pairs; RENAME TABLE a TO b",
+        )
+
+    def test_mysql_into_postgres(self):
+        self.follow_migrations(self.started(MySql()), self.started(Postgres()))
+
+    def test_mariadb_into_mariadb(self):
+        self.follow_migrations(self.started(MariaDbWithLog()), self.started(MariaDb()))
+
+    def test_the_check_prints_the_missing_statements_and_starts_nothing(self):
+        source = self.started(MariaDbWithLog())
+        source.admin("SET GLOBAL binlog_row_image = MINIMAL; REVOKE REPLICATION SLAVE ON *.* FROM test")
+        with self.assertRaises(OSError) as refusal:
+            self.copy.run("copy", "--from", source.url, "--to=topics")
+        self.assertNotIn(PASSWORD, str(refusal.exception))
+        self.assertEqual(json.loads(self.dev.at_worker("database", "status", "--json")), [])
+
+        statements = re.findall(r"^    ((?:SET|GRANT REPL).*;)", str(refusal.exception), re.MULTILINE)
+        self.assertEqual(len(statements), 2, refusal.exception)
+        source.admin("\n".join(statements))
+        self.copy.run("copy", "--from", source.url, "--to=topics")
+        self.copy.becomes_current()
+
+
+class OfMongoDb(CopyCase):
+    def test_a_document_is_one_column(self):
+        mongo = self.started(ReplicaSet(has_logins=True))
+        target = self.started(Postgres())
+        things = mongo.client.shop.things
+        things.insert_many([{"_id": 1, "n": 1}, {"_id": "one", "n": 2.5, "more": {"a": [1, "b"]}}])
+        mongo.client.shop.create_collection("unused")
+        url = mongo.url.replace("/?", "/shop?authSource=admin&")
+        self.copy.run("copy", "--from", url, "--to", target.url, self.copy.into_lake)
+
+        def unequal():
+            found = []
+            for name in mongo.client.shop.list_collection_names():
+                wanted = {json.dumps(document["_id"]): document for document in mongo.client.shop[name].find()}
+                for copy in (Sql(target.url), self.copy.lake):
+                    _, rows = copy.read_copy(None, name)
+                    copied = {row["id"]: json.loads(row["document"]) for row in rows}
+                    found += [(name, copied)] if copied != wanted else []
+            return found
+
+        becomes(unequal, [])
+        things.update_one({"_id": 1}, {"$set": {"n": "text"}})
+        things.delete_one({"_id": "one"})
+        mongo.client.shop.later.insert_one({"_id": 7})
+        becomes(unequal, [])
+
+        things.drop()
+        things.insert_one({"_id": 3})
+        becomes(unequal, [])
+        self.copy.becomes_current()
