@@ -178,17 +178,17 @@ impl Harm {
 /// Returns the quorum once each voter has fetched again or counts as behind. A voter that stopped a moment ago still
 /// seems to keep up.
 async fn confirmed(admin: &Admin, first: &Quorum) -> Result<Quorum, Error> {
+    // The leader's own entry has the time of its answer. Times of one fetch may differ by a millisecond between answers.
+    let Some(leader) = first.voters.iter().find(|voter| voter.id == first.leader) else {
+        return Ok(first.clone());
+    };
+    let asked_ms = leader.last_fetch_ms;
+
     let mut quorum = first.clone();
     for _ in 0..VOTER_LOOKS_MAX {
         let behind = health::voters_behind(&quorum);
-        let is_in_doubt = |voter: &QuorumReplica| {
-            let has_not_fetched = |before: &QuorumReplica| {
-                before.id == voter.id && before.last_fetch_ms == voter.last_fetch_ms
-            };
-            voter.id != quorum.leader
-                && !behind.contains(&voter.id)
-                && first.voters.iter().any(has_not_fetched)
-        };
+        let is_in_doubt =
+            |voter: &QuorumReplica| voter.last_fetch_ms < asked_ms && !behind.contains(&voter.id);
         if !quorum.voters.iter().any(is_in_doubt) {
             break;
         }

@@ -39,7 +39,9 @@ class Deliveries(Case):
 
         # No scheduler runs yet, so these cancellations reach partition 0 behind the later records.
         self.schedule(*(Job(None, {CANCEL: "true", ID: "b"}, key, partition=1) for key in "xy"))
-        self.schedule(*(Job("later", time | {ID: "b"}, key, partition=0) for key, time in zip("xy", times, strict=True)))
+        self.schedule(
+            *(Job("later", time | {ID: "b"}, key, partition=0) for key, time in zip("xy", times, strict=True))
+        )
         self.scheduler()
         self.describes(state="ok", unread=0, pending=2, cancelled=20)
         self.assertEqual(self.sh("klamm schedule list mails | grep -c ' b '"), "2\n")

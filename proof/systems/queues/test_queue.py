@@ -43,7 +43,9 @@ class Queues(Case):
         self.sh(commands)
         self.has(workers=0, ready=0)
         self.assertEqual(self.sh("klamm queue describe").strip(), code("text")[1].strip())
-        self.assertNotIn("mails", self.sh("klamm doctor", None))
+        # The finding of a nearly full disk names the largest topic, and says nothing of the queue.
+        findings = json.loads(self.sh("klamm doctor --json", None))["findings"]
+        self.assertNotIn("mails", str([finding for finding in findings if finding["check"] != "disk-nearly-full"]))
 
     def test_an_entry_in_a_file_is_the_command(self):
         settings = "--config share.delivery.count.limit=5 --config retention.ms=14d"
@@ -70,6 +72,11 @@ class Queues(Case):
     def test_a_name_that_is_too_long_for_an_inbox_hides_no_queue(self):
         self.sh(f"klamm queue create mails; klamm queue create {'x' * 240}")
         self.assertIn("mails", self.sh("klamm queue describe"))
+
+    def test_a_queue_without_its_dead_letter_topic_is_listed_with_that_problem(self):
+        self.sh("klamm queue create mails; klamm topic delete dlq.mails")
+        becomes(self.partition_counts, {"mails": 1})
+        self.assertIn("the topic dlq.mails is missing", self.sh("klamm queue describe", 1))
 
     def test_the_console_shows_a_queue(self):
         self.sh(f"klamm queue create mails --config klamm.share.retry.backoff.ms={HOUR_MS}")
@@ -141,5 +148,4 @@ class Queues(Case):
         last = self.work("last", java)
         again = [(f"reject-{turn}", 1) for turn in (1, 2, 3)] + [(f"release-{turn}", 2) for turn in (1, 2, 3)]
         becomes(lambda: sorted((value, count) for value, count, _ in deliveries(last)), again, seconds=120)
-        self.has(ready=0, running=0, waiting=3, dead=3)
-        self.assertIn("accept-next-week", self.sh("klamm schedule list mails"))
+        self.has(ready=0, running=0, waiting=3, dead=3, delayed=1)

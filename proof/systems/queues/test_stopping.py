@@ -1,11 +1,20 @@
 """`klamm broker may-stop --wait`, which the chart's pods run before they stop."""
 
+import json
+
 from harness.launcher import KLAMM
 from harness.waiting import until
 from queues.case import Case
 
 
 class Stopping(Case):
+    def test_a_voter_that_was_killed_a_moment_ago_does_not_count(self) -> None:
+        self.start(count=3)
+        leader = json.loads(self.sh("klamm quorum describe --json"))["leader"]
+        victim = 3 if leader == 2 else 2
+        self.nodes[victim - 1].end()
+        self.assertIn("metadata quorum", self.sh("klamm broker may-stop 1", 1))
+
     def test_a_node_waits_only_for_others_that_can_catch_up(self) -> None:
         self.start(count=3)
         self.sh("klamm topic create mails --replica-assignment 1:2:3 --config min.insync.replicas=2")

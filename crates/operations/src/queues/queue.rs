@@ -8,7 +8,7 @@ use klamm_client::{Admin, ConfigResource, ConfigSource, Topic};
 use crate::error::all;
 use crate::schedules::reading::find_topic;
 use crate::schedules::{Inbox, TOPIC_NAME_BYTES_MAX};
-use crate::{Error, Operation};
+use crate::{Error, Operation, shares};
 
 /// Values by the name of their setting.
 pub(super) type Settings = BTreeMap<String, String>;
@@ -82,11 +82,18 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Queue>> {
     Box::pin(async move {
         let topics = admin.list_topics(false).await?;
         let names: BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).collect();
+        let groups = admin.list_groups(&[], &[]).await?;
+        let share_groups: BTreeSet<&str> = groups
+            .iter()
+            .filter(|group| group.protocol_type == shares::PROTOCOL_TYPE)
+            .map(|group| &*group.id)
+            .collect();
 
         let mut queues = Vec::new();
         for name in &names {
             let queue = Queue::named(*name);
-            if !names.contains(&*queue.dead_letters()) {
+            // A queue whose dead-letter topic was deleted has a problem, and must not vanish from sight.
+            if !names.contains(&*queue.dead_letters()) && !share_groups.contains(name) {
                 continue;
             }
             match queue.is_defined(admin).await {
