@@ -34,7 +34,8 @@ class Manual(Server):
 
     def prepare(self) -> list[str]:
         section = SECTION.replace("127.0.0.1:9092", self.broker.address).replace("127.0.0.1:8084", address())
-        properties, commands = re.findall(r"```\w+\n(.*?)```", section.replace("127.0.0.1:8083", self.address), re.S)
+        section = section.replace("127.0.0.1:8083", self.address)
+        properties, commands = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)
         (self.folder / "java-worker.properties").write_text(properties)
         (self.folder / "connector.properties").write_text("\n".join(f"{k}={v}" for k, v in self.connector.items()))
         for link, target in {"libs": jars("worker"), "plugins": jars("plugin").parent}.items():
@@ -155,7 +156,7 @@ class BehindKlamm(unittest.TestCase):
         until(lambda: self.ok("GET", "/connectors/second/offsets")["offsets"])
 
         parts = self.ok("GET", "/connectors?expand=info&expand=status")
-        self.assertEqual({name: set(found) for name, found in parts.items()}, dict.fromkeys(parts, {"info", "status"}))
+        self.assertEqual([set(found) for found in parts.values()], [{"info", "status"}] * 3)
         listed = run(KLAMM, "connect", "list", "--url", f"http://admin:{PASSWORD}@{self.workers[0].address}")
         self.assertRegex(listed, r"(?s)first.*PAUSED.*own.*second")
         self.assertEqual(self.ask("GET", "/connectors/nobody/status")[0], 404)

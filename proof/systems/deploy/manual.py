@@ -27,6 +27,7 @@ TESTS = {
     "balancing.md": [PAGES + "test_a_cluster_is_evened_out"],
     "console.md": [PAGES + "test_each_console_shows_its_cluster"],
     "containers.md": ["proof/systems/deploy/test_image.py::test_the_manuals_image_runs_its_compose_file", None],
+    "database-verify.md": ["proof/systems/short/test_verify.py::test_a_changed_value_is_named_and_repaired"] * 2,
     "definitions.md": [OPERATING + "test_commands.py::test_a_file_rebuilds_a_cluster"],
     "disasters.md": [
         COPIES + "a_loss_is_named_until_it_is_accepted",
