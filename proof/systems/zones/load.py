@@ -1,6 +1,6 @@
-"""Writes at a steady rate with librdkafka's default settings, until its input ends.
+"""Writes at a steady rate with librdkafka, until its input ends.
 
-usage: python3 -m zones.load TOPIC BYTES_PER_SECOND
+usage: python3 -m zones.load TOPIC BYTES_PER_SECOND [NAME=VALUE]..
 
 For each line of input it prints the figures since the line before, as JSON.
 """
@@ -19,7 +19,7 @@ RECORD_BYTES = 4000
 STEP_SECONDS = 0.01
 
 
-def main(topic: str, bytes_per_second: float) -> None:
+def main(topic: str, bytes_per_second: float, settings: dict[str, str]) -> None:
     latencies: list[float] = []
     errors: list[str] = []
 
@@ -29,7 +29,7 @@ def main(topic: str, bytes_per_second: float) -> None:
         else:
             latencies.append(record.latency() or 0.0)
 
-    producer = Producer({"bootstrap.servers": BOOTSTRAP, "on_delivery": delivered})
+    producer = Producer({"bootstrap.servers": BOOTSTRAP, "on_delivery": delivered, **settings})
     partitions = len(producer.list_topics(topic, timeout=60).topics[topic].partitions)
     value, began, count = os.urandom(RECORD_BYTES), time.monotonic(), 0
     while True:
@@ -46,4 +46,4 @@ def main(topic: str, bytes_per_second: float) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1], float(sys.argv[2]))
+    main(sys.argv[1], float(sys.argv[2]), dict(setting.split("=") for setting in sys.argv[3:]))
