@@ -176,6 +176,13 @@ impl Table {
         self.next_number.is_some()
     }
 
+    /// Returns the condition of a job's query. Numbers fit only a whole table, so a numbered one has none.
+    pub(crate) fn condition<'j>(&self, job: &'j Job) -> Option<&'j str> {
+        job.filter
+            .as_deref()
+            .filter(|_| !self.is_numbered() || job.is_description())
+    }
+
     /// Has the next rows numbered from 1, if the table [needs that](Self::is_numbered).
     pub(crate) fn begin_chunk(&self) {
         if let Some(next) = &self.next_number {

@@ -388,7 +388,7 @@ impl<'c> Reading<'c> {
             ));
         }
 
-        let select = published.select(table, job.filter.as_deref(), Some(&after));
+        let select = published.select(table, table.events.condition(job), Some(&after));
         connection.query("BEGIN READ ONLY").await?;
         let limit = if is_numbered {
             KEYLESS_ROWS_MAX + 1

@@ -400,6 +400,8 @@ fn iceberg(name: &str, catalog: &str) -> Result<Settings, InvalidCopy> {
         ("connector.class", crate::tables::CONNECTOR_CLASS),
         ("mode", "upsert"),
         ("value.envelope", "debezium"),
+        // The source leaves a value out only if its row or its column is gone by now.
+        ("unavailable.values", "null"),
         ("table", &format!("{name}.${{topic}}")),
     ]);
 

@@ -73,7 +73,7 @@ impl Stream<'_> {
             ));
         }
         Ok(Range {
-            query: table.select(job.filter.as_deref(), &job.after),
+            query: table.select(table.events.condition(job), &job.after),
             last_key: None,
         })
     }

@@ -12,6 +12,8 @@ use serde_json::json;
 
 use super::worker;
 use crate::commands::connect::{Api, validate};
+#[cfg(feature = "iceberg")]
+use crate::commands::tables::locate_catalog;
 use crate::terminal::failure::Failure;
 
 /// The connectors of one copy that are to be created, changed or deleted.
@@ -183,13 +185,12 @@ async fn located(target: &str) -> Result<String, Failure> {
         _ => return Ok(target.to_owned()),
     };
 
-    #[cfg(feature = "iceberg")]
-    return Ok(format!(
-        "iceberg:{}",
-        crate::commands::tables::locate_catalog(catalog).await?
-    ));
-    #[cfg(not(feature = "iceberg"))]
-    catalog.map(|_| target.to_owned()).ok_or_else(|| {
-        Failure::usage("this build has no catalog of its own; name one as iceberg:URL")
-    })
+    Ok(format!("iceberg:{}", locate_catalog(catalog).await?))
+}
+
+#[cfg(not(feature = "iceberg"))]
+async fn locate_catalog(url: Option<&str>) -> Result<String, Failure> {
+    let missing =
+        || Failure::usage("this build has no catalog of its own; name one as iceberg:URL");
+    url.map(str::to_owned).ok_or_else(missing)
 }

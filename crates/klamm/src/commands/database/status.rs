@@ -106,6 +106,9 @@ fn print_tables(output: &mut Output, status: &Status) -> Result<(), Failure> {
     }
     output.bytes(lines.render().as_bytes())?;
 
+    if status.tables.iter().any(|table| table.waits_at_target) {
+        output.line("If a target has refused a value, correct it in the source, and resync its table with --rebuild.")?;
+    }
     for (kind, messages) in [("error", &status.problems), ("warning", &status.warnings)] {
         for message in messages {
             output.line(format!("{kind}: {}", printable(message)))?;
