@@ -41,5 +41,6 @@ if __name__ == "__main__":
     # A squashed migration would skip the history that this is about.
     executor.loader.replace_migrations = False
     executor.loader.build_graph()
-    squashed = executor.loader.replacements
-    executor.migrate([leaf for leaf in executor.loader.graph.leaf_nodes() if leaf not in squashed])
+    for squashed, migration in executor.loader.replacements.items():
+        executor.loader.graph.remove_replacement_node(squashed, migration.replaces)
+    executor.migrate(executor.loader.graph.leaf_nodes())

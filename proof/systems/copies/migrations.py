@@ -53,7 +53,7 @@ class Writer:
         if column.endswith("_id") and "int" in of:
             return "1"
         if "json" in of or column in {"content_json", "data_json", "form_data"}:
-            return f"""'{{"content_type": 1, "n": {number}}}'"""
+            return f"""'{{"content_type": 1, "title": "{number}"}}'"""
         if "time" in of or of == "date":
             return "CURRENT_TIMESTAMP(6)"
         if of in {"bool", "tinyint"}:
@@ -82,7 +82,7 @@ class Writer:
         is_over = threading.Event()
 
         def write_on() -> None:
-            while not is_over.wait(0.05):
+            while not is_over.wait(0.2):
                 # A constraint may refuse a row, and a migration may have changed its table just now.
                 with suppress(OSError):
                     self.write("orders" if self.chance.random() < 0.7 else "visits")

@@ -1,10 +1,12 @@
 """Reads a database and its copies with other people's drivers, and compares them value by value."""
 
 import json
+import threading
 from collections import Counter
 from collections.abc import Callable
 from datetime import UTC, datetime, time, timedelta
 from decimal import Decimal
+from functools import cached_property
 from typing import Any
 from urllib.parse import urlsplit
 from uuid import UUID
@@ -24,28 +26,37 @@ KEPT |= {"timestamptz", "uuid", "text", "varchar", "bpchar"}
 
 
 class Sql:
-    """A database of PostgreSQL, MySQL or MariaDB. Each statement has a connection of its own, as servers get killed."""
+    """A database of PostgreSQL, MySQL or MariaDB. Threads may share it."""
 
     def __init__(self, url: str) -> None:
         self.url = url
         self.is_postgres = url.startswith("postgres")
         self.home = "public" if self.is_postgres else url.rpartition("/")[2]
+        self.connection: Any = None
+        self.turn = threading.Lock()
+
+    def connect(self) -> Any:
+        if self.is_postgres:
+            return psycopg.connect(self.url, autocommit=True, sslmode="disable", prepare_threshold=None)
+        parts = urlsplit(self.url)
+        login: dict[str, Any] = {"user": parts.username, "password": parts.password, "port": parts.port}
+        return pymysql.connect(host="127.0.0.1", database=self.home, autocommit=True, ssl_disabled=True, **login)
 
     def query(self, statement: str) -> list[Any]:
-        """Raises OSError, so that `until` tries again."""
-        parts = urlsplit(self.url)
-        try:
-            if self.is_postgres:
-                with psycopg.connect(self.url, autocommit=True, sslmode="disable") as session:
-                    result = session.execute(statement.encode())
-                    return result.fetchall() if result.description else []
-            login: dict[str, Any] = {"user": parts.username, "password": parts.password, "port": parts.port}
-            with pymysql.connect(host="127.0.0.1", database=self.home, autocommit=True, **login) as connection:
-                cursor = connection.cursor()
+        """Raises OSError, so that `until` tries again. The server may have been killed, so the connection ends too."""
+        with self.turn:
+            try:
+                self.connection = self.connection or self.connect()
+                cursor = self.connection.cursor()
                 cursor.execute(statement)
-                return list(cursor.fetchall())
-        except (psycopg.Error, pymysql.Error) as error:
-            raise OSError(f"{statement[:200]}: {error}") from error
+                return list(cursor.fetchall()) if cursor.description else []
+            except (psycopg.Error, pymysql.Error) as error:
+                self.connection = None
+                raise OSError(f"{statement[:200]}: {error}") from error
+
+    def __del__(self) -> None:
+        if self.connection:
+            self.connection.close()
 
     def quoted(self, *names: str) -> str:
         quote = '"' if self.is_postgres else "`"
@@ -93,12 +104,15 @@ class Lake:
         self.url = url
         self.namespace = namespace
 
+    @cached_property
+    def catalog(self) -> Any:
+        return load_catalog("lake", uri=self.url)
+
     def read_copy(self, schema: str | None, table: str) -> Content:
-        catalog = load_catalog("lake", uri=self.url)
         name = f"{self.namespace}.{flat(schema, table)}"
-        if not catalog.table_exists(name):
+        if not self.catalog.table_exists(name):
             raise OSError(f"there is no table {name}")
-        found = catalog.load_table(name).scan().to_arrow()
+        found = self.catalog.load_table(name).scan().to_arrow()
         return set(found.column_names), found.to_pylist()
 
 

@@ -5,6 +5,8 @@ import re
 import unittest
 from pathlib import Path
 
+from bson import json_util
+
 from copies.command import Copy
 from copies.readers import Sql, differences
 from harness.databases import MariaDbWithLog, MySql
@@ -33,8 +35,8 @@ class CopyCase(unittest.TestCase):
         return self.copy.run("copy", "--from", source.url, "--to", target.url, self.copy.into_lake, *options)
 
     def become_equal(self, *without):
-        copies = [Sql(self.target.url), self.copy.lake]
-        becomes(lambda: differences(Sql(self.source.url), *copies, without=without), [])
+        sides = [Sql(self.source.url), Sql(self.target.url), self.copy.lake]
+        becomes(lambda: differences(*sides, without=without), [])
 
     def migrate(self, *steps):
         for statements in steps:
@@ -235,10 +237,10 @@ class OfMongoDb(CopyCase):
         def unequal():
             found = []
             for name in mongo.client.shop.list_collection_names():
-                wanted = {json.dumps(document["_id"]): document for document in mongo.client.shop[name].find()}
+                wanted = {document["_id"]: document for document in mongo.client.shop[name].find()}
                 for copy in (Sql(target.url), self.copy.lake):
                     _, rows = copy.read_copy(None, name)
-                    copied = {row["id"]: json.loads(row["document"]) for row in rows}
+                    copied = {json_util.loads(row["id"]): json_util.loads(row["document"]) for row in rows}
                     found += [(name, copied)] if copied != wanted else []
             return found
 
