@@ -9,7 +9,6 @@ use reqwest::{Client, Method, StatusCode, Url};
 use serde_json::Value;
 
 use crate::config::Config;
-use crate::rest_client::JSON;
 use crate::{Context, Error};
 
 pub(crate) const JAVA_WORKER: &str = "klamm.java.worker.url";
@@ -86,7 +85,7 @@ impl JavaWorker {
 
         let request = http
             .request(method, self.url_of(path, query))
-            .header("content-type", JSON)
+            .header("content-type", "application/json")
             .header(RELAY_HEADER, "true");
         let sent = request.body(body).send().await;
         let response = sent.map_err(reqwest::Error::without_url).context(&silent)?;

@@ -39,6 +39,6 @@ mod values;
 pub use self::hidden::Hidden;
 pub use self::plan::Pair;
 pub use self::report::{Differences, Report, Verdict};
-pub use self::run::{Comparison, Options};
-pub use self::settle::{Pipeline, Progress};
+pub use self::run::Comparison;
+pub use self::settle::{Options, Pipeline, Progress};
 pub use self::sides::{Login, Side, TableName};

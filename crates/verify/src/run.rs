@@ -1,7 +1,6 @@
 //! Compares tables in turn. Their suspects wait for the pipeline together, since each wait can take a minute.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use klamm_connect_api::Error;
 
@@ -9,17 +8,8 @@ use crate::hidden::Hidden;
 use crate::limits::{ATTEMPTS_MAX, SUSPECTS_MAX};
 use crate::plan::{Pair, Plan};
 use crate::report::{Report, Verdict};
-use crate::settle::{Ends, Inquiry, Pipeline};
+use crate::settle::{Ends, Inquiry, Options, Pipeline};
 use crate::sides::Side;
-
-/// How long a comparison waits.
-#[derive(Debug, Clone, Copy)]
-pub struct Options {
-    /// The time that the copy gets to catch up with a moment.
-    pub patience: Duration,
-    /// A repair is on its way, so a row differs only if it still does once the patience is over.
-    pub awaits_repair: bool,
-}
 
 /// A source and one of its copies.
 pub struct Comparison<'c> {

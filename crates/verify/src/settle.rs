@@ -9,7 +9,7 @@
 //! - A row that the source has changed in [`CHANGING_ROUNDS`] rounds is in flight, and counts as not compared.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use klamm_connect_api::{Context, Error};
 
@@ -19,7 +19,6 @@ use crate::limits::{
 use crate::naming::name_rows;
 use crate::plan::{Half, Plan};
 use crate::report::{Differences, Report, Verdict};
-use crate::run::Options;
 use crate::scan::scan;
 use crate::sides::Tables;
 use crate::spill::{Digest, SPILL_FAILED, Spills};
@@ -34,6 +33,15 @@ pub trait Pipeline {
 
     /// Waits for a moment, between two looks at all tables.
     fn pause(&mut self);
+}
+
+/// How long a comparison waits.
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    /// The time that the copy gets to catch up with a moment.
+    pub patience: Duration,
+    /// A repair is on its way, so a row differs only if it still does once the patience is over.
+    pub awaits_repair: bool,
 }
 
 /// How far a copy is, compared with a mark.

@@ -6,7 +6,7 @@ mod repair;
 mod shown;
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use klamm_client::ConsumerConfig;
@@ -21,6 +21,9 @@ use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::{Output, outlive_reader};
 use crate::terminal::question::Consent;
+
+const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -121,7 +124,7 @@ impl Verify {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         // The exit code is the verdict, so a reader that leaves early must not turn it into a success.
         outlive_reader();
-        let copy = worker::find(&self.api, &self.name).await?;
+        let copy = self.find_started().await?;
         let tables = self.chosen(&copy)?;
 
         let mut findings = Vec::new();
@@ -151,6 +154,26 @@ impl Verify {
                 "{count} of {} did not come out equal{advice}",
                 counted(findings.len() as u64, "comparison")
             ))),
+        }
+    }
+
+    /// Returns the copy once its tasks name their tables, which a task does only some seconds after each start.
+    async fn find_started(&self) -> Result<DatabaseCopy, Failure> {
+        let deadline = Instant::now() + self.options(Pass::First).patience.min(START_PATIENCE);
+        loop {
+            let copy = worker::find(&self.api, &self.name).await?;
+            let status = copy.status(now_ms());
+            let is_unnamed = |table: &Table| {
+                let lacks_name = copy.sql.is_some() && table.sql_table.is_none()
+                    || copy.iceberg.is_some() && table.iceberg_table.is_none();
+                lacks_name && table.state == TableState::Behind
+            };
+
+            let is_starting = status.state == "starting" || status.tables.iter().any(is_unnamed);
+            if !is_starting || Instant::now() >= deadline {
+                return Ok(copy);
+            }
+            tokio::time::sleep(START_POLL_INTERVAL).await;
         }
     }
 
