@@ -21,6 +21,7 @@ mod limits;
 mod mongodb;
 #[cfg(feature = "mysql")]
 mod mysql;
+mod parsers;
 #[cfg(feature = "postgres")]
 mod postgres;
 #[doc(hidden)]

@@ -2,8 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Engine, NAME};
-use crate::definitions::Settings;
+use super::{Engine, NAME, Settings};
 
 /// The part that a connector has in a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::address::{Address, Engine, decoded, encoded, with_user};
-use super::{CONDITIONS, DatabaseCopy, ID, NAME, RELEASE, Role, STARTS};
-use crate::definitions::Settings;
+use super::{CONDITIONS, DatabaseCopy, ID, NAME, RELEASE, Role, STARTS, Settings};
 
 /// PostgreSQL's limit for a slot's name, less the prefix.
 const NAME_BYTES_MAX: usize = 52;

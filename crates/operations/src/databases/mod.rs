@@ -8,10 +8,14 @@ mod copy;
 mod definition;
 mod status;
 
+use std::collections::BTreeMap;
+
 pub use self::address::Engine;
 pub use self::copy::{Connector, DatabaseCopy, Role};
 pub use self::definition::{CopyDefinition, InvalidCopy, Password};
 pub use self::status::{Status, Table, TableState};
+
+type Settings = BTreeMap<String, String>;
 
 /// The setting with the copy's name, which each of its connectors has.
 pub const NAME: &str = "database.copy";

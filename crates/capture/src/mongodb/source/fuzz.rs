@@ -6,7 +6,7 @@ use klamm_connect_api::data::Schema;
 use crate::mongodb::connection::{documents, read_reply};
 use crate::mongodb::failure::Failure;
 use crate::mongodb::{extended_json, from_bson};
-use crate::unstable::Parsers;
+use crate::parsers::Parsers;
 
 impl Parsers {
     /// Reads the reply to the request with the id 1, and converts the documents of its cursor in both ways that the

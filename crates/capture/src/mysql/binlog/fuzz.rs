@@ -21,7 +21,7 @@ use crate::mysql::definition::Definition;
 use crate::mysql::settings::Capture;
 use crate::mysql::table::Table;
 use crate::mysql::wire::{Connection, Cursor, Malformed, is_set};
-use crate::unstable::{BinlogCell, BinlogRows, BinlogValue, Parsers};
+use crate::parsers::{BinlogCell, BinlogRows, BinlogValue, Parsers};
 
 /// The answers to the two statements of [`Log::open`]: one column, one row with `NONE`, and then OK.
 const OPENING: &[u8] = b"\x01\0\0\0\x01\x01\0\0\0\xfe\x05\0\0\0\x04NONE\x01\0\0\0\xfe\x01\0\0\0\0";
