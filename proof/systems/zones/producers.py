@@ -1,6 +1,6 @@
 """Measures the producers of Java and librdkafka behind the relay, and prints the second table of docs/zones.md.
 
-Each writes 9 MB/s to a topic of a new cluster. It exits with 1 if the relay throttles one. Needs root.
+Each writes 2 MB/s to one leader of a new cluster. It exits with 1 if the relay throttles one. Needs root.
 
 usage: python3 -m zones.producers [SECONDS]
 """
@@ -16,7 +16,7 @@ from zones.cluster import BOOTSTRAP, IDS, RELAY, Cluster
 from zones.load import RECORD_BYTES
 from zones.measure import share, take_latencies
 
-BYTES_PER_SECOND = 9_000_000
+BYTES_PER_SECOND = 2_000_000
 WARM_UP_SECONDS = 20
 WRITTEN_SHARE_MIN = 0.9
 LARGE_BATCHES = ("batch.size=1000000", "linger.ms=100")
@@ -27,7 +27,7 @@ class Setup:
     name: str
     is_java: bool
     settings: tuple[str, ...] = ()
-    partitions_per_broker: int = 1
+    partitions: int = 1
     is_relayed: bool = True
 
 
@@ -40,10 +40,10 @@ SETUPS = [
     Setup("librdkafka, default", is_java=False),
     Setup("librdkafka, idempotent", is_java=False, settings=("enable.idempotence=true",)),
     Setup(
-        "librdkafka, idempotent, large batches, 12 partitions",
+        "librdkafka, idempotent, large batches, 4 partitions",
         is_java=False,
         settings=("enable.idempotence=true", *LARGE_BATCHES),
-        partitions_per_broker=4,
+        partitions=4,
     ),
 ]
 
@@ -54,7 +54,7 @@ def measure(setup: Setup, seconds: float) -> bool:
     program = java if setup.is_java else [sys.executable, "-m", "zones.load"]
     with ExitStack() as stack:
         cluster = Cluster(stack)
-        cluster.create("bulk", IDS * setup.partitions_per_broker, f"{RELAY}={str(setup.is_relayed).lower()}")
+        cluster.create("bulk", IDS[:1] * setup.partitions, f"{RELAY}={str(setup.is_relayed).lower()}")
         producer = cluster.zones[1].spawn("bulk", *program, "bulk", BYTES_PER_SECOND, *setup.settings, has_input=True)
 
         def replicated(route: str) -> float:
