@@ -192,6 +192,14 @@ fn remove_voter(cluster: &Cluster, id: i32) -> ErrorCode {
     ask_leader(cluster, &request, 0).error_code
 }
 
+/// Asks again if the leader has changed, as an admin client does. With a short fetch time-out, a busy
+/// machine causes elections.
+fn leaders_answer(cluster: &Cluster, ask: impl Fn() -> ErrorCode) -> ErrorCode {
+    cluster.until("an answer of the leader", || {
+        Some(ask()).filter(|code| *code != ErrorCode::NOT_LEADER_OR_FOLLOWER)
+    })
+}
+
 fn voters(cluster: &Cluster) -> Vec<i32> {
     let mut ids: Vec<_> = in_step(cluster)
         .current_voters
@@ -305,7 +313,7 @@ fn voters_of_the_settings_move_to_the_log_and_may_change_from_then_on() {
     let leader = elected(&cluster);
     let other = (1..=3).find(|id| *id != leader).unwrap();
     assert_eq!(
-        remove_voter(&cluster, other),
+        leaders_answer(&cluster, || remove_voter(&cluster, other)),
         ErrorCode::UNSUPPORTED_VERSION
     );
     // Each voter tells the leader what it is, in its time.
@@ -326,9 +334,11 @@ fn voters_of_the_settings_move_to_the_log_and_may_change_from_then_on() {
     assert_same_logs(&cluster);
     let leader = elected(&cluster);
     let other = (1..=3).find(|id| *id != leader).unwrap();
-    assert_eq!(remove_voter(&cluster, other), ErrorCode::NONE);
+    let removed = leaders_answer(&cluster, || remove_voter(&cluster, other));
+    assert_eq!(removed, ErrorCode::NONE);
     assert_eq!(voters(&cluster).len(), 2);
-    assert_eq!(add_voter(&cluster, other), ErrorCode::NONE);
+    let added = leaders_answer(&cluster, || add_voter(&cluster, other));
+    assert_eq!(added, ErrorCode::NONE);
     // The settings still name the voters; the log is what counts.
     (1..=3).for_each(|id| cluster.kill(id));
     (1..=3).for_each(|id| cluster.node_mut(id).begin());
