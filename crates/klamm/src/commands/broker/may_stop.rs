@@ -17,7 +17,7 @@ its leader or its min.insync.replicas. The answer holds for this moment.
 
 Examples:
   klamm broker may-stop 3
-  klamm broker may-stop 3 --wait 10m && sudo reboot";
+  klamm broker may-stop 3 --wait 10m";
 
 /// Say whether the cluster goes on working if a node stops now
 #[derive(Args, Debug)]
