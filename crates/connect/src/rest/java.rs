@@ -160,7 +160,7 @@ impl<'r> Java<'r> {
             ));
         }
 
-        // The body is written anew, so that both workers read the same name and settings from it.
+        // The body is serialized again, so that both workers read the same name and settings from it.
         let body = match initial {
             _ if may_replace => json!(submitted),
             None | Some(TargetState::Started) => json!({ "name": name, "config": submitted }),

@@ -1,7 +1,7 @@
 //! Finds out whether a target has all changes of a table from before a moment.
 //!
-//! That takes two steps. The source reports that it has read its log beyond the moment. The sink then commits an offset
-//! behind which the table's topic, as it was by then, has no record.
+//! The check has two steps. The source reports that it has read its log beyond the moment. The sink then commits
+//! an offset behind which the table's topic, as it was by then, has no record.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

@@ -54,7 +54,7 @@ impl Verify {
                     listed(&names)
                 )
             })?;
-            note(&format!("making these tables anew: {}", names.join(", ")));
+            note(&format!("rebuilding these tables: {}", names.join(", ")));
 
             let copy = worker::find(&self.api, &self.name).await?;
             let tables = Vec::from_iter(to_rebuild.iter().map(|damage| &damage.table));
