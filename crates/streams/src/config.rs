@@ -10,6 +10,7 @@ use crate::error::{ProcessResult, TopologyError};
 use crate::error_handler::{ErrorHandler, LogAndContinue, LogAndFail};
 use crate::restore_event::RestoreEvent;
 use crate::streams_error::{FailureResponse, StreamsError};
+use crate::task_id::TaskId;
 
 /// The guarantee that records get when something fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,6 +29,7 @@ pub(crate) type Interceptor =
     Arc<dyn Fn(&str, &mut dyn FnMut() -> ProcessResult) -> ProcessResult + Send + Sync>;
 type RestoreListener = Arc<dyn Fn(&RestoreEvent<'_>) + Send + Sync>;
 type RetryHandler = Arc<dyn Fn(&StreamsError) -> bool + Send + Sync>;
+type TaskHold = Arc<dyn Fn(TaskId) -> bool + Send + Sync>;
 type FailureHandler = Arc<dyn Fn(&StreamsError) -> FailureResponse + Send + Sync>;
 
 /// Settings of an application. [`StreamsConfig::new`] has Kafka's defaults; [`StreamsConfig::set`]
@@ -110,6 +112,7 @@ pub struct StreamsConfig {
     pub(crate) restore_listener: Option<RestoreListener>,
     pub(crate) failure_handler: Option<FailureHandler>,
     retry_handler: Option<RetryHandler>,
+    task_hold: Option<TaskHold>,
     pub(crate) wrapper: Option<ProcessorWrapper>,
     pub(crate) interceptor: Option<Interceptor>,
 }
@@ -246,6 +249,7 @@ impl StreamsConfig {
             restore_listener: None,
             failure_handler: None,
             retry_handler: None,
+            task_hold: None,
             wrapper: None,
             interceptor: None,
         }
@@ -392,6 +396,23 @@ impl StreamsConfig {
         handler: impl Fn(&StreamsError) -> bool + Send + Sync + 'static,
     ) {
         self.retry_handler = Some(Arc::new(handler));
+    }
+
+    /// Sets a function that pauses single tasks. While it returns true for a task, that task
+    /// processes no record and runs no punctuation, and the thread's other tasks go on.
+    ///
+    /// It is asked before each turn of a task, so it must be quick. With exactly-once, a thread
+    /// then also takes another transactional id if its former transaction waits for a partition.
+    pub fn set_task_hold(&mut self, holds: impl Fn(TaskId) -> bool + Send + Sync + 'static) {
+        self.task_hold = Some(Arc::new(holds));
+    }
+
+    pub(crate) fn can_hold_tasks(&self) -> bool {
+        self.task_hold.is_some()
+    }
+
+    pub(crate) fn holds(&self, task: TaskId) -> bool {
+        self.task_hold.as_ref().is_some_and(|holds| holds(task))
     }
 
     pub(crate) fn wants_retry(&self, error: &StreamsError) -> bool {

@@ -47,6 +47,8 @@ pub(crate) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// How often topics and their partition counts are looked up unless `metadata.max.age.ms` is lower,
 /// and the committed offsets that standbys of source tables follow.
 pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+/// A producer whose start takes longer looks this often whether its former transaction cannot end.
+pub(crate) const BUSY_ID_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A commit that takes longer looks this often whether one of its topics is deleted.
 pub(crate) const DELETION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a thread warns that it cannot look its topics up.

@@ -66,9 +66,13 @@ impl Sender {
         }
     }
 
+    pub(super) fn is_uninitialized(&self) -> bool {
+        self.transaction == Transaction::Uninitialized
+    }
+
     /// Fences the thread's former producer and ends its transaction, unless that is done.
     pub(super) async fn initialize(&mut self) -> Result<(), StreamsError> {
-        if self.transaction == Transaction::Uninitialized {
+        if self.is_uninitialized() {
             self.producer.init_transactions().await?;
             self.transaction = Transaction::Ready;
         }

@@ -17,32 +17,12 @@ use crate::limits::{
     STEP_TIME_MAX, UNSAVED_MS_MAX, UNSAVED_OFFSETS_MAX, WITHHELD_BYTES_MAX,
 };
 use crate::runtime::active::{Active, Phase};
-use crate::runtime::application::Application;
 use crate::runtime::lookup::{Role, unknown};
 use crate::runtime::purge::{Processed, purge};
-use crate::runtime::sender::Sender;
 use crate::runtime::{RestoreStage, State, StreamsError};
 use crate::serde::outage;
 use crate::task::state::{Compaction, StoreSlot};
 use crate::task::{Activity, TaskId};
-
-pub(super) fn new_sender(
-    application: &Application,
-    thread: usize,
-    consumer: &Consumer,
-) -> Result<Sender, StreamsError> {
-    let transactional_id = format!("{}-{thread}", application.process_name());
-    let config = application
-        .config
-        .producer(&application.thread_name(thread), &transactional_id)?;
-    let producer = application.environment.producer(config)?;
-    producer.share_coordinators(consumer);
-    Ok(Sender::new(
-        producer,
-        application.config.is_exactly_once(),
-        application.topology.has_async_calls,
-    ))
-}
 
 /// Returns an error once one of these partitions no longer exists. A commit that names it would be repeated until
 /// `task.timeout.ms`.
@@ -410,13 +390,7 @@ impl StreamThread {
             return Err(error);
         }
 
-        let former = std::mem::replace(
-            &mut self.sender,
-            new_sender(&self.application, self.number, &self.consumer)?,
-        );
-        self.sender.produced = former.produced;
-        self.sender.produced_bytes = former.produced_bytes;
-        Ok(())
+        self.replace_sender()
     }
 
     /// Ends the work of a thread that has failed.

@@ -15,6 +15,7 @@ mod commit;
 mod deployment;
 mod group;
 mod life;
+mod transactional_id;
 mod waits;
 
 use std::cell::RefCell;
@@ -98,6 +99,8 @@ pub(super) struct StreamThread {
     last: Times,
     was_running: bool,
     rates: Rates,
+    /// The number of transactional ids that the thread has left behind.
+    spare_ids: u32,
     /// The pause after the last roll-back; zero after a commit.
     retry_pause: Duration,
     transaction_size: TransactionSize,
@@ -150,7 +153,8 @@ impl StreamThread {
                 environment.consumer(config.consumer(&name, "restore")?)?,
                 config.clone(),
             ),
-            sender: commit::new_sender(&application, number, &consumer)?,
+            sender: transactional_id::new_sender(&application, number, 0, &consumer)?,
+            spare_ids: 0,
             totals: Totals {
                 started_at_ms: environment.now_ms(),
                 ..Totals::default()
@@ -201,7 +205,7 @@ impl StreamThread {
         self.globals.follow_topics(self.lookup_interval)?;
 
         self.hear_group().await?;
-        self.sender.initialize().await?;
+        self.initialize_sender().await?;
         self.look_up()?;
         self.survey()?;
         let has_restored = self.restore()?;
@@ -222,7 +226,7 @@ impl StreamThread {
         self.commit_if_due().await?;
         self.inform_coordinator();
         self.publish();
-        let has_burst = !self.is_paused() && self.active.values().any(Active::can_go_on);
+        let has_burst = self.unpaused().any(Active::can_go_on);
         Ok(has_restored || has_processed || has_burst || self.next_turn.is_some())
     }
 
@@ -260,6 +264,14 @@ impl StreamThread {
         self.application.is_paused.load(Ordering::Relaxed)
     }
 
+    /// Returns the tasks that are neither paused with their application, nor held by themselves.
+    fn unpaused(&self) -> impl Iterator<Item = &Active> {
+        self.active
+            .iter()
+            .filter(|(id, _)| !self.is_paused() && !self.application.config.holds(**id))
+            .map(|(_, active)| active)
+    }
+
     /// Restores some records and starts the tasks that have caught up. Returns whether there were records.
     fn restore(&mut self) -> Result<bool, StreamsError> {
         let before = self.restorer.restored;
@@ -295,7 +307,8 @@ impl StreamThread {
             if self.next_turn.is_none() && first < Some(*id) && began.elapsed() >= ROUND_TIME_MAX {
                 self.next_turn = Some(*id);
             }
-            let may_work = !is_paused || active.phase == Phase::Settling;
+            let is_held = is_paused || self.application.config.holds(*id);
+            let may_work = !is_held || active.phase == Phase::Settling;
             if may_work && first <= Some(*id) && self.next_turn.is_none() {
                 active.task.graph.output_bytes_max = output_bytes_max;
                 self.pulse.begin(Activity::Processing(*id));
@@ -412,10 +425,7 @@ impl StreamThread {
 
     /// Waits until there may be work. Cancel safe.
     async fn wait(&mut self) -> Result<(), StreamsError> {
-        let tasks = self
-            .active
-            .values()
-            .filter(|active| active.is_positioned() && !self.is_paused());
+        let tasks = self.unpaused().filter(|active| active.is_positioned());
         let punctuation = tasks
             .filter_map(|active| active.task.next_punctuation())
             .min();
