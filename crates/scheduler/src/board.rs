@@ -8,7 +8,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::Config;
+use crate::barrier::Barrier;
 use crate::limits::PROBLEM_LIFE;
+use crate::own_topics::OwnTopics;
 use crate::pace::Pace;
 use crate::writable::Partitions;
 
@@ -26,7 +28,10 @@ pub(crate) struct Notes {
     pub(crate) clocks: BTreeMap<i32, Clock>,
     /// `None` while the target or the dead-letter topic cannot be written, and before the first look-up.
     pub(crate) target: Option<Arc<Target>>,
-    pub(crate) inbox_partitions: i32,
+    pub(crate) own_topics: Arc<OwnTopics>,
+    /// The greatest common divisor of all numbers of partitions that the inbox has had.
+    pub(crate) key_modulus: i32,
+    pub(crate) barrier: Barrier,
     /// The topic id of the changelog of the pending records. It is known before any task starts.
     pub(crate) changelog_id: String,
     pub(crate) pace: Pace,
@@ -40,6 +45,17 @@ pub(crate) struct Notes {
     problems: BTreeMap<Cause, Problem>,
 }
 
+impl Notes {
+    /// Returns whether other partitions may have cancellations for the task with this clock.
+    pub(crate) fn awaits_others(&self, clock: &Clock) -> bool {
+        clock.has_ids && self.own_topics.task_count > 1
+    }
+
+    pub(crate) fn needs_barrier(&self) -> bool {
+        self.clocks.values().any(|clock| self.awaits_others(clock))
+    }
+}
+
 /// What a task needs from the ticks.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Clock {
@@ -47,6 +63,7 @@ pub(crate) struct Clock {
     pub(crate) next_due_ms: Option<i64>,
     /// Both clocks have passed this time, and the task has read all that was appended before.
     pub(crate) horizon_ms: i64,
+    pub(crate) has_ids: bool,
 }
 
 /// The target's settings that show, without an attempt, that it would refuse a record.
@@ -97,6 +114,8 @@ impl Codec {
 pub(crate) enum Cause {
     Changelog,
     Target,
+    /// A partition of the inbox or of a changelog cannot be written.
+    OwnTopics,
     Refusal,
     /// The next record of an inbox's partition waits for a partition that cannot be written.
     Unwritable(i32),

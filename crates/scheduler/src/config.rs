@@ -14,10 +14,13 @@ use crate::readiness::Readiness;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// A standby can take over only once the transaction of a killed instance has timed out.
+const TRANSACTION_TIMEOUT_MS: &str = "3000";
+/// A request of the stream thread may take this much longer than its transaction, and a record again as much.
+const WRITE_MARGIN_MS: i32 = 2000;
 /// Streams' settings unless the user gives others.
 const DEFAULTS: [(&str, &str); 6] = [
-    // A standby can take over only once the transaction of a killed instance has timed out.
-    ("transaction.timeout.ms", "3000"),
+    ("transaction.timeout.ms", TRANSACTION_TIMEOUT_MS),
     ("task.timeout.ms", "30000"),
     ("linger.ms", "10"),
     // Half of the changelogs' delete.retention.ms. An older store would miss the tombstones of delivered records.
@@ -82,9 +85,14 @@ impl Config {
 
     /// Returns whether the user has chosen a codec, or none.
     pub(crate) fn names_codec(&self) -> bool {
-        self.settings
-            .iter()
-            .any(|(name, _)| name.ends_with("compression.type"))
+        self.setting("compression.type").is_some()
+    }
+
+    /// Returns the user's value of a setting, with whichever client's prefix.
+    fn setting(&self, name: &str) -> Option<&str> {
+        let mut settings = self.settings.iter();
+        let (_, value) = settings.rfind(|(given, _)| given.ends_with(name))?;
+        Some(value)
     }
 
     pub(crate) fn compresses(&self) -> bool {
@@ -106,6 +114,26 @@ impl Config {
         ];
         for (name, value) in DEFAULTS.into_iter().chain(sizes) {
             streams.set(name, value)?;
+        }
+
+        // A write to a partition that has just lost its replicas holds all tasks. It is of no use after its
+        // transaction has timed out, so it is given up soon afterwards.
+        if self.setting("request.timeout.ms").is_none()
+            && self.setting("delivery.timeout.ms").is_none()
+        {
+            let transaction_ms = self
+                .setting("transaction.timeout.ms")
+                .unwrap_or(TRANSACTION_TIMEOUT_MS);
+            let transaction_ms: i32 = transaction_ms.trim().parse().unwrap_or_default();
+            let linger_ms = self
+                .setting("linger.ms")
+                .and_then(|linger| linger.trim().parse().ok());
+            let request_ms = transaction_ms.saturating_add(WRITE_MARGIN_MS);
+            let delivery_ms = request_ms
+                .saturating_add(WRITE_MARGIN_MS)
+                .saturating_add(linger_ms.unwrap_or(0));
+            streams.set("producer.request.timeout.ms", &request_ms.to_string())?;
+            streams.set("producer.delivery.timeout.ms", &delivery_ms.to_string())?;
         }
 
         for (name, value) in &self.settings {

@@ -2,7 +2,7 @@
 //!
 //! Invariants after every call:
 //! - `totals.pending` is the number of entries, and no entry has a key below `totals.next`.
-//! - The store of ids has a row for exactly the entries with an id.
+//! - The store of ids has a row for exactly the entries with an id, beside those of the outbox.
 
 use klamm_operations::schedules::format::{
     Entry, EntryKey, IDS, PENDING, TOTALS, TOTALS_KEY, Totals, id_key,
@@ -10,6 +10,8 @@ use klamm_operations::schedules::format::{
 use klamm_streams::{
     HasSerde, JsonSerde, KeyValueStore, ProcessError, ProcessResult, ProcessorContext, StoreBuilder,
 };
+
+use crate::limits::ID_KEY_BYTES_MAX;
 
 pub(crate) type Bytes = Vec<u8>;
 pub(crate) type Context<'c> = ProcessorContext<'c, Bytes, Bytes>;
@@ -27,7 +29,7 @@ pub(crate) fn stores() -> [StoreBuilder; 3] {
 
 pub(crate) struct Ledger<'c, 't> {
     pending: KeyValueStore<'c, Bytes, Bytes>,
-    ids: KeyValueStore<'c, Bytes, Bytes>,
+    pub(crate) ids: KeyValueStore<'c, Bytes, Bytes>,
     stored_totals: KeyValueStore<'c, String, Totals>,
     pub(crate) totals: &'t mut Totals,
 }
@@ -77,6 +79,7 @@ impl<'c, 't> Ledger<'c, 't> {
             sequence: self.totals.accepted,
         };
         if let Some(id) = entry.id() {
+            self.totals.has_ids = true;
             self.totals.replaced += u64::from(self.remove_by_id(entry.key, id)?);
             self.ids
                 .put(&id_key(entry.key, id), Some(&key.to_bytes()))?;
@@ -180,6 +183,11 @@ impl<'c, 't> Ledger<'c, 't> {
         }
         self.pending.put(&key.to_bytes(), None)
     }
+}
+
+/// Returns whether a key and an id are too long for the store of ids.
+pub(crate) fn is_too_long(key: Option<&[u8]>, id: &[u8]) -> bool {
+    key.map_or(0, <[u8]>::len) + id.len() > ID_KEY_BYTES_MAX
 }
 
 fn read_key(bytes: &[u8]) -> ProcessResult<EntryKey> {

@@ -8,12 +8,14 @@
 //! - **Never early.** A record is delivered only after a *tick* has come back through the inbox that both the
 //!   scheduler's clock and the broker's have dated at or after its due time. So one wrong clock delivers nothing early.
 //! - **A cancellation that was appended in time wins,** also after an outage, because it lies before that tick.
+//!   One in another partition is passed on, and the `barrier` keeps the tick behind it.
 //!
 //! # Its parts
-//! `task` handles the records of one partition on the stream thread, and `ledger` keeps its stores. `ticks`, `target`
-//! and `purge` run beside Streams, since they need clients of their own. The two sides meet on the `board`.
+//! `task` handles the records of one partition on the stream thread, and `ledger` keeps its stores. `ticks`, `target`,
+//! `barrier` and `purge` run beside Streams, since they need clients of their own. The two sides meet on the `board`.
 //! The stored format, and everything that reads it, is in [`klamm_operations::schedules`].
 
+mod barrier;
 mod board;
 mod compression;
 mod config;
@@ -22,6 +24,7 @@ mod instruction;
 mod ledger;
 mod limits;
 mod metrics;
+mod own_topics;
 mod pace;
 mod passing_on;
 mod position;

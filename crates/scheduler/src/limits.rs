@@ -30,7 +30,17 @@ pub(crate) const TICK_TIMEOUT_MS: i64 = 5000;
 /// Clocks that differ by more are reported. A tick may take [`TICK_TIMEOUT_MS`] to its broker.
 pub(crate) const CLOCK_DIFFERENCE_MS_MAX: i64 = 10_000;
 
-/// How often the target, the dead-letter topic and the rights on them are looked up.
+/// A cancellation in another partition wins if it was appended this long before its record's due time.
+pub(crate) const CANCELLATION_LEAD: Duration = Duration::from_secs(2);
+/// The pause between two checks that all partitions have been read, and between two looks of one check.
+pub(crate) const BARRIER_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const BARRIER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The others stop waiting for a partition that is not read for this long. The inbox is `late` by then.
+pub(crate) const BARRIER_PATIENCE: Duration = Duration::from_secs(10);
+/// Within this time, all schedulers see that a partition takes writes again, and send what they owe it.
+pub(crate) const REOPENING_PAUSE: Duration = Duration::from_secs(6);
+
+/// How often the scheduler's topics and the rights on them are looked up. A growth of the inbox waits for one look-up.
 pub(crate) const TARGET_INTERVAL: Duration = Duration::from_secs(2);
 /// How often the batch of a record is looked at, until a compressed one is found.
 pub(crate) const CODEC_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,7 +61,7 @@ pub(crate) const SCRAPE_PATIENCE: Duration = Duration::from_secs(5);
 pub(crate) const HAND_OVER_PATIENCE: Duration = Duration::from_secs(10);
 /// A scheduler that has run checks its topics this many times before it ends, since they may just
 /// be getting more partitions.
-pub(crate) const CHECKS_MAX: u32 = 5;
+pub(crate) const CHECKS_MAX: u32 = 10;
 /// A scheduler is ready when no copy of its state has been further behind than this, in this many
 /// checks in a row.
 pub(crate) const READY_LAG_MAX: i64 = 10_000;

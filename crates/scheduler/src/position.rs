@@ -10,6 +10,7 @@ use klamm_operations::offsets::look_up;
 use klamm_operations::{Error, schedules};
 
 use crate::board::Board;
+use crate::own_topics::common_modulus;
 
 pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error> {
     let inbox = &board.config.inbox;
@@ -24,6 +25,13 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
         return Err(Error::Obstacles(vec![format!(
             "the inbox {inbox} belongs to {earlier}, and not to {target}"
         )]));
+    }
+
+    // An earlier release stored no modulus, but totals for each partition that the inbox had then.
+    let count = totals.keys().next_back().map_or(0, |last| last + 1);
+    for stored in totals.values() {
+        let mut notes = board.notes();
+        notes.key_modulus = common_modulus(notes.key_modulus, stored.key_modulus.unwrap_or(count));
     }
 
     let partitions: Vec<_> = totals

@@ -17,7 +17,7 @@ use crate::ledger::{self, Bytes};
 use crate::limits::{CHECKS_MAX, CLOSE_PATIENCE, HAND_OVER_PATIENCE, RESTART_PAUSE};
 use crate::passing_on::INBOX_SINK;
 use crate::task::Task;
-use crate::{Config, compression, position, purge, target, ticks};
+use crate::{Config, barrier, compression, own_topics, position, purge, target, ticks};
 
 /// Why a scheduler does not start, or has ended. It waits for a cluster that does not answer.
 #[derive(Debug, thiserror::Error)]
@@ -77,6 +77,7 @@ fn run_erased<'a>(
             ended = keep_running(&board, &admin, &streams, stop.as_mut()) => ended,
             never = target::watch(&board, &admin) => match never {},
             never = ticks::run(&board, &producer) => match never {},
+            never = barrier::run(&board, &admin) => match never {},
             never = purge::run(&board, &admin) => match never {},
         }
     })
@@ -135,10 +136,7 @@ async fn prepare(board: &Board, admin: &Admin) -> Result<(), Error> {
         return Err(Error::NotPrepared(faults));
     }
 
-    target::look_up_changelog(board, admin)
-        .await
-        .map_err(klamm_operations::Error::from)?;
-    target::look_up_inbox(board, admin)
+    own_topics::look_up(board, admin)
         .await
         .map_err(klamm_operations::Error::from)?;
     compression::recall(board, admin).await?;
@@ -166,6 +164,9 @@ async fn run_streams(
 
     let watched = board.clone();
     config.set_retry_handler(move |error| target::on_failure(&watched, error));
+    let watched = board.clone();
+    config.set_task_hold(move |task| watched.notes().own_topics.holds_task(task.partition));
+
     let (streams, thread) = match &board.config.environment {
         Some(environment) => {
             let (streams, thread) =
@@ -227,11 +228,10 @@ fn topology(board: &Arc<Board>) -> Result<Topology, TopologyError> {
     let as_chosen = || {
         let board = board.clone();
         Produced::<Bytes, Bytes>::new().partitioner(Arc::new(move |_, count| {
-            // The producer may not know of new partitions yet.
-            board
-                .notes()
-                .chosen_partition
-                .filter(|chosen| *chosen < count)
+            // Streams may not know of new partitions yet.
+            let mut notes = board.notes();
+            notes.chosen_partition = notes.chosen_partition.filter(|chosen| *chosen < count);
+            notes.chosen_partition
         }))
     };
 

@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::board::{Board, Cause, Target};
 use crate::limits::{SEARCH_TIME_MAX, TARGET_INTERVAL};
-use crate::writable::Partitions;
+use crate::own_topics;
+use crate::writable::{Partitions, min_isr};
 
 /// Why nothing can be delivered. Each variant names the topic.
 #[derive(Debug, thiserror::Error)]
@@ -36,7 +37,7 @@ pub(crate) async fn watch(board: &Board, admin: &Admin) -> Infallible {
             board.wants_tick.notify_one();
         }
 
-        let _ = look_up_changelog(board, admin).await;
+        let _ = own_topics::look_up(board, admin).await;
         let is_known = board.notes().target.is_some();
         sleep(if is_known {
             TARGET_INTERVAL
@@ -45,32 +46,6 @@ pub(crate) async fn watch(board: &Board, admin: &Admin) -> Infallible {
         })
         .await;
     }
-}
-
-/// Notes the id of the changelog of the pending records. The group's coordinator creates a deleted
-/// changelog again at once, so only its id shows the deletion.
-pub(crate) async fn look_up_changelog(board: &Board, admin: &Admin) -> Result<(), AdminError> {
-    let [changelog, ..] = board.config.inbox.changelogs();
-    for (name, described) in admin.describe_topics([changelog]).await? {
-        let topic = described.map_err(|refusal| AdminError::Refused {
-            what: format!("topic {name}"),
-            refusal,
-        })?;
-        board.notes().changelog_id = topic.id.to_string();
-    }
-    Ok(())
-}
-
-/// Notes the number of the inbox's partitions, which a task needs from its first record on.
-pub(crate) async fn look_up_inbox(board: &Board, admin: &Admin) -> Result<(), AdminError> {
-    for (name, described) in admin.describe_topics([board.config.inbox.name()]).await? {
-        let topic = described.map_err(|refusal| AdminError::Refused {
-            what: format!("topic {name}"),
-            refusal,
-        })?;
-        board.notes().inbox_partitions = topic.partitions.len() as i32;
-    }
-    Ok(())
 }
 
 /// Looks the target and the dead-letter topic up.
@@ -87,14 +62,8 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, Obstacle
     }
 
     let mut topics = BTreeMap::new();
-    for (name, described) in admin
-        .describe_topics([&names[0], &names[1], config.inbox.name()])
-        .await?
-    {
+    for (name, described) in admin.describe_topics(&names).await? {
         match described {
-            Ok(topic) if name == config.inbox.name() => {
-                board.notes().inbox_partitions = topic.partitions.len() as i32
-            }
             Err(refusal) if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
                 return Ok(Err(Obstacle::NoTopic(name.to_string())));
             }
@@ -121,12 +90,10 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, Obstacle
             .as_deref()
     };
     // The dead-letter topic is created with the target's minimum.
-    let min_isr = setting("min.insync.replicas").and_then(|count| count.trim().parse().ok());
+    let min_isr = min_isr(&settings);
     let [partitions, dead_letters] = names.map(|name| {
         let topic = topics.get(&name);
-        topic.map_or_else(Partitions::default, |topic| {
-            Partitions::of(topic, min_isr.unwrap_or(1))
-        })
+        topic.map_or_else(Partitions::default, |topic| Partitions::of(topic, min_isr))
     });
     Ok(Ok(Target {
         partitions,

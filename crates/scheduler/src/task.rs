@@ -7,25 +7,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::Header;
-use klamm_client::schedule::{DELAY_MS, SCHEDULE_ID};
+use klamm_client::schedule::DELAY_MS;
 use klamm_operations::schedules::format::{
     ACCEPTED_AT, Entry, RECEIPT, RECORD_BYTES_MAX, Receipt, Totals,
 };
 use klamm_operations::time::format_time;
 use klamm_streams::{
-    Headers, ProcessError, ProcessResult, Processor, PunctuationId, PunctuationType, Record,
+    ProcessError, ProcessResult, Processor, PunctuationId, PunctuationType, Record,
 };
 use tokio::time::Instant;
 
 use crate::board::{Board, Cause, Clock, Sample};
 use crate::delivery::{deliver, payload_size, set_aside};
 use crate::instruction::{self, Instruction};
-use crate::ledger::{Bytes, Context, Ledger};
+use crate::ledger::{Bytes, Context, Ledger, is_too_long};
 use crate::limits::{
-    CLOCK_DIFFERENCE_MS_MAX, HELD_TURN_INTERVAL, ID_KEY_BYTES_MAX, RECEIPT_LIFE_MS, RECEIPTS_MAX,
-    REPORT_INTERVAL, TURN_BYTES_MAX, TURN_INTERVAL,
+    CLOCK_DIFFERENCE_MS_MAX, HELD_TURN_INTERVAL, RECEIPT_LIFE_MS, RECEIPTS_MAX, REPORT_INTERVAL,
+    TURN_BYTES_MAX, TURN_INTERVAL,
 };
-use crate::passing_on::{Accepted, pass_on};
+use crate::passing_on::{Accepted, Outbox, Removal};
 
 const CHANGELOG_IS_DELETED: &str = "the changelog of the pending records was deleted; only the running scheduler still has them, and its restart loses them";
 const MINUTE_MS: i64 = 60_000;
@@ -44,10 +44,11 @@ pub(crate) struct Task {
     /// Scheduled only while there is something to do, so that an idle task costs nothing.
     turn: Option<PunctuationId>,
     report: Option<PunctuationId>,
-    /// Whether `init` has changed the totals. The next report stores them.
+    /// Whether the totals have changed without a record. The next report stores them.
     is_unsaved: bool,
     /// Whether the last turn has ended at a partition that cannot be written.
     was_held: bool,
+    outbox: Outbox,
 }
 
 impl Processor<Bytes, Bytes> for Task {
@@ -82,6 +83,15 @@ impl Processor<Bytes, Bytes> for Task {
             self.is_unsaved = true;
         }
 
+        // An earlier release has stored neither the modulus, nor whether its entries have ids.
+        if ledger.totals.key_modulus.is_none() {
+            ledger.totals.has_ids |= ledger.totals.pending > 0;
+        }
+        self.note_key_modulus();
+
+        if !self.totals.owed.is_empty() {
+            self.schedule_turn(Some(TURN_INTERVAL), context);
+        }
         self.report = Some(context.schedule(REPORT_INTERVAL, PunctuationType::WallClockTime));
         self.publish();
         Ok(())
@@ -101,6 +111,7 @@ impl Processor<Bytes, Bytes> for Task {
         }
 
         let next_before = self.totals.next;
+        let had_ids = self.totals.has_ids;
         let read = instruction::read(record.headers, append_ms, &self.board.config);
         let mut ledger = Ledger::open(context, &mut self.totals)?;
         if let Some(start_offset) = self.board.notes().overtaken_to.remove(&self.partition) {
@@ -123,7 +134,11 @@ impl Processor<Bytes, Bytes> for Task {
             });
         }
 
-        let is_passed_on = pass_on_if_keyless(&self.board, context, &read, &record)?;
+        let instruction = read.as_ref().ok();
+        let removal = instruction.and_then(|read| Removal::of(read, &record, self.partition));
+        let is_passed_on = removal.is_some()
+            && record.key.is_none()
+            && self.board.notes().own_topics.task_count > 1;
         let has_removed = carry_out(
             &mut ledger,
             &read,
@@ -135,14 +150,15 @@ impl Processor<Bytes, Bytes> for Task {
                 time_ms: append_ms.min(context.wall_clock_time()),
             },
         )?;
-        ledger.save()?;
-        if !has_removed {
-            pass_on_missed(&self.board, context, &read, &record)?;
+        if let Some(removal) = &removal {
+            self.outbox
+                .pass_on(&self.board, context, &mut ledger, removal, has_removed)?;
         }
+        ledger.save()?;
 
         if let Ok(Instruction::Tick { sent_ms }) = read {
             self.note_tick(sent_ms, append_ms, context);
-        } else if self.totals.next != next_before {
+        } else if self.totals.next != next_before || self.totals.has_ids != had_ids {
             self.publish();
         }
         // A turn also finds the next entry after a removal, which keeps the totals exact.
@@ -159,10 +175,17 @@ impl Processor<Bytes, Bytes> for Task {
         context: &Context<'_>,
     ) -> ProcessResult {
         if self.report == Some(id) {
+            if self.turn.is_none() && !self.totals.owed.is_empty() {
+                self.schedule_turn(Some(TURN_INTERVAL), context);
+            }
+            self.note_key_modulus();
             return self.report_problem(now_ms, context);
         }
+
+        let mut ledger = Ledger::open(context, &mut self.totals)?;
+        let owes_more = self.outbox.send_owed(&self.board, context, &mut ledger)?;
         let next_turn = self.take_turn(now_ms, context)?;
-        self.schedule_turn(next_turn, context);
+        self.schedule_turn(owes_more.then_some(TURN_INTERVAL).or(next_turn), context);
         self.publish();
         Ok(())
     }
@@ -186,7 +209,15 @@ impl Task {
             report: None,
             is_unsaved: false,
             was_held: false,
+            outbox: Outbox::default(),
         }
+    }
+
+    /// Keeps the modulus in the totals, since a later scheduler cannot see how many partitions the inbox had before.
+    fn note_key_modulus(&mut self) {
+        let key_modulus = Some(self.board.notes().key_modulus);
+        self.is_unsaved |= self.totals.key_modulus != key_modulus;
+        self.totals.key_modulus = key_modulus;
     }
 
     fn has_due_entry(&self) -> bool {
@@ -222,7 +253,7 @@ impl Task {
             .pace
             .turn(partition, board.config.rate_max, Instant::now());
         let allowed = notes.target.clone().zip(turn);
-        let inbox_partitions = notes.inbox_partitions;
+        let inbox_partitions = notes.own_topics.inbox.count();
         let is_compressing = notes.is_compressing;
         drop(notes);
         if is_due && allowed.is_none() {
@@ -380,6 +411,7 @@ impl Task {
         let clock = Clock {
             next_due_ms: self.totals.next.map(|next| next.time()),
             horizon_ms: self.horizon_ms,
+            has_ids: self.totals.has_ids,
         };
         self.board.notes().clocks.insert(self.partition, clock);
         self.board.wants_tick.notify_one();
@@ -395,68 +427,6 @@ struct Arrival {
     offset: i64,
     /// The append time, unless the broker's clock is ahead, which must not delay the record.
     time_ms: i64,
-}
-
-/// Passes a record with an id and no key on to the other partitions, and returns whether it did.
-fn pass_on_if_keyless(
-    board: &Board,
-    context: &Context<'_>,
-    read: &Result<Instruction<'_>, String>,
-    record: &Record<'_, Bytes, Bytes>,
-) -> ProcessResult<bool> {
-    if record.key.is_some() {
-        return Ok(false);
-    }
-
-    let append_ms = record.timestamp;
-    let headers = record.headers;
-    let (id, accepted) = match read {
-        Ok(Instruction::Cancel { id }) if !is_everywhere(headers) => {
-            (Some(*id), Accepted::of_cancellation(append_ms))
-        }
-        Ok(Instruction::Deliver { .. }) => {
-            let id = headers
-                .last(SCHEDULE_ID)
-                .and_then(|header| header.value.as_deref());
-            let partition = context.task_id().partition;
-            (
-                id,
-                Accepted {
-                    append_ms,
-                    partition,
-                },
-            )
-        }
-        _ => return Ok(false),
-    };
-    match id.filter(|id| !is_too_long(None, id)) {
-        Some(id) => pass_on(board, context, None, id, accepted),
-        None => Ok(false),
-    }
-}
-
-/// Passes a cancellation with a key on, which has found nothing here. Its record may be from before the inbox grew, or
-/// from a producer with another hash.
-fn pass_on_missed(
-    board: &Board,
-    context: &Context<'_>,
-    read: &Result<Instruction<'_>, String>,
-    record: &Record<'_, Bytes, Bytes>,
-) -> ProcessResult {
-    if let Ok(Instruction::Cancel { id }) = read
-        && let Some(key) = record.key
-        && !is_everywhere(record.headers)
-        && !is_too_long(Some(key), id)
-    {
-        let accepted = Accepted::of_cancellation(record.timestamp);
-        pass_on(board, context, Some(key), id, accepted)?;
-    }
-    Ok(())
-}
-
-/// Whether all partitions have this cancellation already. The sender of one with a receipt writes it to each.
-fn is_everywhere(headers: &Headers) -> bool {
-    headers.last(RECEIPT).is_some() || Accepted::passed_on(headers).is_some()
 }
 
 /// Changes the stores as a record asks. Returns whether an entry was removed.
@@ -561,8 +531,4 @@ fn store(
     let replaced_before = ledger.totals.replaced;
     ledger.insert(time_ms, &entry)?;
     Ok(ledger.totals.replaced > replaced_before)
-}
-
-fn is_too_long(key: Option<&[u8]>, id: &[u8]) -> bool {
-    key.map_or(0, <[u8]>::len) + id.len() > ID_KEY_BYTES_MAX
 }

@@ -11,6 +11,7 @@ use klamm_operations::schedules::format::TICK;
 use tokio::time::{Instant, timeout};
 
 use crate::board::{Board, Cause, Clock};
+use crate::config::milliseconds;
 use crate::limits::{CLOCK_INTERVAL, SLOW_TICK_INTERVAL, TICK_INTERVAL};
 
 struct Tick {
@@ -35,9 +36,12 @@ pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
         let mut pause = CLOCK_INTERVAL;
         for (partition, clock) in clocks.into_iter().filter(|_| may_deliver) {
             let now_ms = board.config.now_ms();
+            let Some(tick_ms) = tick_time(board, partition, &clock, now_ms) else {
+                continue;
+            };
             match time_until_tick(clock, last_ticks.get(&partition), now_ms) {
                 Some(Duration::ZERO) => {
-                    let delivery = send(board, producer, partition, now_ms).await;
+                    let delivery = send(board, producer, partition, tick_ms).await;
                     let due_ms = clock.next_due_ms.unwrap_or(now_ms);
                     last_ticks.insert(
                         partition,
@@ -56,6 +60,21 @@ pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
 
         let _ = timeout(pause, board.wants_tick.notified()).await;
     }
+}
+
+/// Returns the time that a tick may carry; `None` while a tick would deliver nothing.
+fn tick_time(board: &Board, partition: i32, clock: &Clock, now_ms: i64) -> Option<i64> {
+    let notes = board.notes();
+    if notes.own_topics.holds_task(partition) {
+        return None;
+    }
+    if !notes.awaits_others(clock) {
+        return Some(now_ms);
+    }
+
+    let lag = notes.barrier.lag(partition, Instant::now())?;
+    let tick_ms = now_ms.saturating_sub(milliseconds(lag));
+    (lag.is_zero() || clock.next_due_ms? <= tick_ms).then_some(tick_ms)
 }
 
 /// Returns the time until the partition's next tick; `None` if it needs none.
@@ -85,8 +104,13 @@ fn time_until_tick(clock: Clock, last: Option<&Tick>, now_ms: i64) -> Option<Dur
     Some(until_due.max(until_allowed).max(until_written))
 }
 
-async fn send(board: &Board, producer: &Producer, partition: i32, now_ms: i64) -> Option<Delivery> {
-    let time = now_ms.to_string();
+async fn send(
+    board: &Board,
+    producer: &Producer,
+    partition: i32,
+    tick_ms: i64,
+) -> Option<Delivery> {
+    let time = tick_ms.to_string();
     let headers = [Header {
         key: TICK.as_bytes(),
         value: Some(time.as_bytes()),
@@ -94,7 +118,7 @@ async fn send(board: &Board, producer: &Producer, partition: i32, now_ms: i64) -
     let tick = ProducerRecord::new(board.config.inbox.name())
         .partition(partition)
         .headers(&headers)
-        .timestamp_ms(now_ms);
+        .timestamp_ms(tick_ms);
 
     match producer.send(tick).await {
         Ok(delivery) => Some(delivery),

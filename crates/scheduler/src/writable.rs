@@ -4,7 +4,16 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{Topic, partition_for_key};
+use klamm_client::{ConfigEntry, Topic, partition_for_key};
+
+/// Returns a topic's `min.insync.replicas`; 1 if its settings cannot be seen.
+pub(crate) fn min_isr(settings: &[ConfigEntry]) -> usize {
+    settings
+        .iter()
+        .find(|setting| setting.name == "min.insync.replicas")
+        .and_then(|setting| setting.value.as_deref()?.trim().parse().ok())
+        .unwrap_or(1)
+}
 
 /// A topic's partitions at the last look-up.
 #[derive(Debug, Default)]
@@ -34,12 +43,25 @@ impl Partitions {
         }
     }
 
+    pub(crate) fn count(&self) -> i32 {
+        self.count
+    }
+
+    /// Returns why a partition refuses writes; `None` if it takes them.
+    pub(crate) fn obstacle(&self, partition: i32) -> Option<&str> {
+        self.unwritable.get(&partition).map(String::as_str)
+    }
+
+    pub(crate) fn first_obstacle(&self) -> Option<&str> {
+        self.unwritable.values().next().map(String::as_str)
+    }
+
     /// Returns the partition for a record of an inbox's partition; `None` leaves it to the producer.
     ///
     /// # Errors
     /// The reason why the record has to wait.
     pub(crate) fn choose(&self, key: Option<&[u8]>, own: Option<i32>) -> Result<Option<i32>, &str> {
-        let Some(any_reason) = self.unwritable.values().next() else {
+        let Some(any_reason) = self.first_obstacle() else {
             return Ok(own);
         };
 

@@ -1,21 +1,26 @@
 //! Creates an inbox with the topics beside it, and checks that they are still as the scheduler needs them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use klamm_client::{
     Admin, AlterConfig, ConfigChange, ConfigResource, ConfigSource, ErrorCode, IsolationLevel,
-    NewPartitions, NewTopic, OffsetSpec, Topic,
+    NewPartitions, NewTopic, OffsetSpec, Topic, TopicPartition,
 };
+use tokio::time::sleep;
 
 use super::Inbox;
+use super::describe::schedulers;
 use super::format::{MESSAGE_BYTES_MAX, PENDING};
 use super::inbox::has_scheduled_records;
-use super::reading::{find_inbox, find_topic, partitions_of};
+use super::reading::{find_inbox, find_topic, partitions_of, totals};
 use crate::error::all;
 use crate::offsets::look_up;
 use crate::{Error, Operation};
 
 pub(crate) const TOPIC_NAME_BYTES_MAX: usize = 249;
+/// A running scheduler looks its topics up within this time.
+const GROWTH_NOTICE: Duration = Duration::from_secs(3);
 /// With it, no write of the scheduler is refused for a clock that is wrong.
 const BROKERS_TIME: (&str, &str) = ("message.timestamp.type", "LogAppendTime");
 /// The broker's clock dates the records, and only the scheduler deletes them. Compaction would let a record
@@ -138,6 +143,12 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
                 .await?;
         }
 
+        if let Some(before) = partitions_before.filter(|before| *before < partitions) {
+            maker
+                .done
+                .extend(announce_growth(admin, inbox, before).await);
+        }
+
         // With equal counts a record keeps the partition that its producer's hash has chosen, so they stay equal.
         if partitions_before == Some(target_partitions) {
             maker.ensure(target, partitions, &[]).await?;
@@ -145,10 +156,6 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
         maker
             .ensure(inbox.name(), partitions, &INBOX_SETTINGS)
             .await?;
-        if partitions_before.is_some_and(|before| before < partitions) {
-            let moved = "keys now go to other partitions, so a replacement misses a pending record with a key; cancel that record first";
-            maker.done.push(moved.to_owned());
-        }
 
         if let Err(error) = set(admin, ConfigResource::group(inbox.name()), &GROUP_SETTINGS).await {
             maker.done.push(format!(
@@ -168,6 +175,35 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
             ));
         }
         Ok(maker.done)
+    })
+}
+
+/// Lets running schedulers see the larger changelogs before any key moves, so that they pass its replacements on to
+/// its former partition. Returns a warning if no scheduler will know the former number of partitions.
+async fn announce_growth(admin: &Admin, inbox: &Inbox, before: i32) -> Option<String> {
+    if schedulers(admin, inbox).await.is_ok_and(|count| count > 0) {
+        sleep(GROWTH_NOTICE).await;
+        return None;
+    }
+
+    let stored = totals(admin, inbox).await.unwrap_or_default();
+    let partitions: Vec<_> = (0..before)
+        .map(|index| TopicPartition::new(inbox.name(), index))
+        .collect();
+    let ends = look_up(
+        admin,
+        &partitions,
+        OffsetSpec::Latest,
+        IsolationLevel::ReadUncommitted,
+    )
+    .await;
+    let is_empty = ends.is_ok_and(|ends| ends.values().all(|end| *end == 0));
+    (!is_empty && !stored.contains_key(&(before - 1))).then(|| {
+        format!(
+            "no scheduler has read {} with its {before} partitions, so a replacement with a key may miss a record \
+             that is in it now; cancel such a record first",
+            inbox.name()
+        )
     })
 }
 

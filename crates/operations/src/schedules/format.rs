@@ -4,9 +4,12 @@
 //! |---|---|---|
 //! | [`PENDING`] | [`EntryKey`] | [`Entry`] |
 //! | [`IDS`] | [`id_key`] | the [`EntryKey`] of the pending record with this key and id |
+//! | [`IDS`] | [`Owed`] | the value of its [`ACCEPTED_BEFORE`] |
 //! | [`TOTALS`] | [`TOTALS_KEY`] | [`Totals`] as JSON |
 //!
 //! Each partition of an inbox has its own three stores, and one transaction changes all of them.
+
+use std::collections::BTreeSet;
 
 use klamm_client::Header;
 use klamm_client::schedule::SCHEDULE_ID;
@@ -41,6 +44,8 @@ pub const MESSAGE_BYTES_MAX: usize = RECORD_BYTES_MAX + (1 << 20);
 const VERSION: u8 = 1;
 /// The length of a field that is null.
 const NULL: u32 = u32::MAX;
+/// No key of a record has this length, so it sets the rows of [`Owed`] apart from those of [`id_key`].
+const OWED: u32 = u32::MAX - 1;
 
 /// A pending record's place in the order of delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -180,6 +185,40 @@ pub fn id_key(key: Option<&[u8]>, id: &[u8]) -> Vec<u8> {
     bytes
 }
 
+/// A cancellation that waits to be passed on, since its partition of the inbox takes no writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Owed<'a> {
+    /// The partition that is to get it.
+    pub partition: i32,
+    /// The key of the record that it means.
+    pub key: Option<&'a [u8]>,
+    /// That record's id.
+    pub id: &'a [u8],
+}
+
+impl<'a> Owed<'a> {
+    /// Returns the bytes with which all rows for a partition begin.
+    pub fn prefix(partition: i32) -> Vec<u8> {
+        [OWED.to_be_bytes(), partition.to_be_bytes()].concat()
+    }
+
+    /// Returns its key in [`IDS`].
+    pub fn to_bytes(self) -> Vec<u8> {
+        [Self::prefix(self.partition), id_key(self.key, self.id)].concat()
+    }
+
+    /// `None` unless the bytes are such a key.
+    pub fn from_bytes(bytes: &'a [u8]) -> Option<Self> {
+        let rest = bytes.strip_prefix(&OWED.to_be_bytes())?;
+        let (partition, mut rest) = rest.split_first_chunk()?;
+        Some(Self {
+            partition: i32::from_be_bytes(*partition),
+            key: take_field(&mut rest)?,
+            id: rest,
+        })
+    }
+}
+
 fn push_field(bytes: &mut Vec<u8>, field: Option<&[u8]>) {
     bytes.extend(field.map_or(NULL, |field| field.len() as u32).to_be_bytes());
     bytes.extend(field.unwrap_or_default());
@@ -232,6 +271,15 @@ pub struct Totals {
     /// The `compression.type` that the scheduler has taken over from the inbox's producers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compression: Option<String>,
+    /// The greatest common divisor of all numbers of partitions that the inbox has had.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_modulus: Option<i32>,
+    /// Whether an entry has had an id.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_ids: bool,
+    /// The partitions for which [`IDS`] has rows of [`Owed`].
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub owed: BTreeSet<i32>,
     /// The outcomes of the latest cancellations with [`RECEIPT`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub receipts: Vec<Receipt>,
@@ -278,6 +326,19 @@ mod tests {
             .to_bytes(),
             b"\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02"
         );
+    }
+
+    #[test]
+    fn an_owed_cancellation_has_a_row_that_no_id_has() {
+        let owed = Owed {
+            partition: 2,
+            key: Some(b"k"),
+            id: b"id",
+        };
+        let stored = b"\xff\xff\xff\xfe\0\0\0\x02\0\0\0\x01kid";
+        assert_eq!(owed.to_bytes(), stored);
+        assert_eq!(Owed::from_bytes(stored), Some(owed));
+        assert_eq!(Owed::from_bytes(&id_key(None, stored)), None);
     }
 
     #[test]

@@ -1,0 +1,152 @@
+//! Keeps a partition's ticks behind the cancellations that other partitions have yet to pass on to it.
+//!
+//! A tick proves only that its own partition has been read. After an outage or in a burst, a timely cancellation may
+//! lie unread in another one. So this loop finds a recent moment up to which all partitions have been read and
+//! committed, and a tick's time stays within [`CANCELLATION_LEAD`] of it. Partitions without ids need none of this.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
+use klamm_operations::offsets::{self, Offsets};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::board::Board;
+use crate::limits::{
+    BARRIER_INTERVAL, BARRIER_PATIENCE, BARRIER_POLL_INTERVAL, CANCELLATION_LEAD, REOPENING_PAUSE,
+};
+
+#[derive(Default)]
+pub(crate) struct Barrier {
+    /// All that was appended to the inbox before this moment has been read, and passed on.
+    read_until: Option<Instant>,
+    /// When each partition was last seen to take no writes. Other tasks may owe it cancellations.
+    unwritable_at: BTreeMap<i32, Instant>,
+}
+
+impl Barrier {
+    pub(crate) fn note_unwritable(&mut self, partition: i32, now: Instant) {
+        self.unwritable_at.insert(partition, now);
+    }
+
+    /// Returns how far a partition's ticks must stay behind the clock; `None` if it may have none yet.
+    pub(crate) fn lag(&self, partition: i32, now: Instant) -> Option<Duration> {
+        let unwritable_at = self.unwritable_at.get(&partition);
+        if unwritable_at.is_some_and(|at| now.duration_since(*at) < REOPENING_PAUSE) {
+            return None;
+        }
+        let age = now.duration_since(self.read_until?);
+        Some(age.saturating_sub(CANCELLATION_LEAD))
+    }
+}
+
+/// A partition that has unread records.
+struct Backlog {
+    committed_offset: Option<i64>,
+    moved_at: Instant,
+}
+
+pub(crate) async fn run(board: &Board, admin: &Admin) -> Infallible {
+    let mut backlogs = BTreeMap::new();
+    loop {
+        if board.notes().needs_barrier() {
+            let began = Instant::now();
+            // Brokers that stay silent must not hold the partitions of the others back for good.
+            if let Ok(ends) = timeout(BARRIER_PATIENCE, end_offsets(board, admin)).await {
+                wait_until_read(board, admin, ends, &mut backlogs).await;
+            }
+            board.notes().barrier.read_until = Some(began);
+            board.wants_tick.notify_one();
+        } else {
+            backlogs.clear();
+        }
+        sleep(BARRIER_INTERVAL).await;
+    }
+}
+
+/// Returns the ends of the partitions whose tasks can work.
+async fn end_offsets(board: &Board, admin: &Admin) -> Offsets {
+    loop {
+        let own_topics = board.notes().own_topics.clone();
+        let partitions: Vec<_> = (0..own_topics.inbox.count())
+            .filter(|index| own_topics.takes_writes(*index) && !own_topics.holds_task(*index))
+            .map(|index| TopicPartition::new(board.config.inbox.name(), index))
+            .collect();
+
+        // A cancellation may lie behind the open transaction of a scheduler that was killed.
+        let isolation = IsolationLevel::ReadUncommitted;
+        if let Ok(ends) = offsets::look_up(admin, &partitions, OffsetSpec::Latest, isolation).await
+        {
+            return ends;
+        }
+        sleep(BARRIER_INTERVAL).await;
+    }
+}
+
+/// Waits until the group has committed these ends. A partition that stands still is passed over until it moves again.
+async fn wait_until_read(
+    board: &Board,
+    admin: &Admin,
+    mut ends: Offsets,
+    backlogs: &mut BTreeMap<i32, Backlog>,
+) {
+    loop {
+        let asked = admin.list_group_offsets(board.config.inbox.name(), None);
+        let committed = timeout(BARRIER_PATIENCE, asked).await;
+        let committed = committed.ok().and_then(Result::ok).unwrap_or_default();
+
+        let now = Instant::now();
+        let mut awaited = Offsets::new();
+        for (partition, end) in ends {
+            let committed_offset = committed.get(&partition).map(|committed| committed.offset);
+            if committed_offset.unwrap_or(0) >= end {
+                backlogs.remove(&partition.partition);
+                continue;
+            }
+
+            let fresh = || Backlog {
+                committed_offset,
+                moved_at: now,
+            };
+            let backlog = backlogs.entry(partition.partition).or_insert_with(fresh);
+            if committed_offset > backlog.committed_offset {
+                *backlog = fresh();
+            }
+            if now.duration_since(backlog.moved_at) < BARRIER_PATIENCE {
+                awaited.insert(partition, end);
+            }
+        }
+
+        if awaited.is_empty() {
+            return;
+        }
+        ends = awaited;
+        sleep(BARRIER_POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ticks_lag_only_behind_old_backlogs_and_reopened_partitions() {
+        let start = Instant::now();
+        let mut barrier = Barrier::default();
+        assert_eq!(barrier.lag(0, start), None);
+
+        barrier.read_until = Some(start);
+        let second = Duration::from_secs(1);
+        assert_eq!(barrier.lag(0, start + second), Some(Duration::ZERO));
+        assert_eq!(
+            barrier.lag(0, start + CANCELLATION_LEAD + second),
+            Some(second)
+        );
+
+        barrier.note_unwritable(1, start);
+        assert_eq!(barrier.lag(0, start + second), Some(Duration::ZERO));
+        assert_eq!(barrier.lag(1, start + second), None);
+        assert!(barrier.lag(1, start + REOPENING_PAUSE).is_some());
+    }
+}

@@ -1,0 +1,116 @@
+//! Looks up the inbox and the changelogs: how many partitions they have, and which of those take writes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use klamm_client::{Admin, AdminError, ConfigResource};
+use tokio::time::Instant;
+
+use crate::board::{Board, Cause};
+use crate::writable::{Partitions, min_isr};
+
+/// The inbox and the changelogs at the last look-up.
+#[derive(Default)]
+pub(crate) struct OwnTopics {
+    pub(crate) inbox: Partitions,
+    changelogs: Vec<Partitions>,
+    /// The changelogs grow first, so this may count partitions that the inbox is about to get.
+    pub(crate) task_count: i32,
+}
+
+impl OwnTopics {
+    /// Returns whether this partition of the inbox exists and takes writes.
+    pub(crate) fn takes_writes(&self, partition: i32) -> bool {
+        partition < self.inbox.count() && self.inbox.obstacle(partition).is_none()
+    }
+
+    /// Returns whether the task of this partition has to rest, since it could not write its changelogs.
+    pub(crate) fn holds_task(&self, partition: i32) -> bool {
+        self.changelogs
+            .iter()
+            .any(|changelog| changelog.obstacle(partition).is_some())
+    }
+
+    fn first_obstacle(&self) -> Option<&str> {
+        let mut topics = [&self.inbox].into_iter().chain(&self.changelogs);
+        topics.find_map(Partitions::first_obstacle)
+    }
+}
+
+/// Returns the greatest common divisor of two numbers of partitions. Zero stands for none.
+///
+/// Clients choose a partition as a key's hash modulo the number of partitions. Whatever the hash, a key's partitions
+/// before and after a growth are therefore equal modulo this divisor.
+pub(crate) fn common_modulus(first: i32, second: i32) -> i32 {
+    if second == 0 {
+        first
+    } else {
+        common_modulus(second, first % second)
+    }
+}
+
+/// Notes the present state on the board. A task needs it from its first record on.
+pub(crate) async fn look_up(board: &Board, admin: &Admin) -> Result<(), AdminError> {
+    let inbox = &board.config.inbox;
+    let [pending, ids, totals] = inbox.changelogs();
+    let names = [inbox.name().to_owned(), pending.clone(), ids, totals];
+
+    let resources: Vec<_> = names.iter().map(ConfigResource::topic).collect();
+    let minimums: BTreeMap<_, _> = admin
+        .describe_configs(&resources, false)
+        .await?
+        .into_iter()
+        .filter_map(|(resource, settings)| Some((resource.name, min_isr(&settings.ok()?))))
+        .collect();
+
+    let mut found = OwnTopics::default();
+    for (name, described) in admin.describe_topics(&names).await? {
+        let topic = described.map_err(|refusal| AdminError::Refused {
+            what: format!("topic {name}"),
+            refusal,
+        })?;
+        let partitions = Partitions::of(&topic, minimums.get(&name).copied().unwrap_or(1));
+        found.task_count = found.task_count.max(partitions.count());
+
+        // The group's coordinator creates a deleted changelog again at once, so only its id shows the deletion.
+        if name == pending {
+            board.notes().changelog_id = topic.id.to_string();
+        }
+        if name == inbox.name() {
+            found.inbox = partitions;
+        } else {
+            found.changelogs.push(partitions);
+        }
+    }
+
+    let problem = found
+        .first_obstacle()
+        .map(|reason| format!("the records of a partition of the inbox wait, since {reason}"));
+    board.set_problem(Cause::OwnTopics, problem);
+
+    let mut notes = board.notes();
+    for count in [found.inbox.count(), found.task_count] {
+        notes.key_modulus = common_modulus(notes.key_modulus, count);
+    }
+    for partition in (0..found.task_count).filter(|partition| !found.takes_writes(*partition)) {
+        notes.barrier.note_unwritable(partition, Instant::now());
+    }
+    notes.own_topics = Arc::new(found);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_keys_partitions_agree_in_the_common_modulus() {
+        for (before, after, expected) in [(4, 12, 4), (4, 6, 2), (3, 4, 1), (0, 5, 5)] {
+            let modulus = common_modulus(before, after);
+            assert_eq!(modulus, expected);
+            for hash in (0..100).filter(|_| before > 0) {
+                assert_eq!(hash % before % modulus, hash % after % modulus);
+            }
+        }
+    }
+}
