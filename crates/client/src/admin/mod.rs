@@ -9,6 +9,7 @@ mod cluster;
 mod configs;
 mod delegation_tokens;
 mod direct;
+mod group_members;
 mod groups;
 mod log_dirs;
 mod offsets;

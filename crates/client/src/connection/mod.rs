@@ -6,6 +6,7 @@
 //! - Every request gets an answer or an error; none waits for ever.
 
 mod frames;
+pub(crate) mod own_broker;
 mod request_frame;
 mod security;
 mod task;
@@ -111,7 +112,7 @@ impl Connection {
         })?;
 
         let dialled = Link::dial(
-            network,
+            &own_broker::WithOwnBroker(network),
             &broker.host,
             broker.port,
             &config.client_id,

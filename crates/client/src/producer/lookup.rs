@@ -105,7 +105,7 @@ impl ProducerShared {
                 return Ok(Arc::clone(known));
             }
             let metadata = cluster
-                .refresh(Topics::Named(&names), true)
+                .refresh(Topics::Named(&names), self.may_create(topic))
                 .await
                 .map_err(failed)?;
 

@@ -16,7 +16,7 @@ mod sequence;
 mod sink;
 mod transactions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
@@ -187,6 +187,8 @@ struct ProducerShared {
     /// The look-ups that `try_send` has started, by topic, and the runtime that they run on.
     lookups: Mutex<BTreeMap<String, JoinHandle<Result<(), SendError>>>>,
     runtime: Handle,
+    /// The topics that a write must not create.
+    never_created: Mutex<BTreeSet<String>>,
 }
 
 /// A producer. Sends from any number of tasks; records of one partition keep the order of `send`.
@@ -248,6 +250,7 @@ impl Producer {
             wants_refresh: AtomicBool::new(false),
             lookups: Mutex::default(),
             runtime: Handle::current(),
+            never_created: Mutex::default(),
         });
 
         let task = Some(tokio::spawn(sender::run(Arc::clone(&shared))));
@@ -529,7 +532,19 @@ impl fmt::Debug for Producer {
     }
 }
 
+impl Producer {
+    /// Keeps writes from creating this topic, which would get the brokers' default settings. While the topic is
+    /// missing, its records wait for it and time out.
+    pub fn never_create(&self, topic: &str) {
+        self.shared.never_created.lock().insert(topic.to_owned());
+    }
+}
+
 impl ProducerShared {
+    fn may_create(&self, topic: &str) -> bool {
+        !self.never_created.lock().contains(topic)
+    }
+
     fn metrics(&self) -> ProducerMetrics {
         let counts = self.accumulator.lock().metrics();
         ProducerMetrics {

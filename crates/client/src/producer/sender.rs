@@ -594,7 +594,7 @@ async fn refresh_topics(shared: &ProducerShared) -> Result<Arc<Metadata>, Reques
         .await?;
 
     let mut missing = shared.accumulator.lock().waiting_topics();
-    missing.retain(|topic| metadata.topic(topic).is_none());
+    missing.retain(|topic| metadata.topic(topic).is_none() && shared.may_create(topic));
     if missing.is_empty() {
         Ok(metadata)
     } else {

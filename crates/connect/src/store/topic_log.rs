@@ -90,8 +90,11 @@ impl TopicLog {
             value: text.as_deref().map(str::as_bytes),
             ..ProducerRecord::new(&self.topic)
         };
+
+        // A topic that was deleted would come back without compaction, and no worker would start with it.
+        let producer = producer.unwrap_or(&self.producer);
+        producer.never_create(&self.topic);
         producer
-            .unwrap_or(&self.producer)
             .send(record.key(key))
             .await
             .context(self.write_failed())

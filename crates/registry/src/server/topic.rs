@@ -37,6 +37,7 @@ impl Topic {
         let producer = Producer::new(ProducerConfig::from_properties(
             config.client().chain(writing),
         )?)?;
+        producer.never_create(&name);
 
         let admin = producer.admin();
         let cluster = admin.describe_cluster(false).await?;
