@@ -1,8 +1,8 @@
 //! What every part of a node reads: its environment, its identity, its settings and the cluster's metadata.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
@@ -17,6 +17,7 @@ use crate::balancer_status::BalancerStatus;
 use crate::condition::Condition;
 use crate::environment::{Environment, random_uuid};
 use crate::events::{Event, Events};
+use crate::faults::Faults;
 use crate::limits::METADATA_WAIT_MS_MAX;
 use crate::open_connections::OpenConnections;
 
@@ -53,6 +54,8 @@ pub(crate) struct Node {
     open_connections: OpenConnections,
     /// `None` unless a balancer runs beside this broker.
     balancer: Mutex<Option<BalancerStatus>>,
+    /// Empty unless the node was started for a test with faults.
+    faults: OnceLock<Arc<dyn Faults>>,
 }
 
 impl Node {
@@ -91,6 +94,7 @@ impl Node {
             events: Arc::default(),
             open_connections: OpenConnections::default(),
             balancer: Mutex::default(),
+            faults: OnceLock::new(),
         }
     }
 
@@ -104,6 +108,15 @@ impl Node {
 
     pub(crate) fn balancer(&self) -> &Mutex<Option<BalancerStatus>> {
         &self.balancer
+    }
+
+    pub(crate) fn faults(&self) -> Option<&dyn Faults> {
+        self.faults.get().map(|faults| &**faults)
+    }
+
+    /// Only the first call counts.
+    pub(crate) fn set_faults(&self, faults: Arc<dyn Faults>) {
+        self.faults.get_or_init(|| faults);
     }
 
     /// Whether this is the one broker that balances: the active controller, or the serving broker with the lowest id

@@ -1,6 +1,6 @@
 //! A read-only view of a running node's metadata and replicas, for checks of a whole cluster.
 //!
-//! Only the balancer's report of itself can be changed through it, and it does not keep a broker alive that is gone.
+//! It can only change the balancer's report of itself, and cut connections. It does not keep a broker alive that is gone.
 
 use std::sync::{Arc, Weak};
 
@@ -12,6 +12,7 @@ use klamm_net::SecuritySettings;
 use crate::balancer_status::BalancerStatus;
 use crate::broker::Broker;
 use crate::events::{Event, EventKind};
+use crate::faults::is_of_broker;
 use crate::replicas::partition::Partition;
 use crate::replicas::traffic::Route;
 
@@ -104,6 +105,17 @@ impl Observer {
             address,
             transport.own_settings(broker.inter_broker_listener(), &broker.layers())?,
         ))
+    }
+
+    /// Cuts the connections of the clients whose id is chosen, and returns their number. Other brokers keep theirs.
+    pub fn cut_clients(&self, is_chosen: &dyn Fn(&str) -> bool) -> usize {
+        let Some(broker) = self.0.upgrade() else {
+            return 0;
+        };
+        let image = broker.image();
+        broker
+            .open_connections()
+            .cut_clients(|client_id| !is_of_broker(client_id, &image) && is_chosen(client_id))
     }
 
     /// Whether a log directory has failed, which only a restart undoes.

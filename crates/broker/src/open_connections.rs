@@ -134,6 +134,22 @@ impl OpenConnections {
         }
     }
 
+    /// Cuts the connections whose client id is chosen, and returns their number.
+    pub(crate) fn cut_clients(&self, is_chosen: impl Fn(&str) -> bool) -> usize {
+        let state = self.0.lock();
+        let mut count = 0;
+        for (meter, cutter) in state.open.values() {
+            if let Some((_, client_id)) = meter.name.get()
+                && let Some(cutter) = cutter
+                && is_chosen(client_id)
+            {
+                cutter.cut();
+                count += 1;
+            }
+        }
+        count
+    }
+
     /// Returns the clients with the most bytes, the busiest first.
     pub(crate) fn busiest(&self) -> Vec<(ClientName, ClientTraffic)> {
         let (mut clients, open) = {

@@ -117,6 +117,9 @@ pub(crate) enum RequestError {
     /// The broker has just lost its cluster, and the client would act on a stale answer for seconds.
     #[error("the broker is cut off, so another one has to answer")]
     CutOff,
+    /// A test has asked for the end of the connection.
+    #[error("a fault was injected")]
+    Fault,
     /// The broker is stopping.
     #[error("the broker is stopping")]
     Stopping,

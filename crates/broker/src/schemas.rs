@@ -65,6 +65,14 @@ impl SchemasSlot {
         *self.0.lock() = Some(schemas);
     }
 
+    /// Makes the broker ask the registry of an earlier run of its node, if that had one.
+    pub fn fill_from(&self, earlier: &Self) {
+        let schemas = earlier.0.lock().clone();
+        if let Some(schemas) = schemas {
+            self.fill(schemas);
+        }
+    }
+
     pub(crate) fn look_up(&self, question: Question) -> BoxFuture<'static, Answer> {
         match self.0.lock().clone() {
             Some(schemas) => schemas.look_up(question),

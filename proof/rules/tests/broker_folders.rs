@@ -17,6 +17,7 @@ const ORDER: &[&str] = &[
     "events",
     "condition",
     "balancer_status",
+    "faults",
     "response",
     "node",
     "peers",

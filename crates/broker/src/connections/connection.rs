@@ -519,6 +519,9 @@ impl Connection {
             Closed::Request(RequestError::CutOff) => {
                 tracing::debug!("reset the connection from {peer}: {closed}")
             }
+            Closed::Request(RequestError::Fault) => {
+                tracing::debug!("closed the connection from {peer}: {closed}")
+            }
             Closed::Frame(_) | Closed::Request(_) => {
                 tracing::warn!("closed the connection from {peer}: {closed}");
             }

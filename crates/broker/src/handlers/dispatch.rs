@@ -11,7 +11,7 @@ use klamm_protocol::{ApiKey, ErrorCode, Reader};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::handlers::{self, forwarding, heavy};
+use crate::handlers::{self, faulted, forwarding, heavy};
 use crate::metrics::shortened;
 use crate::requests::refusals::{self, Refusal};
 use crate::requests::{RequestContext, access, changes, request_quota};
@@ -659,11 +659,28 @@ pub(crate) fn handle(
         peer.meter.received(frame.len(), name);
     }
 
+    if let Some(faults) = broker.faults()
+        && let Some(verdict) = faulted::verdict(faults, &context, &header, &reader)
+    {
+        let serve = |context, body| begin_on_worker(context, entry, frame, body);
+        return faulted::carry_out(verdict, context, reader, entry.denial(), serve);
+    }
+    begin_on_worker(context, entry, frame, reader)
+}
+
+/// Begins an admitted request, or hands it to the thread for heavy ones.
+fn begin_on_worker(
+    context: RequestContext<'_>,
+    entry: &Served,
+    frame: &[u8],
+    body: Reader<'_>,
+) -> HandlerResult {
     let context = context.on_worker();
-    let is_heavy = heavy::is_heavy(broker, api, frame.len()) && !peer.session.awaits_login();
+    let is_heavy = heavy::is_heavy(context.broker, entry.api, frame.len())
+        && !context.peer.session.awaits_login();
     match context
         .leave_worker_if(is_heavy)
-        .and_then(|()| begin(&context, entry, frame, reader))
+        .and_then(|()| begin(&context, entry, frame, body))
     {
         Err(RequestError::Heavy) => Ok(heavy::hand_over(&context, frame, handle_heavy)),
         handled => handled,
@@ -780,6 +797,11 @@ fn find(api: ApiKey, role: ListenerRole) -> Option<&'static Served> {
 fn is_served(broker: &Broker, api: ApiKey, version: i16) -> bool {
     let is_unstable_served = broker.config().unstable_api_versions_enable;
     version >= api.versions().min && version <= api.advertised_versions(is_unstable_served).max
+}
+
+/// Whether a broker can answer a whole request of this API with an error, without its handler.
+pub fn has_refusal(api: ApiKey) -> bool {
+    find(api, ListenerRole::Broker).is_some_and(|entry| entry.denial().is_some())
 }
 
 /// Whether only the active controller carries it out.

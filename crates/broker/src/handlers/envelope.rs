@@ -92,9 +92,10 @@ fn error_code(fault: &RequestError) -> ErrorCode {
         RequestError::NotAuthenticated(_)
         | RequestError::SessionExpired
         | RequestError::LoginFailed(_) => ErrorCode::ILLEGAL_SASL_STATE,
-        RequestError::NotController | RequestError::CutOff | RequestError::Stopping => {
-            ErrorCode::NOT_CONTROLLER
-        }
+        RequestError::NotController
+        | RequestError::CutOff
+        | RequestError::Fault
+        | RequestError::Stopping => ErrorCode::NOT_CONTROLLER,
         RequestError::OverLimit { .. } => ErrorCode::INVALID_REQUEST,
         RequestError::Answer { .. } | RequestError::Unacknowledged(_) | RequestError::Heavy => {
             ErrorCode::UNKNOWN_SERVER_ERROR

@@ -53,6 +53,7 @@ pub(crate) mod end_quorum_epoch;
 pub(crate) mod end_share_waits;
 pub(crate) mod end_txn;
 pub(crate) mod envelope;
+mod faulted;
 pub(crate) mod fetch;
 mod fetch_pipeline;
 mod fetch_plan;

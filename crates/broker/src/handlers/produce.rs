@@ -528,7 +528,7 @@ impl<'p> Produce<'p> {
                     answer
                 }
                 Err(refusal) => {
-                    self.note_refused_first_batch(data, partition_data);
+                    note_refused_first_batch(self.context, data, partition_data);
                     self.count_refused(data, partition_data);
                     self.refuse(data, partition_data.index, refusal)
                 }
@@ -581,24 +581,6 @@ impl<'p> Produce<'p> {
             return Err(Refusal::from(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER).by(partition));
         }
         Ok(())
-    }
-
-    fn note_refused_first_batch(
-        &self,
-        topic: &TopicProduceData<'_>,
-        data: &PartitionProduceData<'_>,
-    ) {
-        let bytes = data.records.as_ref().and_then(|records| records.as_bytes());
-        let Some(Ok(header)) = bytes.map(BatchHeader::parse) else {
-            return;
-        };
-
-        // No partition has a longer name, so such a refusal is not worth its memory.
-        if header.has_producer_id() && header.base_sequence == 0 && topic.name.len() <= NAME_LEN_MAX
-        {
-            let refused = &self.context.peer.refused_first_batches;
-            refused.note(sequence_of(topic, data.index, &header), self.context.now_ms);
-        }
     }
 
     fn count_refused(&self, topic: &TopicProduceData<'_>, data: &PartitionProduceData<'_>) {
@@ -879,6 +861,32 @@ impl<'p> Produce<'p> {
             current_leader: refusal.leader.filter(|_| knows_leader).unwrap_or_default(),
             ..PartitionProduceResponse::default()
         }
+    }
+}
+
+/// Notes that no batch of a request has reached a log.
+pub(super) fn note_refused(context: &RequestContext<'_>, request: &ProduceRequest<'_>) {
+    for topic in &request.topic_data {
+        for data in &topic.partition_data {
+            note_refused_first_batch(context, topic, data);
+        }
+    }
+}
+
+fn note_refused_first_batch(
+    context: &RequestContext<'_>,
+    topic: &TopicProduceData<'_>,
+    data: &PartitionProduceData<'_>,
+) {
+    let bytes = data.records.as_ref().and_then(|records| records.as_bytes());
+    let Some(Ok(header)) = bytes.map(BatchHeader::parse) else {
+        return;
+    };
+
+    // No partition has a longer name, so such a refusal is not worth its memory.
+    if header.has_producer_id() && header.base_sequence == 0 && topic.name.len() <= NAME_LEN_MAX {
+        let refused = &context.peer.refused_first_batches;
+        refused.note(sequence_of(topic, data.index, &header), context.now_ms);
     }
 }
 

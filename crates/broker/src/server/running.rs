@@ -34,6 +34,11 @@ impl Server {
         self.broker.validation().slot().clone()
     }
 
+    /// Lets `faults` judge every later request of a client. Only the first call counts.
+    pub fn allow_faults(&self, faults: Arc<dyn crate::faults::Faults>) {
+        self.broker.set_faults(faults);
+    }
+
     /// The cluster's id.
     pub fn cluster_id(&self) -> &str {
         self.broker.cluster_id()
