@@ -9,11 +9,17 @@
 //! client and any runtime. Dropping the value ends the threads and removes the folder.
 
 mod disk;
+#[cfg(feature = "faults")]
+pub mod faults;
 mod node;
+mod nodes;
+
+use std::sync::Arc;
 
 use tempfile::TempDir;
 
 use self::node::{Node, Port};
+use self::nodes::Nodes;
 
 #[doc = include_str!("../guides/embedded.md")]
 pub mod guide {}
@@ -25,7 +31,7 @@ pub struct Broker(Cluster);
 /// Nodes with the ids 1, 2, and so on. Each is a broker and a controller.
 pub struct Cluster {
     /// Declared before the folder, so that the nodes stop before it is removed.
-    nodes: Vec<Node>,
+    nodes: Arc<Nodes>,
     bootstrap_servers: String,
     _folder: TempDir,
 }
@@ -70,12 +76,12 @@ impl Broker {
 
     /// Returns the port for clients, on 127.0.0.1.
     pub fn port(&self) -> u16 {
-        self.0.nodes[0].client_port.number
+        self.0.nodes.lock()[0].client_port.number
     }
 
     /// Stops the broker and starts it again, with its data and its port.
     pub fn restart(&mut self) -> Result<(), Error> {
-        self.0.stop_node(1)?;
+        self.0.nodes.lock()[0].stop()?;
         self.0.start_nodes()
     }
 }
@@ -100,6 +106,13 @@ impl Cluster {
 
     /// Starts `count` nodes, each with these of Kafka's settings.
     pub fn start_with(count: usize, settings: &[(&str, &str)]) -> Result<Self, Error> {
+        let mut cluster = Self::prepare(count, settings)?;
+        cluster.start_nodes()?;
+        Ok(cluster)
+    }
+
+    /// Returns a cluster whose nodes are all stopped.
+    fn prepare(count: usize, settings: &[(&str, &str)]) -> Result<Self, Error> {
         if count == 0 {
             return Err(Error::Settings(
                 "a cluster needs at least one node".to_owned(),
@@ -110,7 +123,8 @@ impl Cluster {
         let ports = (0..count)
             .map(|_| Port::reserve())
             .collect::<Result<Vec<_>, _>>()?;
-        let voters: Vec<_> = (1..)
+        let first_id = chosen_id(settings).filter(|_| count == 1).unwrap_or(1);
+        let voters: Vec<_> = (first_id..=i32::MAX)
             .zip(&ports)
             .map(|(id, port)| format!("{id}@{port}"))
             .collect();
@@ -124,7 +138,7 @@ impl Cluster {
         );
 
         let cluster_id = klamm_node::random_uuid().to_string();
-        let nodes = (1..)
+        let nodes = (first_id..=i32::MAX)
             .zip(ports)
             .map(|(id, port)| Node::new(id, &cluster_id, port, folder.path(), &all));
         let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
@@ -133,13 +147,11 @@ impl Cluster {
             .map(|node| node.client_port.to_string())
             .collect();
 
-        let mut cluster = Self {
-            nodes,
+        Ok(Self {
+            nodes: Arc::new(Nodes::new(nodes)),
             bootstrap_servers: servers.join(","),
             _folder: folder,
-        };
-        cluster.start_nodes()?;
-        Ok(cluster)
+        })
     }
 
     /// Returns the value for a client's `bootstrap.servers`.
@@ -149,27 +161,20 @@ impl Cluster {
 
     /// Stops a node in order: it hands its partitions over first. Its data and its port are kept.
     pub fn stop_node(&mut self, id: i32) -> Result<(), Error> {
-        let node = self.nodes.iter_mut().find(|node| node.id == id);
-        node.ok_or(Error::Node {
-            id,
-            problem: "the cluster has no such node".to_owned(),
-        })?
-        .stop()
+        self.nodes.stop(id)
     }
 
     /// Starts all stopped nodes, and waits until every node sees every other.
     pub fn start_nodes(&mut self) -> Result<(), Error> {
-        // All are launched before any is waited for, since none gets ready without a majority.
-        for node in &mut self.nodes {
-            node.launch()?;
-        }
-
-        let count = self.nodes.len();
-        for node in &mut self.nodes {
-            node.wait_for_brokers(count)?;
-        }
-        Ok(())
+        self.nodes.start_all()
     }
+}
+
+/// Returns the id that the settings give a node.
+fn chosen_id(settings: &[(&str, &str)]) -> Option<i32> {
+    let mut settings = settings.iter();
+    let (_, id) = settings.rfind(|(name, _)| matches!(*name, "node.id" | "broker.id"))?;
+    id.trim().parse().ok()
 }
 
 /// Returns the default settings: small internal topics and short waits, as suit a test.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use klamm_broker::environment::{Environment, Place, SystemClock, SystemRandom};
-use klamm_broker::{FormatOptions, InitialControllers, LogLevel, Observer, WorkerThreads};
+use klamm_broker::{FormatOptions, InitialControllers, LogLevel, Observer, Server, WorkerThreads};
 use klamm_config::load::{Loaded, Options, load};
 use klamm_node::Launch;
 use tokio::net::TcpSocket;
@@ -51,7 +51,11 @@ pub(crate) struct Node {
     _controller_port: Port,
     cluster_id: String,
     options: Options,
+    pub(crate) when_serving: Option<WhenServing>,
 }
+
+/// A step of each start of a node.
+type WhenServing = Arc<dyn Fn(&Server) + Send + Sync>;
 
 struct Running {
     /// Declared first, so that a drop ends the node before `stop` asks it for an orderly stop.
@@ -99,7 +103,12 @@ impl Node {
             _controller_port: controller_port,
             cluster_id: cluster_id.to_owned(),
             options,
+            when_serving: None,
         })
+    }
+
+    pub(crate) fn is_launched(&self) -> bool {
+        self.running.is_some()
     }
 
     /// Begins to start, unless the node is running.
@@ -127,7 +136,10 @@ impl Node {
 
         let (stop, stopped) = oneshot::channel();
         let (report, reports) = mpsc::channel();
-        let launch = with_services(loaded, environment.clone())?;
+        let mut launch = with_services(loaded, environment.clone())?;
+        if let Some(step) = self.when_serving.clone() {
+            launch = launch.when_serving(move |server| step(server));
+        }
         environment.spawn(Place::Control, move || async move {
             let _ = report.send(serve(launch, &report, stopped).await);
         });
@@ -171,7 +183,9 @@ impl Node {
         };
         // A node that has ended already has left its reason in the reports.
         let _ = running.stop.send(());
-        next_report(self.id, &running.reports).map(drop)
+        // The report of its start is still there if nobody has waited for that.
+        while next_report(self.id, &running.reports)?.is_some() {}
+        Ok(())
     }
 }
 
@@ -205,9 +219,13 @@ fn with_services(loaded: Loaded, environment: Environment) -> Result<Launch, Err
 async fn serve(
     launch: Launch,
     report: &mpsc::Sender<Report>,
-    stop: oneshot::Receiver<()>,
+    mut stop: oneshot::Receiver<()>,
 ) -> Report {
-    let node = launch.start().await.map_err(|error| error.to_string())?;
+    // A start waits for a majority of the nodes, which may never come.
+    let node = tokio::select! {
+        started = launch.start() => started.map_err(|error| error.to_string())?,
+        _ = &mut stop => return Ok(None),
+    };
     let _ = report.send(Ok(Some(node.server().observer())));
     let _ = stop.await;
     node.stop()

@@ -6,7 +6,7 @@ use klamm_client::{
 };
 use klamm_embedded::{Broker, Cluster};
 
-async fn produce(servers: &str, value: &str) {
+pub(crate) async fn produce(servers: &str, value: &str) {
     let producer = Producer::new(ProducerConfig::new(servers).unwrap()).unwrap();
     producer
         .send(ProducerRecord::new("greetings").value(value))
@@ -16,7 +16,7 @@ async fn produce(servers: &str, value: &str) {
         .unwrap();
 }
 
-async fn consume(servers: &str, count: usize) -> Vec<String> {
+pub(crate) async fn consume(servers: &str, count: usize) -> Vec<String> {
     let settings = [
         ("bootstrap.servers", servers),
         ("group.id", "test"),
@@ -99,4 +99,13 @@ fn a_setting_replaces_a_default_and_a_wrong_one_is_named() {
         .err()
         .unwrap();
     assert!(error.to_string().contains("num.partitions"), "{error}");
+}
+
+#[tokio::test]
+async fn the_only_node_takes_the_id_of_its_settings() {
+    let mut broker = Broker::start_with(&[("node.id", "7")]).unwrap();
+    broker.restart().unwrap();
+    let admin = Admin::new(AdminConfig::new(broker.bootstrap_servers()).unwrap());
+    let brokers = admin.describe_cluster(false).await.unwrap().brokers;
+    assert_eq!(brokers[0].broker.id, 7);
 }

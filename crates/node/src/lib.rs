@@ -8,7 +8,7 @@
 //! | none | the broker and the controller | the embedded broker |
 //! | `balancer` | the balancer | the simulation |
 //! | `services` | the remote store, the registry, validation, the REST proxy, the console | the embedded broker's `services` |
-//! | `process` | signals, systemd, OpenTelemetry, the variables of container images, the pods of Strimzi | the binary |
+//! | `process` | signals, systemd, OpenTelemetry, the variables of container images, the pods of Strimzi, the HTTP API of faults | the binary |
 //!
 //! This crate is no part of the released interface.
 
@@ -17,6 +17,8 @@ mod balancer;
 #[cfg(feature = "process")]
 pub mod container;
 mod error;
+#[cfg(feature = "process")]
+pub mod faults;
 mod ids;
 mod node;
 #[cfg(feature = "services")]

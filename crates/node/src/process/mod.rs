@@ -108,6 +108,7 @@ async fn serve(
 
     let (health_opened, opened_health) = std::sync::mpsc::channel();
     let launch = launch.with_services()?.when_serving(move |server| {
+        note_own_listeners(server);
         if let Some(export) = Export::configured() {
             export.start(server);
         }
@@ -139,5 +140,21 @@ async fn serve(
     match failure {
         Some(reason) => Err(Error::new(reason)),
         None => stopped,
+    }
+}
+
+/// Lets the clients of this process, such as the services, reach the node behind a port that is mapped to another.
+fn note_own_listeners(server: &Server) {
+    let Some(image) = server.observer().image() else {
+        return;
+    };
+    let Some(registration) = image.cluster.broker(server.node_id()) else {
+        return;
+    };
+
+    for (name, socket) in server.addresses() {
+        if let Some(advertised) = registration.endpoint(name) {
+            klamm_client::unstable::note_own_listener(&advertised.host, advertised.port, *socket);
+        }
     }
 }

@@ -4,6 +4,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::net::{UnixListener, UnixStream};
@@ -15,6 +16,14 @@ pub(crate) const HEALTH_VARIABLE: &str = "KLAMM_HEALTH_SOCKET";
 const READY: &str = "ok";
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Whether the process has more to start than its node.
+static IS_SETTING_UP: AtomicBool = AtomicBool::new(false);
+
+/// While this is true, the health check fails although the node serves.
+pub fn set_setting_up(is_setting_up: bool) {
+    IS_SETTING_UP.store(is_setting_up, Ordering::Release);
+}
 
 /// Sends `state`, such as `READY=1`, to systemd if the unit has `Type=notify`.
 pub fn notify(state: &str) {
@@ -78,7 +87,9 @@ impl HealthSocket {
 /// Answers a health check. The answer is a few lines, so it fits the socket's buffer and never
 /// waits for the caller.
 pub(crate) fn answer(caller: &UnixStream, problems: &[String]) {
-    let text = if problems.is_empty() {
+    let text = if IS_SETTING_UP.load(Ordering::Acquire) {
+        "its services or its definitions are still being set up".to_owned()
+    } else if problems.is_empty() {
         READY.to_owned()
     } else {
         problems.join("; ")

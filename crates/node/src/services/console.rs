@@ -12,6 +12,7 @@ use klamm_config::load::Loaded;
 use klamm_config::{Layers, Listener, SecurityConfig, SecurityProtocol};
 use klamm_console::{Access, Config, Masks, OpenId, PASSWORD_MECHANISMS, Server, ServerError};
 
+use super::listeners::is_second_choice;
 use super::settings::text;
 use super::thread::Running;
 use crate::error::{Context, Error};
@@ -78,13 +79,7 @@ impl OfNode {
             .unwrap_or_default();
         config.connect_url = own("connect.url").map(str::to_owned);
 
-        let inside = text(layers, "klamm.registry.listener").map(|address| {
-            if address.contains("://") {
-                address.to_owned()
-            } else {
-                format!("http://{address}")
-            }
-        });
+        let inside = super::registry::url_of_own(layers);
         // The node knows the password anyway, and its registry needs it to check rights.
         config.passes_password_to_registry = own("registry.url").is_none();
         let registry = own("registry.url")
@@ -190,7 +185,8 @@ pub fn read_masks(path: &Path) -> Result<Masks, Error> {
 /// Returns the listener that the console dials, and how visitors get access. An open listener
 /// beside a guarded one is usually meant for brokers, with ANONYMOUS as a super user. So it is
 /// taken only by name.
-fn choose_listener(Loaded { layers, node, .. }: &Loaded) -> Result<(&Listener, Access), Error> {
+fn choose_listener(loaded: &Loaded) -> Result<(&Listener, Access), Error> {
+    let Loaded { layers, node, .. } = loaded;
     let named = text(layers, BROKER_LISTENER);
     let openid = OpenId::read(&|name| text(layers, name).map(str::to_owned));
     let openid = openid.map_err(Error::new)?;
@@ -206,7 +202,8 @@ fn choose_listener(Loaded { layers, node, .. }: &Loaded) -> Result<(&Listener, A
                 None => 1,
                 Some(Access::Shared) => 2,
             };
-            (rank, listener.name == node.inter_broker_listener)
+            let is_open = matches!(access, Some(Access::Shared));
+            (rank, is_second_choice(loaded, listener, is_open))
         });
 
     chosen.and_then(|(listener, access)| Some((listener, access?))).ok_or_else(|| {

@@ -52,12 +52,23 @@ pub(super) fn listener_of_callers<'l>(
         text(layers, setting).is_none_or(|name| listener.name.eq_ignore_ascii_case(name))
     };
     let listeners = node.advertised_broker_listeners.iter().filter(is_named);
-    let chosen = listeners
-        .min_by_key(|listener| (rank(listener), listener.name == node.inter_broker_listener));
+    let chosen = listeners.min_by_key(|listener| {
+        let rank = rank(listener);
+        (rank, is_second_choice(loaded, listener, rank == OPEN))
+    });
     chosen.filter(|listener| rank(listener) != UNUSABLE).ok_or_else(|| {
         let needed = "a broker listener with PLAIN, SCRAM or OAUTHBEARER and without client certificates";
         Error::new(format!("{setting} has to name {needed}, or an open one"))
     })
+}
+
+/// Orders the listeners that are guarded alike.
+///
+/// Callers log in at a listener for clients. Among open ones, that of the brokers is taken: every broker is reached
+/// there from this node, while another listener may advertise ports that only a container's host has.
+pub(super) fn is_second_choice(loaded: &Loaded, listener: &Listener, is_open: bool) -> bool {
+    let is_between_brokers = listener.name == loaded.node.inter_broker_listener;
+    is_between_brokers != is_open
 }
 
 /// Returns the settings that reach a listener, without any credentials of the node.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use klamm_config::load::Loaded;
-use klamm_config::{Listener, SecurityProtocol};
+use klamm_config::{Layers, Listener, SecurityProtocol};
 use klamm_registry::{Config, ConfigError, Server, ServerError};
 
 use super::settings::{Configurable, read_properties, text};
@@ -74,7 +74,8 @@ impl OfNode {
         let open = node
             .broker_listeners
             .iter()
-            .find(|listener| listener.protocol == SecurityProtocol::Plaintext);
+            .filter(|listener| listener.protocol == SecurityProtocol::Plaintext)
+            .min_by_key(|listener| listeners::is_second_choice(loaded, listener, true));
         let between_brokers = node
             .advertised_broker_listeners
             .iter()
@@ -171,6 +172,17 @@ impl OfNode {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
+}
+
+/// Returns the URL of the registry inside a node. `None` if its settings ask for none.
+pub fn url_of_own(layers: &Layers) -> Option<String> {
+    let address = text(layers, "klamm.registry.listener")?;
+    let scheme = if address.contains("://") {
+        ""
+    } else {
+        "http://"
+    };
+    Some(format!("{scheme}{address}"))
 }
 
 /// Serves until `stop`, or until the registry fails, and then stops it.

@@ -50,14 +50,9 @@ impl OfNode {
             listeners::without_login(layers, &listener, "client."),
         ]
         .concat();
-        if let Some(inside) = text(layers, "klamm.registry.listener") {
-            let url = if inside.contains("://") {
-                inside.to_owned()
-            } else {
-                format!("http://{inside}")
-            };
-            settings.push(("schema.registry.url".to_owned(), url));
-            if inside.contains("https://") {
+        if let Some(url) = super::registry::url_of_own(layers) {
+            settings.push(("schema.registry.url".to_owned(), url.clone()));
+            if url.contains("https://") {
                 let trust =
                     listeners::without_login(layers, &listener, "schema.registry.").into_iter();
                 settings.extend(trust.filter(|(name, _)| name.starts_with("schema.registry.ssl.")));

@@ -1,0 +1,275 @@
+//! The description of a fault: the requests that it waits for, and what it does to them.
+
+use std::fmt;
+use std::time::Duration;
+
+use klamm_protocol::{ApiKey, ErrorCode};
+use klamm_text::spelling;
+
+use crate::error::Error;
+use crate::limits::DELAY_MAX;
+use crate::{responses, topics};
+
+/// Clients send these by themselves, and a fault that names no request would be used up unnoticed.
+const INCIDENTAL: [ApiKey; 5] = [
+    ApiKey::ApiVersions,
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+    ApiKey::GetTelemetrySubscriptions,
+    ApiKey::PushTelemetry,
+];
+
+/// The clients that Klamm runs beside a node.
+const OWN_CLIENTS: [&str; 6] = [
+    "klamm-apply",
+    "klamm-balancer",
+    "klamm-console",
+    "klamm-dev",
+    crate::actions::CLIENT_ID,
+    "schema-registry",
+];
+
+/// What a fault does to a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Effect {
+    /// The request is not carried out, and all its partitions get this error.
+    Error(ErrorCode),
+    /// The request is carried out, and its response comes this much later.
+    Delay(Duration),
+    /// The request is carried out without an error, and its connection is closed in place of the response.
+    LoseResponse,
+    /// The request is not carried out, and its connection is closed.
+    Disconnect,
+}
+
+/// A fault for the next requests that meet all its conditions. It hits one, unless [`Fault::times`] says more.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+#[must_use = "a fault does nothing until it is injected"]
+pub struct Fault {
+    /// What it does.
+    pub effect: Effect,
+    /// The kind of request; `None` for any.
+    pub request: Option<ApiKey>,
+    /// A topic that the request has to name.
+    pub topic: Option<String>,
+    /// The sender's `client.id`; `None` for any client but Klamm's own services.
+    pub client_id: Option<String>,
+    /// How many requests it hits.
+    pub times: u32,
+    /// How many such requests it lets pass first.
+    pub skip: u32,
+}
+
+impl Fault {
+    /// Returns a fault for the next request of any kind.
+    pub fn new(effect: Effect) -> Self {
+        Self {
+            effect,
+            request: None,
+            topic: None,
+            client_id: None,
+            times: 1,
+            skip: 0,
+        }
+    }
+
+    /// Answers with an error, in place of carrying the request out.
+    pub fn error(code: ErrorCode) -> Self {
+        Self::new(Effect::Error(code))
+    }
+
+    /// Carries the request out, and answers late.
+    pub fn delay(delay: Duration) -> Self {
+        Self::new(Effect::Delay(delay))
+    }
+
+    /// Appends the records of a Produce request, and loses the acknowledgement. With [`Fault::request`] it loses
+    /// the response to another kind.
+    pub fn lose_response() -> Self {
+        Self::new(Effect::LoseResponse).request(ApiKey::Produce)
+    }
+
+    /// Closes the connection, in place of carrying the request out.
+    pub fn disconnect() -> Self {
+        Self::new(Effect::Disconnect)
+    }
+
+    /// Hits only requests of this kind.
+    pub fn request(mut self, api: ApiKey) -> Self {
+        self.request = Some(api);
+        self
+    }
+
+    /// Hits only requests that name this topic.
+    pub fn topic(mut self, topic: impl Into<String>) -> Self {
+        self.topic = Some(topic.into());
+        self
+    }
+
+    /// Hits only requests with this `client.id`.
+    pub fn client_id(mut self, client_id: impl Into<String>) -> Self {
+        self.client_id = Some(client_id.into());
+        self
+    }
+
+    /// Hits this many requests.
+    pub fn times(mut self, times: u32) -> Self {
+        self.times = times;
+        self
+    }
+
+    /// Lets this many requests pass first.
+    pub fn skip(mut self, skip: u32) -> Self {
+        self.skip = skip;
+        self
+    }
+
+    /// Refuses a fault that no request could meet.
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        let problem = match (self.effect, self.request) {
+            _ if self.times == 0 => "times has to be at least 1".to_owned(),
+            (Effect::Error(ErrorCode::NONE), _) => "NONE is no error".to_owned(),
+            (Effect::Delay(delay), _) if delay > DELAY_MAX => {
+                format!("a delay is at most {} seconds", DELAY_MAX.as_secs())
+            }
+            (_, Some(api)) if !api.is_on_broker() => format!("clients send no {api} to a broker"),
+            (_, Some(api @ (ApiKey::SaslHandshake | ApiKey::SaslAuthenticate))) => {
+                format!("{api} comes before the login, and faults hit only later requests")
+            }
+            (Effect::Error(_), Some(api)) if !responses::can_fail(api) => {
+                format!("{api} cannot be given an error; it can be delayed, lost or disconnected")
+            }
+            (_, Some(api)) if self.topic.is_some() && !topics::are_named_by(api) => {
+                format!("a fault for {api} cannot name a topic; name a client id")
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::Invalid(problem))
+    }
+
+    /// Whether the kind and the sender of a request meet the conditions.
+    pub(crate) fn is_for(&self, api: ApiKey, client_id: &str) -> bool {
+        let is_its_kind = match self.request {
+            Some(wanted) => api == wanted,
+            None => !INCIDENTAL.contains(&api),
+        };
+        is_its_kind && is_chosen(self.client_id.as_deref(), client_id)
+    }
+}
+
+/// Whether a client is the wanted one. Without a wish, all are chosen but Klamm's own.
+pub(crate) fn is_chosen(wanted: Option<&str>, client_id: &str) -> bool {
+    match wanted {
+        Some(wanted) => client_id == wanted,
+        None => !OWN_CLIENTS.contains(&client_id),
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.effect {
+            Effect::Error(code) => write!(f, "{code}")?,
+            Effect::Delay(delay) => write!(f, "a delay of {} ms", delay.as_millis())?,
+            Effect::LoseResponse => f.write_str("a lost response")?,
+            Effect::Disconnect => f.write_str("a disconnection")?,
+        }
+
+        write!(
+            f,
+            " for {}",
+            self.request.map_or("any request", ApiKey::name)
+        )?;
+        if let Some(topic) = &self.topic {
+            write!(f, " of topic {topic}")?;
+        }
+        if let Some(client_id) = &self.client_id {
+            write!(f, " from client {client_id}")?;
+        }
+        if self.skip > 0 {
+            write!(f, " after {} have passed", self.skip)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the kind of request with Kafka's name, such as `OffsetCommit` or `OFFSET_COMMIT`.
+pub fn api_named(name: &str) -> Result<ApiKey, Error> {
+    let all = ApiKey::ALL.iter().map(|api| (api.name(), *api));
+    named("request", name, all.collect())
+}
+
+/// Returns the error with Kafka's name, such as `NOT_ENOUGH_REPLICAS`.
+pub fn error_named(name: &str) -> Result<ErrorCode, Error> {
+    let codes = (ErrorCode::UNKNOWN_SERVER_ERROR.0..).map(ErrorCode);
+    let all = codes.map_while(|code| Some((code.name()?, code)));
+    named("error", name, all.collect())
+}
+
+/// Finds a name whatever its case, underscores and dashes.
+fn named<T: Copy>(kind: &str, name: &str, all: Vec<(&str, T)>) -> Result<T, Error> {
+    let bare = |name: &str| name.replace(['_', '-'], "").to_ascii_lowercase();
+    let wanted = bare(name);
+    if let Some((_, found)) = all.iter().find(|(known, _)| bare(known) == wanted) {
+        return Ok(*found);
+    }
+
+    let hint = match spelling::nearest(name, all.iter().map(|(known, _)| *known), 3) {
+        Some(nearest) => format!("; did you mean {nearest}?"),
+        None => String::new(),
+    };
+    Err(Error::Invalid(format!("Kafka has no {kind} {name}{hint}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_found_in_the_spellings_of_other_clients() {
+        for name in ["OffsetCommit", "OFFSET_COMMIT", "offset-commit"] {
+            assert_eq!(api_named(name).unwrap(), ApiKey::OffsetCommit);
+        }
+        assert_eq!(
+            error_named("NotEnoughReplicas").unwrap(),
+            ErrorCode::NOT_ENOUGH_REPLICAS
+        );
+        assert_eq!(
+            api_named("Prodce").unwrap_err().to_string(),
+            "Kafka has no request Prodce; did you mean Produce?"
+        );
+    }
+
+    #[test]
+    fn a_fault_that_no_request_could_meet_is_refused() {
+        let error = Fault::error(ErrorCode::REQUEST_TIMED_OUT);
+        let refused = [
+            error.clone().times(0),
+            Fault::error(ErrorCode::NONE),
+            Fault::delay(Duration::MAX),
+            Fault::disconnect().request(ApiKey::Vote),
+            Fault::disconnect().request(ApiKey::SaslHandshake),
+            error.clone().request(ApiKey::DescribeConfigs),
+            error.clone().request(ApiKey::Heartbeat).topic("orders"),
+        ];
+        for fault in refused {
+            assert!(matches!(fault.check(), Err(Error::Invalid(_))), "{fault}");
+        }
+        error.request(ApiKey::EndTxn).check().unwrap();
+    }
+
+    #[test]
+    fn own_clients_and_incidental_requests_are_hit_only_by_name() {
+        let any = Fault::disconnect();
+        assert!(any.is_for(ApiKey::Produce, "shop"));
+        assert!(!any.is_for(ApiKey::Produce, "schema-registry"));
+        assert!(!any.is_for(ApiKey::ApiVersions, "shop"));
+
+        let named = any
+            .request(ApiKey::ApiVersions)
+            .client_id("schema-registry");
+        assert!(named.is_for(ApiKey::ApiVersions, "schema-registry"));
+        assert!(!named.is_for(ApiKey::ApiVersions, "shop"));
+    }
+}
