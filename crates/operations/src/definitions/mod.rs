@@ -30,7 +30,7 @@ use klamm_serdes::Schema;
 use serde::{Deserialize, Serialize};
 
 pub use self::change::{Change, Difference};
-pub use self::file::{File, FileError};
+pub use self::file::{File, FileError, FirstRecord};
 pub use self::plan::{Options, Plan};
 pub use self::read::is_managed;
 pub use self::schema_plan::are_same as is_same_schema;

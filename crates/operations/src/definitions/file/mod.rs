@@ -6,12 +6,14 @@
 mod copies;
 mod parse;
 mod queues;
+mod records;
 mod tree;
 mod write;
 
 use std::collections::BTreeMap;
 
-use super::Definitions;
+pub use self::records::FirstRecord;
+use super::{Definitions, Settings};
 use crate::databases::CopyDefinition;
 
 const PROTECT_RECORDS: &str = "protect-records";
@@ -29,6 +31,10 @@ pub struct File {
     pub forbids_pruning: bool,
     /// The copies of databases, which a Connect worker has and not the cluster. `None` leaves them alone.
     pub copies: Option<BTreeMap<String, CopyDefinition>>,
+    /// The settings of connectors, by their names. `None` leaves the worker alone.
+    pub connectors: Option<BTreeMap<String, Settings>>,
+    /// The records for topics that have never had one, by topic.
+    pub records: Option<BTreeMap<String, Vec<FirstRecord>>>,
 }
 
 impl File {
@@ -39,6 +45,8 @@ impl File {
             protects_records: true,
             forbids_pruning: false,
             copies: None,
+            connectors: None,
+            records: None,
         }
     }
 
@@ -49,8 +57,13 @@ impl File {
         } else {
             String::new()
         };
-        let copies = self.copies.as_ref().map(write::copies);
-        key + &self.definitions.to_yaml() + &copies.unwrap_or_default()
+        let parts = [
+            self.copies.as_ref().map(write::copies),
+            self.connectors.as_ref().map(write::connectors),
+            self.records.as_ref().map(write::records),
+        ];
+        let parts: String = parts.into_iter().flatten().collect();
+        key + &self.definitions.to_yaml() + &parts
     }
 }
 

@@ -15,10 +15,10 @@ use super::super::{
     Version, is_managed, word,
 };
 use super::tree::{self, Node};
-use super::{File, PROTECT_RECORDS, Result, copies, queues};
+use super::{File, PROTECT_RECORDS, Result, copies, queues, records};
 use crate::units::{QUOTAS, parse_quota, without_unit};
 
-const PARTS: [&str; 9] = [
+const PARTS: [&str; 11] = [
     "topics",
     "queues",
     "brokers",
@@ -28,12 +28,14 @@ const PARTS: [&str; 9] = [
     "quotas",
     "schemas",
     "copies",
+    "connectors",
+    "records",
 ];
 const ENTITIES: [&str; 3] = ["user", "client-id", "ip"];
 const CLUSTER_NAME: &str = "kafka-cluster";
 
-/// Returns the text of a schema's file by the name that the definitions give it.
-type Loader<'l> = &'l dyn Fn(&str) -> io::Result<String>;
+/// Returns the text of another file by the name that the definitions give it.
+pub(super) type Loader<'l> = &'l dyn Fn(&str) -> io::Result<String>;
 
 impl Definitions {
     /// Reads the definitions of a file. [`File::parse`] also returns its key `protect-records`.
@@ -43,7 +45,7 @@ impl Definitions {
 }
 
 impl File {
-    /// Reads the text of a file. `load` returns the schemas that stand in files of their own.
+    /// Reads the text of a file. `load` returns the schemas and records that stand in files of their own.
     pub fn parse(text: &str, load: &dyn Fn(&str) -> io::Result<String>) -> Result<Self> {
         let document = tree::read(text)?;
         let mut parts = document.fields(&[&PARTS[..], &[PROTECT_RECORDS]].concat())?;
@@ -94,6 +96,14 @@ impl File {
                 .get("copies")
                 .map(|node| copies::read(node))
                 .transpose()?,
+            connectors: parts
+                .get("connectors")
+                .map(|node| named(node, connector))
+                .transpose()?,
+            records: parts
+                .get("records")
+                .map(|node| named(node, |_, node| records::read(node, load)))
+                .transpose()?,
         })
     }
 }
@@ -128,6 +138,27 @@ fn topic(name: &str, node: &Node) -> Result<TopicDefinition> {
             .transpose()?
             .unwrap_or_default(),
     })
+}
+
+fn connector(name: &str, node: &Node) -> Result<Settings> {
+    let mut settings = named(node, |_, value| {
+        let items: Vec<_> = value
+            .items()
+            .iter()
+            .map(Node::text)
+            .collect::<Result<_>>()?;
+        Ok(items.join(","))
+    })?;
+
+    if !settings.contains_key("connector.class") {
+        return Err(node.error(format!("connector {name} needs connector.class")));
+    }
+    match settings.remove("name") {
+        Some(other) if other != name => Err(node.error(format!(
+            "connector {name} has the name {other} among its settings; leave that out"
+        ))),
+        _ => Ok(settings),
+    }
 }
 
 fn resource(scope: Scope, name: &str, node: &Node) -> Result<Settings> {

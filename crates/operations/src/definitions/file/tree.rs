@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use klamm_text::spelling;
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
+use serde::de::IgnoredAny;
 
 use super::{FileError, Result};
 
@@ -25,6 +26,8 @@ enum Value {
     /// The key `<<` without quotes.
     Merge,
     Text(String),
+    /// A scalar without quotes or a tag, which may stand for a number or a boolean.
+    Plain(String),
     List(Vec<Node>),
     Map(Vec<MapEntry>),
 }
@@ -112,6 +115,9 @@ impl<'t> Builder<'t> {
             Event::Scalar(text, ScalarStyle::Plain, anchor, None) if text == "<<" => {
                 (Value::Merge, anchor)
             }
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => {
+                (Value::Plain(text.into_owned()), anchor)
+            }
             Event::Scalar(text, _, anchor, _) => (Value::Text(text.into_owned()), anchor),
             Event::SequenceStart(anchor, _) => (Value::List(self.children(depth)?), anchor),
             Event::MappingStart(anchor, _) => (Value::Map(entries(self.children(depth)?)?), anchor),
@@ -150,7 +156,7 @@ impl<'t> Builder<'t> {
                 Err(node.error("aliases copy too much"))
             }
             Value::Null | Value::Merge => Ok(()),
-            Value::Text(text) => {
+            Value::Text(text) | Value::Plain(text) => {
                 self.copied_bytes += text.len();
                 Ok(())
             }
@@ -214,11 +220,33 @@ impl Node {
 
     pub(super) fn text(&self) -> Result<&str> {
         match &self.value {
-            Value::Text(text) => Ok(text),
+            Value::Text(text) | Value::Plain(text) => Ok(text),
             Value::Null => Err(self.error("a value is missing")),
             _ => Err(self.error(
                 "expected one value, not a list or a map; put a value with brackets in quotes",
             )),
+        }
+    }
+
+    /// Returns the node as JSON. A scalar without quotes that is a number or a boolean in JSON stays one, with all
+    /// its digits.
+    pub(super) fn to_json(&self) -> String {
+        let string = |text: &str| serde_json::Value::from(text).to_string();
+        match &self.value {
+            Value::Null => "null".to_owned(),
+            Value::Merge => string("<<"),
+            Value::Plain(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => text.clone(),
+            Value::Plain(text) | Value::Text(text) => string(text),
+            Value::List(items) => {
+                let items: Vec<_> = items.iter().map(Self::to_json).collect();
+                format!("[{}]", items.join(","))
+            }
+            Value::Map(entries) => {
+                let member =
+                    |(key, value): &MapEntry| format!("{}:{}", string(key), value.to_json());
+                let members: Vec<_> = entries.iter().map(member).collect();
+                format!("{{{}}}", members.join(","))
+            }
         }
     }
 

@@ -10,6 +10,7 @@ use super::super::schema_plan::{json_characters, without_spaces};
 use super::super::{
     AclEntry, Definitions, Quota, Schemas, Settings, TopicDefinition, Version, word,
 };
+use super::FirstRecord;
 use crate::databases::{CopyDefinition, Password};
 
 /// Words that some YAML readers do not parse as text.
@@ -94,7 +95,39 @@ pub(super) fn copies(copies: &BTreeMap<String, CopyDefinition>) -> String {
     out.text
 }
 
+/// Returns the part `connectors` of a file.
+pub(super) fn connectors(connectors: &BTreeMap<String, Settings>) -> String {
+    let mut out = Writer::default();
+    out.map(0, "connectors", connectors, |out, name, settings| {
+        out.settings(1, name, settings)
+    });
+    out.text
+}
+
+/// Returns the part `records` of a file.
+pub(super) fn records(records: &BTreeMap<String, Vec<FirstRecord>>) -> String {
+    let mut out = Writer::default();
+    out.map(0, "records", records, |out, topic, records| {
+        out.list(1, &quoted(topic), records, Writer::record)
+    });
+    out.text
+}
+
 impl Writer {
+    fn record(&mut self, record: &FirstRecord) {
+        match &record.value {
+            Some(value) => self.field(3, "value", value),
+            None => self.line(3, "value: null"),
+        }
+        if let Some(key) = &record.key {
+            self.field(3, "key", key);
+        }
+        if let Some(partition) = record.partition {
+            self.line(3, &format!("partition: {partition}"));
+        }
+        self.settings(3, "headers", &record.headers);
+    }
+
     fn topic(&mut self, name: &str, topic: &TopicDefinition) {
         self.line(1, &format!("{}:", quoted(name)));
         if let Some(count) = topic.partitions {

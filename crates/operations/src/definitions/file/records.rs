@@ -1,0 +1,131 @@
+//! Reads the part `records` of a file, each entry of which lists the first records of a topic.
+
+use super::super::Settings;
+use super::Result;
+use super::parse::Loader;
+use super::tree::Node;
+
+/// A record for a topic that has never had one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FirstRecord {
+    /// Its key: text as it was written, or a list or a map as JSON.
+    pub key: Option<String>,
+    /// Its value, in the same way. `None` is a tombstone.
+    pub value: Option<String>,
+    /// Its headers.
+    pub headers: Settings,
+    /// `None` leaves the partition to the key.
+    pub partition: Option<i32>,
+}
+
+pub(super) fn read(node: &Node, load: Loader<'_>) -> Result<Vec<FirstRecord>> {
+    let mut records = Vec::new();
+    for item in node.list()? {
+        let fields = item.fields(&["key", "value", "file", "headers", "partition"])?;
+        let mut record = FirstRecord {
+            key: fields.get("key").and_then(|node| content(node)),
+            partition: fields
+                .get("partition")
+                .copied()
+                .map(partition)
+                .transpose()?,
+            ..FirstRecord::default()
+        };
+        if let Some(headers) = fields.get("headers") {
+            for (name, value) in headers.entries()? {
+                record
+                    .headers
+                    .insert(name.clone(), value.text()?.to_owned());
+            }
+        }
+
+        match (fields.get("value"), fields.get("file")) {
+            (Some(value), None) => records.push(FirstRecord {
+                value: content(value),
+                ..record
+            }),
+            (None, Some(file)) => {
+                let name = file.text()?;
+                let text = load(name)
+                    .map_err(|error| file.error(format!("cannot read {name}: {error}")))?;
+                let lines = text
+                    .split(['\n', '\r'])
+                    .filter(|line| !line.trim().is_empty());
+                records.extend(lines.map(|line| FirstRecord {
+                    value: Some(line.to_owned()),
+                    ..record.clone()
+                }));
+            }
+            _ => {
+                return Err(
+                    item.error("a record has either value, or file with a value on each line")
+                );
+            }
+        }
+    }
+    Ok(records)
+}
+
+fn content(node: &Node) -> Option<String> {
+    let text = || node.text().map_or_else(|_| node.to_json(), str::to_owned);
+    (!node.is_null()).then(text)
+}
+
+fn partition(node: &Node) -> Result<i32> {
+    let text = node.text()?;
+    let index = text.trim().parse().ok().filter(|index| *index >= 0);
+    index.ok_or_else(|| node.error(format!("expected a partition from 0 on, not {text}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::File;
+
+    fn parse(text: &str) -> super::Result<File> {
+        File::parse(text, &|_| Ok("one\r\n\r\ntwo\r\n".to_owned()))
+    }
+
+    #[test]
+    fn values_keep_their_types_and_digits() {
+        let file = parse(
+            "connectors: {copy: {connector.class: FileStreamSink, topics: [a, b]}}
+records:
+  orders:
+    - key: 007
+      value: {id: 12345678901234567890123, price: 1.10, zip: 01067, code: \"7\", paid: true, tags: [no, ~]}
+    - {key: gone, value: null, partition: 0, headers: {by: ann}}
+    - file: more.txt
+",
+        )
+        .unwrap();
+        assert_eq!(file.connectors.as_ref().unwrap()["copy"]["topics"], "a,b");
+
+        let records = &file.records.as_ref().unwrap()["orders"];
+        let values: Vec<_> = records
+            .iter()
+            .map(|record| record.value.as_deref())
+            .collect();
+        let order = r#"{"id":12345678901234567890123,"price":1.10,"zip":"01067","code":"7","paid":true,"tags":["no",null]}"#;
+        assert_eq!(values, [Some(order), None, Some("one"), Some("two")]);
+        assert_eq!(records[0].key.as_deref(), Some("007"));
+        assert_eq!(parse(&file.to_yaml()).unwrap(), file);
+    }
+
+    #[test]
+    fn incomplete_entries_are_refused() {
+        for (text, problem) in [
+            ("records: {a: [{key: k}]}", "either value"),
+            ("records: {a: [{id: 1}]}", "has no meaning here"),
+            ("records: {a: [{value: v, partition: -1}]}", "from 0 on"),
+            ("connectors: {a: {topics: b}}", "needs connector.class"),
+            (
+                "connectors: {a: {connector.class: c, name: b}}",
+                "the name b",
+            ),
+        ] {
+            let error = parse(text).unwrap_err().to_string();
+            assert!(error.contains(problem), "{text}: {error}");
+        }
+    }
+}
