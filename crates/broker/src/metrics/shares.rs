@@ -131,6 +131,12 @@ fn write_counts(page: &mut Page, metrics: &Metrics) {
         family.sample(&[("group", shortened(group))], counts.expired_locks.get());
     }
 
+    let help = "Records that were deleted before a share group had finished them.";
+    let mut family = page.family("klamm_share_deleted_records_total", Kind::Counter, help);
+    for (group, counts) in &groups {
+        family.sample(&[("group", shortened(group))], counts.deleted.get());
+    }
+
     let help = "Dead letters of a share group.";
     let mut family = page.family("klamm_share_dead_letters_total", Kind::Counter, help);
     for (group, counts) in &groups {

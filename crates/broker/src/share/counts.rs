@@ -21,6 +21,8 @@ pub(crate) struct Count(AtomicU64);
 pub(crate) struct Counts {
     acknowledged: [Count; ACKNOWLEDGEMENT_TYPES.len()],
     pub(crate) expired_locks: Count,
+    /// Records that left the log before they were finished.
+    pub(crate) deleted: Count,
     pub(crate) letters_written: Count,
     /// Letters that were written without the key and value that they should have had.
     pub(crate) letters_stripped: Count,

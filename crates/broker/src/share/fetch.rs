@@ -129,6 +129,11 @@ impl SharedPartition {
         };
 
         machine.set_settings(settings.records.clone());
+        // A partition whose locks are all in use reads nothing, and so would not see that their records are gone.
+        if machine.next_fetch_offset().is_none() {
+            self.follow_log_start(machine, wish.shares);
+        }
+
         let taken = loop {
             let Some(offset) = machine.next_fetch_offset() else {
                 break Taken::default();
@@ -152,6 +157,28 @@ impl SharedPartition {
         };
         self.end_step(machine);
         taken
+    }
+
+    /// Gives up the records that the log no longer has, and reports those that were not finished.
+    fn follow_log_start(
+        self: &Arc<Self>,
+        machine: &mut SharePartition,
+        shares: &Arc<SharedPartitions>,
+    ) {
+        let deleted = machine.log_start_moved(self.partition.log_start_offset());
+        if deleted == 0 {
+            return;
+        }
+
+        tracing::warn!(
+            "up to {deleted} records of {}-{} were deleted before share group {} had finished them",
+            self.partition.topic(),
+            self.partition.index(),
+            self.key().group_id
+        );
+        self.counts.deleted.add(deleted as u64);
+        // The stored state gives the group's lag, and the next load would count these records again.
+        drop(self.store(shares, machine.write_start()));
     }
 
     fn is_at_end(&self, offset: i64) -> bool {
@@ -204,7 +231,7 @@ impl SharedPartition {
         match fetched.error_code {
             ErrorCode::NONE => {}
             ErrorCode::OFFSET_OUT_OF_RANGE => {
-                machine.log_start_moved(self.partition.log_start_offset());
+                self.follow_log_start(machine, wish.shares);
                 return Taken {
                     is_out_of_range: true,
                     ..Taken::default()

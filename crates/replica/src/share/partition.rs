@@ -224,21 +224,28 @@ impl SharePartition {
         (self.room_for_new() > 0).then_some(self.next_offset)
     }
 
-    /// Drops the records below the log's new start offset.
-    pub fn log_start_moved(&mut self, log_start_offset: i64) {
+    /// Drops the records below the log's new start offset. Returns how many of them were not finished; markers and
+    /// compacted offsets that nobody has read count too.
+    pub fn log_start_moved(&mut self, log_start_offset: i64) -> i64 {
         if log_start_offset <= self.start_offset {
-            return;
+            return 0;
         }
 
-        let gone = self.in_flight.take_below(log_start_offset);
-        let finished = gone.filter(|(_, run)| run.state.is_terminal());
-        self.delivery_complete_count -= finished
-            .map(|(first, run)| run.last - first + 1)
-            .sum::<i64>() as i32;
+        let never_acquired = (log_start_offset - self.next_offset).max(0);
+        let mut unfinished = 0;
+        for (first, run) in self.in_flight.take_below(log_start_offset) {
+            let count = run.last - first + 1;
+            if run.state.is_terminal() {
+                self.delivery_complete_count -= count as i32;
+            } else {
+                unfinished += count;
+            }
+        }
 
         self.start_offset = log_start_offset;
         self.next_offset = self.next_offset.max(log_start_offset);
         self.advance_start();
+        never_acquired + unfinished
     }
 
     /// When [`SharePartition::on_timer`] is to be called next, if ever.

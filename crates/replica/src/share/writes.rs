@@ -145,10 +145,15 @@ impl SharePartition {
     /// Returns the write that stores the changes; `None` if there are none. With `is_provisional`
     /// they count only once they are stored.
     pub(super) fn write(&mut self, changes: Changes, is_provisional: bool) -> Option<StateWrite> {
-        if changes.batches.is_empty() {
-            return None;
-        }
+        (!changes.batches.is_empty()).then(|| self.begin_write(changes, is_provisional))
+    }
 
+    /// Returns a write that stores only the start offset.
+    pub fn write_start(&mut self) -> StateWrite {
+        self.begin_write(Changes::default(), false)
+    }
+
+    fn begin_write(&mut self, changes: Changes, is_provisional: bool) -> StateWrite {
         let id = self.next_write;
         self.next_write += 1;
         let ranges: Vec<_> = if is_provisional {
@@ -168,7 +173,7 @@ impl SharePartition {
             },
         );
 
-        Some(StateWrite {
+        StateWrite {
             id,
             state_epoch: self.state_epoch,
             leader_epoch: self.leader_epoch,
@@ -179,7 +184,7 @@ impl SharePartition {
                 .into_iter()
                 .map(|batch| self.mergeable(batch))
                 .collect(),
-        })
+        }
     }
 
     fn confirm(&mut self, id: u64, first: i64, last: i64) {

@@ -382,7 +382,7 @@ fn records_that_left_the_log_are_finished() {
     let mut partition = partition(SETTINGS);
     acquire(&mut partition, &wish("a", 500), &log(0, 6, 1), 0);
     acknowledge(&mut partition, "a", &[acknowledgement(0, 5, &[2])]);
-    partition.log_start_moved(2);
+    assert_eq!(partition.log_start_moved(2), 2);
     partition.check_invariants();
     assert_eq!(partition.start_offset(), 2);
     // Compaction has taken 2 and 3.
@@ -391,7 +391,8 @@ fn records_that_left_the_log_are_finished() {
         ["4-5*2"]
     );
     assert_eq!(partition.start_offset(), 4);
-    partition.log_start_moved(10);
+    assert_eq!(partition.log_start_moved(10), 6);
+    assert_eq!(partition.write_start().start_offset, 10);
     assert_eq!(
         (partition.start_offset(), partition.next_fetch_offset()),
         (10, Some(10))
