@@ -6,7 +6,7 @@ import re
 from harness.launcher import KLAMM, address, http
 from harness.nodes import KAFKA_VERSION, ROOT, blocks, java_with
 from harness.waiting import becomes, until
-from queues.case import INBOX, TARGET, Case
+from queues.case import INBOX, TARGET, Case, samples
 from queues.records import DELAY, Job, read, write
 from queues.test_backoff import HOUR_MS, LIBRDKAFKA, WORKERS, deliveries, received
 from queues.test_state import QUICK
@@ -77,6 +77,46 @@ class Queues(Case):
         self.sh("klamm queue create mails; klamm topic delete dlq.mails")
         becomes(self.partition_counts, {"mails": 1})
         self.assertIn("the topic dlq.mails is missing", self.sh("klamm queue describe", 1))
+
+    def test_a_queue_without_its_topic_is_listed_and_comes_back_only_with_a_warning(self):
+        self.sh("klamm queue create mails; klamm queue create other")
+        write(self.broker, TARGET, [Job("accept-1")])
+        self.sh("klamm topic delete mails")
+        until(lambda: "mails" not in self.partition_counts())
+        self.assertRegex(self.sh("klamm queue describe", 1), r"(?s)other .*the topic of queue mails is missing")
+        until(lambda: "finished jobs" in self.sh("klamm topic undelete mails", 1), what="the refusal")
+        self.sh("klamm topic undelete mails --allow-loss")
+        self.has(ready=1)
+
+    def test_only_the_queues_own_letters_are_sent_back(self):
+        self.sh("klamm queue create mails")
+        origin = {"__dlq.errors.topic": TARGET, "__dlq.errors.group": TARGET}
+        letters = [Job(None, origin), Job("foreign", origin | {"__dlq.errors.topic": "sms"}), Job("own", origin)]
+        write(self.broker, "dlq.mails", letters)
+        refusal = self.sh("klamm queue retry mails --dead", 1)
+        self.has(ready=1, dead=2)
+
+        self.sh(re.search(r"`(klamm topic delete-records .*)`", refusal)[1])
+        self.sh("klamm queue retry mails --dead")
+        self.assertEqual([job.value for job in read(self.broker, TARGET)], [None, "own"])
+
+    def test_deleted_jobs_are_counted_and_free_their_locks(self):
+        metrics = address()
+        self.start(QUICK | {"klamm.metrics.listener": metrics}, name="second")
+        settings = f"--config klamm.share.retry.backoff.ms={HOUR_MS} --config share.partition.max.record.locks=100"
+        self.sh(f"klamm queue create mails {settings}")
+        write(self.broker, TARGET, (Job(f"release-{number}") for number in range(100)))
+        worker = self.work("worker")
+        self.has(waiting=100)
+
+        def metric(name):
+            found = samples(f"http://{metrics}/metrics").items()
+            return sum(value for series, value in found if series.startswith(f"klamm_share_{name}"))
+
+        self.sh("klamm topic delete-records mails --before end --execute")
+        becomes(lambda: [metric("deleted_records_total"), metric("lag_records")], [100, 0])
+        write(self.broker, TARGET, [Job("accept-new")])
+        until(lambda: "accept-new" in received(worker), what="the new job")
 
     def test_the_console_shows_a_queue(self):
         self.sh(f"klamm queue create mails --config klamm.share.retry.backoff.ms={HOUR_MS}")

@@ -75,6 +75,20 @@ class Rights(Case):
         self.sh(f"{allow} read --topic {INBOX}")
         self.assertEqual(json.loads(self.sh(describe, 1))["problems"], [])
 
+    def test_a_refused_command_leaves_a_queue_as_it_was(self):
+        self.sh("klamm queue create jobs")
+        write(self.broker, "dlq.jobs", [Job("dead", {"__dlq.errors.topic": "jobs", "__dlq.errors.group": "jobs"})])
+        allow = "klamm acl add --allow stranger --operation"
+        stranger = " ".join(self.options_of("stranger"))
+        self.sh(f"{allow} read,write --prefixed --topic jobs --topic dlq.jobs; {allow} read --group jobs")
+        self.assertIn("jobs: ", self.sh(f"klamm queue describe {stranger}", 1))
+
+        self.sh(f"{allow} all --group jobs")
+        self.assertIn("dlq.jobs", self.sh(f"klamm queue retry jobs --dead {stranger}", 1))
+        self.assertEqual(read(self.broker, "jobs"), [])
+        self.assertRegex(self.sh(f"klamm queue delete jobs --execute {stranger}", 1), "(?i)authoriz")
+        self.assertIn("jobs", self.sh("klamm group list"))
+
     def test_a_missing_right_pauses_and_is_named(self):
         scheduler, delivered = self.scheduler(*self.options_of("scheduler")), []
         self.describes(state="ok")

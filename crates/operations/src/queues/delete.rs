@@ -13,6 +13,7 @@ use crate::{Error, Operation};
 /// The plan to delete a queue with all its jobs.
 #[derive(Clone, Debug)]
 pub struct Deletion {
+    queue: Queue,
     topics: Vec<String>,
     /// The workers' group is the last one.
     groups: Vec<String>,
@@ -31,7 +32,7 @@ impl Deletion {
             let mut candidates = vec![name.to_owned(), queue.dead_letters()];
             let mut groups = vec![name.to_owned()];
             if workers(admin, queue).await? > 0 {
-                obstacles.push(format!("queue {name} has workers; stop them first"));
+                obstacles.push(has_workers(queue));
             }
             if queue.has_inbox(admin).await? {
                 if schedulers(admin, &inbox).await? > 0 {
@@ -54,7 +55,11 @@ impl Deletion {
                     topics.push(candidate);
                 }
             }
-            Ok(Self { topics, groups })
+            Ok(Self {
+                queue: queue.clone(),
+                topics,
+                groups,
+            })
         })
     }
 
@@ -72,18 +77,22 @@ impl Deletion {
     #[inline(never)]
     pub fn carry_out<'a>(&'a self, admin: &'a Admin) -> Operation<'a, ()> {
         Box::pin(async move {
-            // The groups go first: that is refused if a worker has come since the plan, before a job is deleted.
+            if workers(admin, &self.queue).await? > 0 {
+                return Err(Error::Obstacles(vec![has_workers(&self.queue)]));
+            }
+
+            // The jobs go before the group. Without its state, the finished ones among them would run again.
+            let is_of_jobs = |name: &&String| *name == self.queue.name();
+            let (of_jobs, others): (Vec<_>, Vec<_>) = self.topics.iter().partition(is_of_jobs);
+            delete_topics(admin, &of_jobs).await?;
+
             let mut deleted = admin.delete_groups(&self.groups).await?;
             deleted.retain(|(_, outcome)| {
                 !matches!(outcome, Err(refusal) if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND)
             });
             all(deleted, |name| format!("group {name}"))?;
 
-            if !self.topics.is_empty() {
-                all(admin.delete_topics(&self.topics).await?, |name| {
-                    format!("topic {name}")
-                })?;
-            }
+            delete_topics(admin, &others).await?;
 
             // The settings of the workers' group make the queue known as one, so they go last.
             for group in &self.groups {
@@ -103,4 +112,16 @@ impl Deletion {
             Ok(())
         })
     }
+}
+
+fn has_workers(queue: &Queue) -> String {
+    format!("queue {} has workers; stop them first", queue.name())
+}
+
+async fn delete_topics(admin: &Admin, names: &[&String]) -> Result<(), Error> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    let outcomes = admin.delete_topics(names).await?;
+    all(outcomes, |name| format!("topic {name}")).map(drop)
 }

@@ -14,6 +14,7 @@ use crate::{Error, Operation, shares};
 pub(super) type Settings = BTreeMap<String, String>;
 
 pub(super) const LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const LETTER_PREFIX: &str = "dlq.";
 
 /// A topic whose share group of the same name writes its dead letters to `dlq.NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +33,7 @@ impl Queue {
 
     /// Returns the name of its dead-letter topic.
     pub fn dead_letters(&self) -> String {
-        format!("dlq.{}", self.0)
+        format!("{LETTER_PREFIX}{}", self.0)
     }
 
     /// Returns its inbox, whether or not that exists.
@@ -58,7 +59,7 @@ impl Queue {
         )]))
     }
 
-    async fn is_defined(&self, admin: &Admin) -> Result<bool, Error> {
+    pub(crate) async fn is_defined(&self, admin: &Admin) -> Result<bool, Error> {
         let settings = own_settings(admin, ConfigResource::group(&self.0)).await?;
         Ok(settings.get(LETTER_TOPIC) == Some(&self.dead_letters()))
     }
@@ -76,12 +77,11 @@ impl Queue {
     }
 }
 
-/// Returns the queues of a cluster, in the order of their names.
+/// Returns the queues of a cluster, in the order of their names. Those that lack a topic are among them.
 #[inline(never)]
 pub fn list(admin: &Admin) -> Operation<'_, Vec<Queue>> {
     Box::pin(async move {
         let topics = admin.list_topics(false).await?;
-        let names: BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).collect();
         let groups = admin.list_groups(&[], &[]).await?;
         let share_groups: BTreeSet<&str> = groups
             .iter()
@@ -89,15 +89,24 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Queue>> {
             .map(|group| &*group.id)
             .collect();
 
+        // A queue that has lost one of its topics has a problem, and must not vanish from sight.
+        let with_letters: BTreeSet<&str> = topics
+            .iter()
+            .filter_map(|topic| topic.name.strip_prefix(LETTER_PREFIX))
+            .filter(|name| !name.is_empty())
+            .collect();
+
         let mut queues = Vec::new();
-        for name in &names {
+        for name in with_letters.union(&share_groups) {
             let queue = Queue::named(*name);
-            // A queue whose dead-letter topic was deleted has a problem, and must not vanish from sight.
-            if !names.contains(&*queue.dead_letters()) && !share_groups.contains(name) {
-                continue;
-            }
             match queue.is_defined(admin).await {
                 Ok(true) => queues.push(queue),
+                // It looks like a queue to this user, and its description will name the missing right.
+                Err(Error::Refused(_))
+                    if with_letters.contains(name) && share_groups.contains(name) =>
+                {
+                    queues.push(queue);
+                }
                 // A list of topics also leaves out what this user may not see.
                 Ok(false) | Err(Error::Refused(_)) => {}
                 Err(error) => return Err(error),

@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep};
 use super::leaders::{Choice, choose};
 use super::{DeletedTopic, brokers, call, check};
 use crate::names::names;
+use crate::queues::Queue;
 use crate::{Error, Operation};
 
 /// How long a broker may need to learn of the deletion, or to load a coordinator.
@@ -64,7 +65,21 @@ impl Undeletion {
 
             // The first round has waited for the slowest recovery. This one renews all holds at the same time.
             let holds = hold_all(admin, &brokers, topic.id).await?;
-            Self::of(topic, &brokers, &holds)
+            let mut plan = Self::of(topic, &brokers, &holds)?;
+
+            // A share group's state was deleted with the topic, and a queue's workers begin with the oldest job.
+            if Queue::named(&*topic.name)
+                .is_defined(admin)
+                .await
+                .unwrap_or(false)
+            {
+                plan.losses.push(format!(
+                    "queue {} no longer knows its finished jobs, so they run again; stop its workers, and give \
+                     them a start with `klamm group reset-offsets` afterwards",
+                    topic.name
+                ));
+            }
+            Ok(plan)
         })
     }
 

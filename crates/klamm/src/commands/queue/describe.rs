@@ -39,22 +39,33 @@ pub(crate) struct Describe {
 impl Describe {
     pub(super) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let queues = match &self.name {
+        let named = match &self.name {
             Some(name) => vec![Queue::named(name)],
             None => queues::list(&admin).await?,
         };
+
+        // A queue that cannot be described must not hide the others.
         let mut described = Vec::new();
-        for queue in &queues {
-            described.push(queues::describe(&admin, queue, now_ms()).await?);
+        let mut failures = Vec::new();
+        for queue in &named {
+            match queues::describe(&admin, queue, now_ms()).await {
+                Ok(jobs) => described.push((queue, jobs)),
+                Err(error) if self.name.is_some() => return Err(error.into()),
+                Err(error) => failures.push(format!(
+                    "{}: {}",
+                    queue.name(),
+                    printable(&error.to_string())
+                )),
+            }
         }
 
         let mut output = Output::stdout();
-        let all = || queues.iter().zip(&described);
+        let all = || described.iter().map(|(queue, jobs)| (*queue, jobs));
         let only = all().next().filter(|_| self.name.is_some());
         match only {
             Some(queue) if self.json => output.json(&as_json(queue))?,
             None if self.json => output.json(&all().map(as_json).collect())?,
-            None if queues.is_empty() => {
+            None if named.is_empty() => {
                 note("there is no queue; klamm queue create NAME makes one")
             }
             _ => {
@@ -70,7 +81,7 @@ impl Describe {
             let problems = jobs.problems.iter();
             problems.map(|problem| format!("{}: {}", queue.name(), printable(problem)))
         });
-        match problems.collect::<Vec<_>>() {
+        match problems.chain(failures).collect::<Vec<_>>() {
             problems if problems.is_empty() => Ok(()),
             problems => Err(Failure::new(problems.join("; "))),
         }
