@@ -140,6 +140,13 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'kafka_connect_task_waiting_tables', values: 0x25 1x95}
+    promql_expr_test:
+      - {eval_time: 30m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammTableWaits", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'kafka_connect_source_task_lag_seconds', values: 5x30 5+60x90}
     promql_expr_test:
       - {eval_time: 30m, expr: ALERTS, exp_samples: []}
@@ -175,6 +182,10 @@ tests:
     input_series:
       - {series: 'klamm_share_dead_letters_total{group="busy", outcome="written"}', values: 0x80 1x40}
       - {series: 'klamm_share_acknowledgements_total{group="busy", type="accept"}', values: 0+5x120}
+      - {series: 'klamm_share_expired_locks_total{group="busy"}', values: 0x20 9x100}
+      - {series: 'klamm_share_expired_locks_total{group="slow"}', values: 0x40 0+9x80}
+      - {series: 'klamm_share_deleted_records_total{group="busy"}', values: 0x120}
+      - {series: 'klamm_share_deleted_records_total{group="late"}', values: _x60 50x60}
       - {series: 'klamm_share_lag_seconds{group="busy"}', values: 0+60x120}
       - {series: 'klamm_share_lag_seconds{group="waiting"}', values: 0+60x120}
       - {series: 'klamm_share_lag_records{group="waiting"}', values: 1x120}
@@ -187,6 +198,8 @@ tests:
         expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         exp_samples:
           - {labels: '{alertname="KlammJobsAreGivenUp", group="busy"}', value: 1}
+          - {labels: '{alertname="KlammJobsAreDeleted", group="late"}', value: 1}
+          - {labels: '{alertname="KlammLocksExpire", group="slow"}', value: 1}
           - {labels: '{alertname="KlammQueueStands", group="left"}', value: 1}
 
   - interval: 1m

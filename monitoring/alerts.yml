@@ -207,6 +207,14 @@ groups:
           summary: "The connector {{ $labels.connector }} is more than 15 minutes behind its database"
           description: Run klamm connect describe.
 
+      - alert: KlammTableWaits
+        expr: kafka_connect_task_waiting_tables > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The connector {{ $labels.connector }} cannot carry some of its tables"
+          description: Run klamm database status, or klamm table list.
+
       - alert: KlammDeliveriesAreLate
         expr: max by (job, inbox) (klamm_schedule_state{state!="ok"}) > 0
         for: 2m
@@ -247,6 +255,23 @@ groups:
         annotations:
           summary: "The share group {{ $labels.group }} gives records up; their dead letters are {{ $labels.outcome }}"
           description: Read the group's dead-letter topic.
+
+      - alert: KlammJobsAreDeleted
+        expr: sum by (job, group) (increase(klamm_share_deleted_records_total[1h])) > 0
+          or sum by (job, group) (klamm_share_deleted_records_total > 0 unless klamm_share_deleted_records_total offset 1h)
+        labels: {severity: critical}
+        annotations:
+          summary: "Records were deleted before the share group {{ $labels.group }} had finished them"
+          description: Raise the topic's retention.
+
+      # A crash expires locks once, and only slow workers go on doing so.
+      - alert: KlammLocksExpire
+        expr: sum by (job, group) (increase(klamm_share_expired_locks_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The workers of the share group {{ $labels.group }} acknowledge too late, so jobs run again"
+          description: Lower their max.poll.records, or raise share.record.lock.duration.ms.
 
       # A record that waits for its retry is old too, so only a queue in which nothing is acknowledged counts.
       - alert: KlammQueueStands
