@@ -19,6 +19,7 @@ use crate::commands::database::DatabaseCommand;
 use crate::commands::definitions::{Apply, Export};
 use crate::commands::dev::Dev;
 use crate::commands::doctor::Doctor;
+use crate::commands::fault::FaultCommand;
 use crate::commands::features::Features;
 use crate::commands::format::Format;
 use crate::commands::group::GroupCommand;
@@ -28,6 +29,7 @@ use crate::commands::migrate::Migrate;
 use crate::commands::mirror::Mirror;
 use crate::commands::partition::PartitionCommand;
 use crate::commands::produce::Produce;
+use crate::commands::profile::ProfileCommand;
 use crate::commands::queue::QueueCommand;
 use crate::commands::quorum::QuorumCommand;
 use crate::commands::quota::QuotaCommand;
@@ -35,6 +37,7 @@ use crate::commands::random_uuid::RandomUuid;
 use crate::commands::registry::Registry;
 use crate::commands::rest::Rest;
 use crate::commands::schedule::ScheduleCommand;
+use crate::commands::schema::SchemaCommand;
 use crate::commands::settings::Settings;
 use crate::commands::start::Start;
 use crate::commands::streams::StreamsCommand;
@@ -44,6 +47,8 @@ use crate::commands::topic::TopicCommand;
 use crate::commands::transaction::TransactionCommand;
 use crate::commands::trash::TrashCommand;
 use crate::commands::user::UserCommand;
+use crate::gate;
+use crate::terminal::failure::Failure;
 use crate::terminal::help;
 
 const EXAMPLES: &str = "\
@@ -71,18 +76,33 @@ pub(crate) struct Cli {
     #[arg(short, long, global = true, action = ArgAction::Count, help_heading = "Every command")]
     pub(crate) verbose: u8,
 
+    /// The cluster and login that klamm profile has stored under this name [env: KLAMM_PROFILE]
+    #[arg(
+        long,
+        global = true,
+        value_name = "NAME",
+        help_heading = "Every command"
+    )]
+    profile: Option<String>,
+
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
 impl Cli {
-    /// Parses the arguments. Prints the help or the usage error and exits, if that is the result.
-    pub(crate) fn read(arguments: Vec<OsString>) -> Self {
-        let mut matches = help::arrange(Self::command()).get_matches_from(arguments);
-        if help::asks_for_change(&matches) {
-            crate::terminal::output::outlive_reader();
-        }
-        Self::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.exit())
+    /// Returns all commands and options, as they are parsed.
+    pub(crate) fn definition() -> clap::Command {
+        help::arrange(Self::command())
+    }
+
+    /// Parses the arguments, and fails if the gate refuses them. Prints the help or the usage error and exits, if
+    /// that is the result.
+    pub(crate) fn read(arguments: Vec<OsString>) -> Result<Self, Failure> {
+        let mut definition = Self::definition();
+        let matches = definition.try_get_matches_from_mut(arguments);
+        let mut matches = matches.unwrap_or_else(|error| error.exit());
+        gate::admit(&definition, &matches)?;
+        Ok(Self::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.exit()))
     }
 }
 
@@ -98,6 +118,8 @@ pub(crate) enum Command {
     Topic(TopicCommand),
     Produce(Produce),
     Consume(Consume),
+    #[command(subcommand)]
+    Schema(SchemaCommand),
     #[command(subcommand)]
     Queue(QueueCommand),
     #[command(subcommand)]
@@ -141,6 +163,7 @@ pub(crate) enum Command {
     Trash(TrashCommand),
     Doctor(Doctor),
     Top(Top),
+    Fault(FaultCommand),
     Export(Export),
     Apply(Apply),
     Registry(Registry),
@@ -150,6 +173,8 @@ pub(crate) enum Command {
     Log(LogCommand),
     #[command(subcommand)]
     Cert(CertCommand),
+    #[command(subcommand)]
+    Profile(ProfileCommand),
     Manual(Manual),
     Settings(Settings),
     RandomUuid(RandomUuid),

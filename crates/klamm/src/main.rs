@@ -12,6 +12,7 @@
 mod cli;
 mod commands;
 mod connection;
+mod gate;
 mod kafka_tools;
 mod logging;
 mod runtime;
@@ -21,12 +22,12 @@ mod terminal;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use clap::CommandFactory;
-
 use crate::cli::{Cli, Command};
+use crate::commands::topic::TopicCommand;
 use crate::kafka_tools::{Invocation, translation};
 use crate::runtime::{block_on, noting_delay};
 use crate::terminal::failure::{Failure, note};
+use crate::terminal::leading_options::moved_behind_command;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -40,10 +41,12 @@ fn main() -> ExitCode {
 
     let result = match kafka_tools::invocation(std::env::args_os().collect()) {
         Invocation::Own(arguments) => {
-            let cli = Cli::read(translation::translate(arguments));
-            logging::start(cli.verbose);
-            note_unoptimised_build(&cli.command);
-            run(&cli.command, cli.verbose)
+            let arguments = translation::translate(moved_behind_command(arguments));
+            Cli::read(arguments).and_then(|cli| {
+                logging::start(cli.verbose);
+                note_unoptimised_build(&cli.command);
+                run(&cli.command, cli.verbose)
+            })
         }
         Invocation::Tool(tool, arguments) => {
             logging::start(0);
@@ -91,9 +94,12 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Start(command) => command.run(),
         Command::Container(command) => command.run(kafka_tools::links),
         Command::Format(command) => command.run(),
+        // A copy shows its own progress.
+        Command::Topic(command @ TopicCommand::Copy(_)) => block_on(command.run()),
         Command::Topic(command) => block_on(noting_delay(command.run())),
         Command::Produce(command) => block_on(command.run()),
         Command::Consume(command) => block_on(command.run()),
+        Command::Schema(command) => block_on(noting_delay(command.run())),
         Command::Queue(command) => block_on(command.run()),
         Command::Schedule(command) => block_on(command.run()),
         Command::Connect(command) => command.run(),
@@ -115,6 +121,7 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Apply(command) => block_on(command.run()),
         Command::Doctor(command) => block_on(command.run()),
         Command::Top(command) => block_on(command.run()),
+        Command::Fault(command) => block_on(command.run()),
         Command::Token(command) => block_on(noting_delay(command.run())),
         Command::Cluster(command) => command.run(verbose),
         Command::Features(command) => block_on(command.run()),
@@ -127,16 +134,17 @@ fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
         Command::Console(command) => block_on(command.run()),
         Command::Log(command) => command.run(),
         Command::Cert(command) => command.run(),
+        Command::Profile(command) => command.run(),
         Command::Manual(command) => command.run(),
         Command::Settings(command) => command.run(),
         Command::RandomUuid(command) => command.run(),
-        Command::Completions(command) => command.run(Cli::command()),
-        Command::CompleteNames(command) => block_on(command.run()),
+        Command::Completions(command) => command.run(Cli::definition()),
+        Command::CompleteNames(command) => block_on(command.run(Cli::definition())),
     }
 }
 
 fn tell(failure: &Failure) {
-    if !matches!(failure, Failure::OutputClosed) {
+    if !matches!(failure, Failure::OutputClosed | Failure::DryRun) {
         note(&failure.to_string());
     }
 }

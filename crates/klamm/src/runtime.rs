@@ -3,6 +3,7 @@
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
+use crate::connection::missing_login;
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::progress_line::ProgressLine;
 
@@ -23,7 +24,13 @@ fn block_on_erased(
         .enable_all()
         .build()
         .context(|| "cannot start the runtime".to_owned())?;
-    runtime.block_on(command)
+    runtime.block_on(async {
+        tokio::select! {
+            biased;
+            result = command => result,
+            failure = missing_login::found() => Err(failure),
+        }
+    })
 }
 
 /// Runs a command, and tells the waiting user if the cluster takes long.

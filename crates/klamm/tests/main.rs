@@ -6,3 +6,4 @@ mod broker;
 mod cli;
 mod dev_cluster;
 mod dump;
+mod profiles;

@@ -62,6 +62,14 @@ const READERS: &[(&str, &str)] = &[
         "waits for the line with which a child process says that it is ready",
     ),
     (
+        "crates/klamm/src/terminal/advice.rs",
+        "rewords a released error of the client, which has only a text for an answer in HTTP",
+    ),
+    (
+        "crates/klamm/src/terminal/rights.rs",
+        "adds advice to any line that has the name of one of Kafka's codes for a missing right",
+    ),
+    (
         "crates/net/src/resolver.rs",
         "shortens a message of the standard library",
     ),

@@ -1,24 +1,31 @@
 //! `klamm export` and `klamm apply`: a cluster's definitions in a file for version control.
 
-use std::collections::BTreeMap;
+mod changes;
+mod connectors;
+mod records;
+mod stack;
+
 use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use klamm_operations::databases::CopyDefinition;
-use klamm_operations::definitions::{Change, Cluster, Definitions, File, Options, Plan};
+use klamm_operations::definitions::{Change, Cluster, Definitions, File, Options};
 use klamm_text::encoding::{TextReader, read_file};
 use serde_json::{Value, json};
 
+use self::changes::{Changes, Target, Wanted};
+pub(crate) use self::stack::Stack;
 use crate::commands::connect::Api;
-use crate::commands::database::{CopiesPlan, export_copies};
+use crate::commands::database::export_copies;
 use crate::commands::registry::RegistryAddress;
-use crate::connection::Connection;
+use crate::connection::service::Service;
+use crate::connection::{Connection, choice};
 use crate::terminal::count::counted;
 use crate::terminal::failure::{Context, Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::printable::printable;
 use crate::terminal::question::{Consent, listed};
+use crate::terminal::yaml;
 
 const EXPORT_EXAMPLES: &str = "\
 Examples:
@@ -36,6 +43,9 @@ Examples:
   # the plan; nothing is changed
   klamm apply cluster.yaml
   klamm apply cluster.yaml --execute
+  # with its schemas and connectors
+  klamm apply stack.yaml --registry http://127.0.0.1:8081 \\
+      --connect http://127.0.0.1:8083 --execute
   # also remove what the file does not name
   klamm apply cluster.yaml --prune --execute
   # for a pipeline: refuse a plan that can destroy records
@@ -47,6 +57,10 @@ Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXPORT_EXAMPLES)]
 pub(crate) struct Export {
+    /// Print JSON instead of YAML; klamm apply reads both
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     parts: Parts,
 
@@ -117,24 +131,28 @@ struct Parts {
 /// The worker has no default address here. If a cluster is named, the default would belong to another one.
 #[derive(Args, Debug)]
 struct Worker {
-    /// A Connect worker, for the copies of databases
+    /// A Connect worker, for connectors and the copies of databases
     #[arg(long, value_name = "URL")]
     connect: Option<String>,
 
-    /// An OAuth token, for a worker that checks rights
-    #[arg(
-        long,
-        value_name = "TOKEN",
-        env = "KLAMM_CONNECT_TOKEN",
-        hide_env_values = true
-    )]
+    /// An OAuth token, for a worker that checks rights [env: KLAMM_CONNECT_TOKEN]
+    #[arg(long, value_name = "TOKEN")]
     connect_token: Option<String>,
 }
 
 impl Worker {
+    /// Returns the worker of the flag or of the profile.
+    fn url(&self) -> Option<String> {
+        let of_profile = || {
+            let profile = Connection::of_profile(&choice::chosen().profile()?);
+            Some(Service::Worker.named(None, &profile).ok()??.url)
+        };
+        self.connect.clone().or_else(of_profile)
+    }
+
     fn api(&self) -> Result<Api, Failure> {
-        let url = self.connect.clone().ok_or_else(|| {
-            Failure::usage("copies of databases need their worker; name it with --connect, or choose parts with --only")
+        let url = self.url().ok_or_else(|| {
+            Failure::usage("connectors and copies of databases need their worker; name it with --connect, or choose parts with --only")
         })?;
         Ok(Api::at(url, self.connect_token.clone()))
     }
@@ -150,11 +168,20 @@ enum Part {
     Quotas,
     Schemas,
     Copies,
+    Connectors,
+    Records,
 }
 
 impl Parts {
     fn has(&self, part: Part) -> bool {
         self.only.is_empty() || self.only.contains(&part)
+    }
+
+    fn keep_in(&self, file: &mut File) {
+        file.definitions = self.select(std::mem::take(&mut file.definitions));
+        file.copies.take_if(|_| !self.has(Part::Copies));
+        file.connectors.take_if(|_| !self.has(Part::Connectors));
+        file.records.take_if(|_| !self.has(Part::Records));
     }
 
     fn select(&self, all: Definitions) -> Definitions {
@@ -174,6 +201,13 @@ impl Parts {
 
 impl Export {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
+        let is_only_applied = |part: &Part| matches!(part, Part::Connectors | Part::Records);
+        if self.parts.only.iter().any(is_only_applied) {
+            return Err(Failure::usage(
+                "connectors and records are not exported; klamm connect describe and klamm consume show them",
+            ));
+        }
+
         let is_asked = self.registry.is_named() || self.parts.only.contains(&Part::Schemas);
         let admin = self.connection.admin()?;
         let registry = if is_asked {
@@ -201,7 +235,7 @@ impl Export {
 
         let mut copies = None;
         if self.parts.only.contains(&Part::Copies)
-            || (self.worker.connect.is_some() && self.parts.has(Part::Copies))
+            || (self.worker.url().is_some() && self.parts.has(Part::Copies))
         {
             copies = Some(export_copies(&self.worker.api()?, &mut definitions).await?);
         }
@@ -212,85 +246,60 @@ impl Export {
         let mut file = File::protecting(definitions);
         file.copies = copies;
         let mut output = Output::stdout();
-        output.bytes(file.to_yaml().as_bytes())?;
+        if self.json {
+            output.json(&yaml::to_json(&file.to_yaml())?)?;
+        } else {
+            output.bytes(file.to_yaml().as_bytes())?;
+        }
         output.flush()
     }
 }
 
 impl Apply {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let file = self.read()?;
-        if self.prune && file.forbids_pruning {
-            return Err(Failure::usage(
-                "--prune would remove all topics and groups but those of the file's queues; if that is meant, give \
-                 the file the parts topics and groups, as `topics: {}`",
-            ));
-        }
-
-        let protects_records =
-            self.protect_records || file.protects_records && !self.allow_data_loss;
-        let mut want = self.parts.select(file.definitions);
-        let wanted_copies = file.copies.filter(|_| self.parts.has(Part::Copies));
-        if want == Definitions::default() && wanted_copies.is_none() {
-            return Err(Failure::usage(
-                "the file has none of the parts that --only names",
-            ));
-        }
+        let wanted = self.wanted()?;
 
         // The registry has no default address here. If a cluster is named, the default would belong
         // to another one.
-        let registry = if want.schemas.is_some() && self.registry.is_named() {
-            Some(self.registry.client()?)
-        } else {
-            None
-        };
-        if want.schemas.is_some() && registry.is_none() {
+        if wanted.needs_registry() && !self.registry.is_named() {
             return Err(Failure::usage(
                 "the file has schemas; name their registry with --registry, or choose parts with --only",
             ));
         }
-
+        let registry = wanted.needs_registry().then(|| self.registry.client());
+        let registry = registry.transpose()?;
+        let worker = wanted.needs_worker().then(|| self.worker.api());
+        let worker = worker.transpose()?;
+        let producer = wanted.file.records.is_some();
+        let producer = producer.then(|| self.connection.producer_config(&[]));
         let admin = self.connection.admin()?;
-        let cluster = Cluster {
-            admin: &admin,
-            registry: registry.as_ref(),
+        let target = Target {
+            cluster: Cluster {
+                admin: &admin,
+                registry: registry.as_ref(),
+            },
+            worker: worker.as_ref(),
+            producer: producer.transpose()?,
         };
-        let mut copies = None;
-        if let Some(wanted) = &wanted_copies {
-            copies = Some(self.plan_copies(cluster, wanted, &mut want).await?);
-        }
-        let copy_lines = copies.as_ref().map(CopiesPlan::lines).unwrap_or_default();
-        let mut plan = Plan::make(cluster, &want, &Options::pruning(self.prune)).await?;
-        plan.obstacles
-            .extend(copies.iter().flat_map(|copies| copies.obstacles.clone()));
 
-        if protects_records {
-            let remedy = if self.protect_records {
-                "leave out --protect-records, and add"
-            } else {
-                "add"
-            };
-            let refusals = plan.destructive.iter().map(|consequence| {
-                format!(
-                    "{consequence}, and records are protected; if that is meant, {remedy} --allow-data-loss"
-                )
-            });
-            plan.obstacles.extend(refusals);
+        let mut changes = Changes::plan(&target, &wanted, &Options::pruning(self.prune)).await?;
+        if self.protect_records {
+            changes.protect_records("leave out --protect-records, and add --allow-data-loss");
+        } else if wanted.file.protects_records && !self.allow_data_loss {
+            changes.protect_records("add --allow-data-loss");
         }
 
         let mut output = Output::stdout();
         if !self.json {
-            print_plan(&mut output, &plan, &copy_lines)?;
+            print_plan(&mut output, &changes)?;
         }
 
         let mut made = 0;
-        let outcome = self
-            .carry_out(cluster, &plan, copies.as_ref(), &mut made)
-            .await;
+        let outcome = self.carry_out(&target, &changes, &mut made).await;
         if self.json {
-            output.json(&as_json(&plan, &copy_lines, made))?;
+            output.json(&as_json(&changes, made))?;
         } else if outcome.is_ok() {
-            output.line(match (plan.changes.len() + copy_lines.len()) as u64 {
+            output.line(match changes.lines().len() as u64 {
                 0 => "No change is needed.".to_owned(),
                 count if self.execute => format!("Made {}.", counted(count, "change")),
                 count => format!(
@@ -302,126 +311,96 @@ impl Apply {
         output.flush().and(outcome)
     }
 
-    /// Plans the copies. Their topics are theirs, so `want` gets them as they are.
-    async fn plan_copies(
-        &self,
-        cluster: Cluster<'_>,
-        wanted: &BTreeMap<String, CopyDefinition>,
-        want: &mut Definitions,
-    ) -> Result<CopiesPlan, Failure> {
-        let folder = self.file.parent().unwrap_or(Path::new(""));
-        let plan = CopiesPlan::make(&self.worker.api()?, cluster.admin, wanted, folder).await?;
-        for name in &plan.spared {
-            note(&format!(
-                "the file lacks copy {name}, which only klamm database delete removes"
+    /// Returns the parts of the file that the options choose.
+    fn wanted(&self) -> Result<Wanted, Failure> {
+        let mut wanted = read(&self.file)?;
+        if self.prune && wanted.file.forbids_pruning {
+            return Err(Failure::usage(
+                "--prune would remove all topics and groups but those of the file's queues; if that is meant, give \
+                 the file the parts topics and groups, as `topics: {}`",
             ));
         }
 
-        if let Some(topics) = &mut want.topics {
-            let like = Definitions {
-                topics: Some(BTreeMap::new()),
-                ..Definitions::default()
-            };
-            let present = Definitions::read_like(cluster, &like)
-                .await?
-                .topics
-                .unwrap_or_default();
-            for (topic, definition) in present.into_iter().filter(|(topic, _)| plan.owns(topic)) {
-                topics.entry(topic).or_insert(definition);
-            }
+        self.parts.keep_in(&mut wanted.file);
+        let has_definitions = wanted.file.definitions != Definitions::default();
+        if !has_definitions && !wanted.needs_worker() && wanted.file.records.is_none() {
+            return Err(Failure::usage(
+                "the file has none of the parts that --only names",
+            ));
         }
-        Ok(plan)
-    }
-
-    fn read(&self) -> Result<File, Failure> {
-        let is_piped = self.file == Path::new("-");
-        let text = if is_piped {
-            io::read_to_string(TextReader::new(io::stdin()))
-        } else {
-            read_file(&self.file)
-        };
-
-        let text = text.context(|| format!("cannot read {}", self.file.display()))?;
-        let folder = self.file.parent().unwrap_or(Path::new(""));
-        File::parse(&text, &|name| read_file(&folder.join(name)))
-            .context(|| self.file.display().to_string())
+        Ok(wanted)
     }
 
     async fn carry_out(
         &self,
-        cluster: Cluster<'_>,
-        plan: &Plan,
-        copies: Option<&CopiesPlan>,
+        target: &Target<'_>,
+        changes: &Changes,
         made: &mut usize,
     ) -> Result<(), Failure> {
-        let count = plan.changes.len() + copies.map_or(0, |copies| copies.lines().len());
-        let changes = counted(count as u64, "change");
-        if !plan.obstacles.is_empty() {
-            return Err(Failure::new(format!(
-                "the file cannot be applied, and nothing was changed:{}",
-                listed(&plan.obstacles)
-            )));
-        }
-
+        changes.check()?;
+        let count = changes.lines().len();
+        let all = counted(count as u64, "change");
         if self.check && count > 0 {
             return Err(Failure::new(format!(
-                "the cluster differs from the file by {changes}"
+                "the cluster differs from the file by {all}"
             )));
         }
         if !self.execute {
             return Ok(());
         }
 
-        if !plan.irreversible.is_empty() {
+        let irreversible = &changes.plan.irreversible;
+        if !irreversible.is_empty() {
             self.consent
-                .confirm(|| format!("This cannot be taken back:{}", listed(&plan.irreversible)))?;
+                .confirm(|| format!("This cannot be taken back:{}", listed(irreversible)))?;
         }
-        let mut outcome = plan
-            .apply(cluster, &mut |_| *made += 1)
-            .await
-            .map_err(Failure::from);
-        // The copies come after the ACLs that their connectors may need.
-        if let Some(copies) = copies.filter(|_| outcome.is_ok()) {
-            outcome = copies.carry_out(&self.worker.api()?, made).await;
-        }
-        outcome.context(|| {
-            format!("stopped after {made} of {changes}, and the same command continues")
-        })
+        let outcome = changes.make(target, made).await;
+        outcome.context(|| format!("stopped after {made} of {all}, and the same command continues"))
     }
 }
 
-fn print_plan(output: &mut Output, plan: &Plan, copy_lines: &[String]) -> Result<(), Failure> {
-    for change in &plan.changes {
-        output.line(printable(&change.to_string()))?;
+fn read(path: &Path) -> Result<Wanted, Failure> {
+    let text = if path == Path::new("-") {
+        io::read_to_string(TextReader::new(io::stdin()))
+    } else {
+        read_file(path)
+    };
+
+    let text = text.context(|| format!("cannot read {}", path.display()))?;
+    let folder = path.parent().unwrap_or(Path::new(""));
+    let file = File::parse(&text, &|name| read_file(&folder.join(name)));
+    Ok(Wanted::new(
+        file.context(|| path.display().to_string())?,
+        folder,
+    ))
+}
+
+fn print_plan(output: &mut Output, changes: &Changes) -> Result<(), Failure> {
+    for line in changes.lines() {
+        output.line(printable(&line))?;
     }
-    for line in copy_lines {
-        output.line(printable(line))?;
-    }
-    for consequence in &plan.irreversible {
+    for consequence in &changes.plan.irreversible {
         output.line(format!("! {}", printable(consequence)))?;
     }
-    if !plan.spared.is_empty() {
+
+    let spared = &changes.plan.spared;
+    if !spared.is_empty() {
         output.line(format!(
             "The cluster has more than the file; --prune shows {} to remove it.",
-            counted(plan.spared.len() as u64, "change")
+            counted(spared.len() as u64, "change")
         ))?;
     }
     output.flush()
 }
 
-fn as_json(plan: &Plan, copy_lines: &[String], made: usize) -> Value {
-    let lines = |changes: &[Change]| changes.iter().map(ToString::to_string).collect::<Value>();
-    let changes = plan
-        .changes
-        .iter()
-        .map(ToString::to_string)
-        .chain(copy_lines.iter().cloned());
+fn as_json(changes: &Changes, made: usize) -> Value {
+    let plan = &changes.plan;
     json!({
-        "changes": changes.collect::<Value>(),
+        "changes": changes.lines(),
         "irreversible": plan.irreversible,
         "destructive": plan.destructive,
         "obstacles": plan.obstacles,
-        "not_in_file": lines(&plan.spared),
+        "not_in_file": plan.spared.iter().map(Change::to_string).collect::<Value>(),
         "made": made,
     })
 }

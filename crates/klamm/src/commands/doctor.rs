@@ -14,6 +14,7 @@ use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::printable::printable;
+use crate::terminal::rights;
 
 /// The maximum number of lines of one fix in the text output.
 const MEND_LINES_MAX: usize = 8;
@@ -133,7 +134,10 @@ pub(crate) fn print(output: &mut Output, report: &Report) -> Result<(), Failure>
     }
 
     for subject in &report.unchecked {
-        output.line(format!("not checked: {}", printable(subject)))?;
+        output.line(format!(
+            "not checked: {}",
+            printable(&rights::named_in(subject))
+        ))?;
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use crate::connection::Connection;
 use crate::terminal::arguments::key_value;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::question::{end_dry_run, listed};
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
@@ -79,6 +80,10 @@ pub(crate) struct Delete {
     /// The quotas to delete [default: all quotas of the entity]
     #[arg(value_name = "NAME", value_parser = quota_name)]
     names: Vec<&'static str>,
+
+    /// Only show what would be done
+    #[arg(long)]
+    dry_run: bool,
 
     #[command(flatten)]
     entity: Entity,
@@ -211,6 +216,10 @@ impl Delete {
             )));
         }
 
+        if self.dry_run {
+            let names = listed(changes.iter().map(|(name, _)| name));
+            return end_dry_run(&format!("These quotas of {entity} are deleted:{names}"));
+        }
         admin.alter_client_quotas(&entity, &changes).await?;
         for (name, _) in &changes {
             output.line(format!("deleted {name} of {entity}"))?;

@@ -2,14 +2,18 @@
 
 use std::path::PathBuf;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
 use klamm_node::services::registry::{BOOTSTRAP_SERVERS, serve};
-use klamm_node::services::settings::{Configurable, read_properties};
+use klamm_node::services::settings::Configurable;
 use klamm_registry::{Client, Config, Server};
 
+use crate::connection::service::{Address, Login, Service, registry_file};
+use crate::connection::{Connection, Profile, choice};
 use crate::signals::server_asked_to_stop;
 use crate::terminal::arguments::key_value;
 use crate::terminal::failure::{Context, Failure};
+use crate::terminal::question;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -23,8 +27,6 @@ Examples:
 
 Without klamm.authorization=acls or authentication.method=BASIC, everyone who
 reaches the port can change schemas.";
-
-const DEFAULT_URL: &str = "http://127.0.0.1:8081";
 
 /// Run a schema registry with Confluent's REST API
 #[derive(Args, Debug)]
@@ -75,71 +77,149 @@ impl Registry {
 
 #[derive(Args, Debug)]
 pub(crate) struct RegistryAddress {
-    /// The schema registry; several nodes are separated by commas [default: http://127.0.0.1:8081]
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "KLAMM_REGISTRY",
-        hide_env_values = true
-    )]
+    /// The schema registry; several nodes are separated by commas [env: KLAMM_REGISTRY]
+    /// [default: the profile's, or http://127.0.0.1:8081]
+    #[arg(long, value_name = "URL")]
     #[allow(rustdoc::bare_urls, reason = "a help text")]
     registry: Option<String>,
 
     /// A file with schema.registry.url, basic.auth.user.info and schema.registry.ssl.*
     #[arg(long, value_name = "FILE")]
     registry_config: Option<PathBuf>,
+
+    /// The cluster whose registry is meant. `None` stands for that of the command line.
+    #[arg(skip)]
+    cluster: Option<Connection>,
 }
 
 impl RegistryAddress {
+    pub(crate) fn of_profile(profile: &Profile) -> Self {
+        Self::of(None, None, Connection::of_profile(profile))
+    }
+
+    pub(crate) fn of(
+        registry: Option<String>,
+        registry_config: Option<PathBuf>,
+        cluster: Connection,
+    ) -> Self {
+        Self {
+            registry,
+            registry_config,
+            cluster: Some(cluster),
+        }
+    }
+
     /// Returns a client only if a URL or a file is given.
     pub(crate) fn named(
         registry: Option<String>,
         registry_config: Option<PathBuf>,
     ) -> Result<Option<Client>, Failure> {
-        let address = Self {
-            registry,
-            registry_config,
-        };
-        if address.is_named() {
-            address.client().map(Some)
-        } else {
-            Ok(None)
+        let alone = Connection::patient(None, None, Vec::new());
+        Self::of(registry, registry_config, alone).client_if_named(false)
+    }
+
+    /// Whether a flag, a file, the profile or the variable names a registry.
+    pub(crate) fn is_named(&self) -> bool {
+        // A fault in the naming counts, so that the caller asks for the client and hears of it.
+        !matches!(self.address(), Ok(None))
+    }
+
+    /// Fails if no registry is named, and the default one may be another cluster's.
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        match self.client_if_known()? {
+            Some(client) => Ok(client),
+            None => self.connect(&self.address_or_default()?),
         }
     }
 
-    pub(crate) fn is_named(&self) -> bool {
-        self.registry.is_some() || self.registry_config.is_some()
+    /// Returns a client of the named registry, or of the default one beside the default broker. It opens no connection.
+    pub(crate) fn client_if_known(&self) -> Result<Option<Client>, Failure> {
+        match self.client_if_named(true)? {
+            None if self.cluster().is_default()? => self
+                .connect(&Address::at(Service::Registry.default_url()))
+                .map(Some),
+            named => Ok(named),
+        }
     }
 
-    pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let settings = self.settings()?;
-        let Some(path) = &self.registry_config else {
-            return Client::new(self.registry.as_deref().unwrap_or(DEFAULT_URL))
-                .map_err(|error| Failure::usage(format!("--registry: {error}")));
+    /// With `lends_login`, a registry that asks for a login, and has none of its own, gets that of the brokers.
+    pub(crate) fn client_if_named(&self, lends_login: bool) -> Result<Option<Client>, Failure> {
+        let Some(mut address) = self.address()? else {
+            return Ok(None);
         };
-        let all = settings
+        address.login = address.login.filter(|_| lends_login);
+        self.connect(&address).map(Some)
+    }
+
+    /// Returns the settings of a client, without the login at the brokers. The last one of a name counts.
+    #[cfg(feature = "iceberg")]
+    pub(crate) fn settings(&self) -> Result<Vec<(String, String)>, Failure> {
+        Ok(settings_of(&self.address_or_default()?))
+    }
+
+    fn cluster(&self) -> Connection {
+        self.cluster.clone().unwrap_or_else(choice::chosen)
+    }
+
+    /// `--registry-config` overrides the other files. Its URL yields only to the flag and the variable.
+    fn address(&self) -> Result<Option<Address>, Failure> {
+        let cluster = self.cluster();
+        let flag = self.registry.as_deref().filter(|url| !url.is_empty());
+        let Some(path) = &self.registry_config else {
+            return Service::Registry.named(flag, &cluster);
+        };
+
+        let file = registry_file(path)?;
+        let own_url = file
+            .iter()
+            .rfind(|(name, _)| name == Service::Registry.setting());
+        let own_url = own_url.map(|(_, url)| url.trim());
+        let of_variable = Service::Registry
+            .of_variable(&cluster)
+            .filter(|_| own_url.is_some());
+        let url = flag.or(of_variable.as_deref()).or(own_url);
+
+        let mut address = match Service::Registry.named(url, &cluster)? {
+            Some(address) => address,
+            None => Address::at(Service::Registry.own_default("--registry", &cluster)?),
+        };
+        address.settings.extend(file);
+        Ok(Some(address))
+    }
+
+    fn address_or_default(&self) -> Result<Address, Failure> {
+        match self.address()? {
+            Some(address) => Ok(address),
+            None => Service::Registry
+                .own_default("--registry", &self.cluster())
+                .map(Address::at),
+        }
+    }
+
+    fn connect(&self, address: &Address) -> Result<Client, Failure> {
+        Client::new(&address.url)
+            .map_err(|error| Failure::usage(format!("--registry: {error}")))?;
+        let settings = settings_of(address);
+        let pairs = settings
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
-        Client::from_properties(all).context(|| path.display().to_string())
-    }
+        let client = Client::from_properties(pairs).context(|| match &self.registry_config {
+            Some(path) => path.display().to_string(),
+            None => "the settings of the schema registry".to_owned(),
+        })?;
 
-    /// Returns the settings of a client. The last one of a name counts.
-    pub(crate) fn settings(&self) -> Result<Vec<(String, String)>, Failure> {
-        let url = |url: &str| ("schema.registry.url".to_owned(), url.to_owned());
-        let file = self
-            .registry_config
-            .as_deref()
-            .map(read_properties)
-            .transpose()?;
-        let file = file
-            .iter()
-            .flatten()
-            .map(|property| (property.key.clone(), property.value.clone()));
-
-        Ok([url(DEFAULT_URL)]
-            .into_iter()
-            .chain(file)
-            .chain(self.registry.as_deref().map(url))
-            .collect())
+        question::concerns("Schema registry", &address.shown());
+        Ok(match &address.login {
+            Some(Login { user, password }) => {
+                let credentials = BASE64_STANDARD.encode(format!("{user}:{password}"));
+                client.with_authorization(&format!("Basic {credentials}"))
+            }
+            None => client,
+        })
     }
+}
+
+fn settings_of(address: &Address) -> Vec<(String, String)> {
+    let url = (Service::Registry.setting().to_owned(), address.url.clone());
+    address.settings.iter().cloned().chain([url]).collect()
 }

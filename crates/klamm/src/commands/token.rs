@@ -10,7 +10,7 @@ use crate::connection::Connection;
 use crate::terminal::arguments::principal;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
-use crate::terminal::question::Consent;
+use crate::terminal::question::Caution;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
@@ -111,7 +111,7 @@ pub(crate) struct Expire {
     period: Option<i64>,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     connection: Connection,
@@ -193,7 +193,7 @@ impl Expire {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
         let hmac = hmac_of(&admin, &self.id).await?;
-        self.consent
+        self.caution
             .confirm(|| format!("Token {} cannot be renewed once it has expired.", self.id))?;
         let expires_ms = admin.expire_delegation_token(&hmac, self.period).await?;
         output.line(format!(

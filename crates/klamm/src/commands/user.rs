@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::connection::Connection;
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;
-use crate::terminal::question::Consent;
+use crate::terminal::question::Caution;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
@@ -83,7 +83,7 @@ pub(crate) struct Create {
     json: bool,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     connection: Connection,
@@ -113,7 +113,7 @@ pub(crate) struct Delete {
     mechanism: Option<ScramMechanism>,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     connection: Connection,
@@ -143,9 +143,11 @@ impl Create {
             )));
         }
         if exists {
-            self.consent
+            self.caution
                 .confirm(|| format!("The present password of user {name} stops working."))?;
         }
+        self.caution
+            .announce(|| format!("User {name} is created."))?;
 
         for &mechanism in self
             .mechanism
@@ -209,7 +211,7 @@ impl Delete {
             )));
         }
 
-        self.consent
+        self.caution
             .confirm(|| format!("The password of user {name} is deleted."))?;
         for mechanism in mechanisms {
             admin.delete_user_scram_credential(name, mechanism).await?;

@@ -1,20 +1,30 @@
 //! How commands find a cluster: the options every client command has, made into clients.
 
+pub(crate) mod choice;
 mod client_file;
+mod draft;
+pub(crate) mod missing_login;
+mod profile;
 mod property;
+pub(crate) mod service;
 
-use std::env;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
-use clap::Args;
-use klamm_client::{Admin, AdminConfig, ConsumerConfig, ProducerConfig};
+use clap::{ArgMatches, Args};
+use klamm_client::{Admin, AdminConfig, ClientConfig, ConsumerConfig, ProducerConfig};
 
+pub(crate) use self::draft::Draft;
+pub(crate) use self::profile::{Profile, READ_ONLY};
+use crate::connection::client_file::ClientFile;
 use crate::connection::property::{Origin, Properties, Property, wrong_setting};
 use crate::terminal::arguments::key_value;
 use crate::terminal::failure::Failure;
+use crate::terminal::question;
 
 /// Which cluster, and how to talk to it.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Connection {
     /// Brokers to learn the cluster from; several are separated by commas
@@ -33,6 +43,25 @@ pub(crate) struct Connection {
     /// Whether it waits for a broker as long as Kafka's clients do.
     #[arg(skip)]
     is_patient: bool,
+
+    #[arg(skip)]
+    source: Source,
+}
+
+/// Where the addresses and settings come from that the options leave open.
+#[derive(Clone, Debug, Default)]
+enum Source {
+    /// From one of the others, which [`choice`] has decided.
+    #[default]
+    CommandLine,
+    /// From the variables and the defaults.
+    Environment,
+    /// From a profile alone.
+    Profile(Profile),
+    /// From the profile that a variable names, and then from the other variables.
+    ProfileOfEnvironment(Profile),
+    /// Only the brokers are meant, and the options name them. No profile has a say.
+    Given,
 }
 
 /// The variable that names brokers if neither the command line nor a file does.
@@ -53,18 +82,43 @@ const PATIENCE: [(&str, &str); 2] = [
 ];
 
 impl Connection {
+    pub(crate) fn of_profile(profile: &Profile) -> Self {
+        Self {
+            source: Source::Profile(profile.clone()),
+            ..Self::default()
+        }
+    }
+
+    /// Returns those of these options that a command has.
+    pub(crate) fn among(matches: &ArgMatches) -> Self {
+        let properties = matches.try_get_many("property").ok().flatten();
+        Self {
+            bootstrap_server: matches
+                .try_get_one("bootstrap_server")
+                .ok()
+                .flatten()
+                .cloned(),
+            command_config: matches
+                .try_get_one("command_config")
+                .ok()
+                .flatten()
+                .cloned(),
+            property: properties.into_iter().flatten().cloned().collect(),
+            ..Self::default()
+        }
+    }
+
     /// Returns a connection that gives up after a second, for an answer that is of no use later.
     pub(crate) fn for_a_moment(
         bootstrap_server: Option<String>,
         command_config: Option<String>,
     ) -> Self {
-        let patience = ("default.api.timeout.ms".to_owned(), "1000".to_owned());
-        Self::patient(
+        Self {
             bootstrap_server,
-            command_config.map(PathBuf::from),
-            vec![patience],
-        )
-        .impatient()
+            command_config: command_config.map(PathBuf::from),
+            property: vec![("default.api.timeout.ms".to_owned(), "1000".to_owned())],
+            ..Self::default()
+        }
     }
 
     /// Returns a connection that waits as long as Kafka's clients do, for scripts that start beside
@@ -79,6 +133,7 @@ impl Connection {
             command_config,
             property,
             is_patient: true,
+            source: Source::Given,
         }
     }
 
@@ -87,6 +142,31 @@ impl Connection {
             is_patient: false,
             ..self
         }
+    }
+
+    /// Returns the cluster as a sentence names it: by its brokers, and by its profile if it has one.
+    pub(crate) fn cluster_name(&self) -> String {
+        self.name_with(&self.brokers().unwrap_or_default())
+    }
+
+    /// Returns the profile that the connection uses.
+    pub(crate) fn profile(&self) -> Option<Profile> {
+        match self.source() {
+            Source::Profile(profile) | Source::ProfileOfEnvironment(profile) => Some(profile),
+            Source::CommandLine | Source::Environment | Source::Given => None,
+        }
+    }
+
+    /// Whether a profile is named by a flag, which overrides all variables.
+    pub(crate) fn ignores_variables(&self) -> bool {
+        matches!(self.source(), Source::Profile(_))
+    }
+
+    /// Whether this is the cluster of `klamm dev` on this machine, whose services have default addresses.
+    pub(crate) fn is_default(&self) -> Result<bool, Failure> {
+        let default_port = format!(":{DEFAULT_PORT}");
+        let is_local = |broker: &String| is_loopback(broker) && broker.ends_with(&default_port);
+        Ok(self.profile().is_none() && brokers_of(&self.brokers()?).iter().any(is_local))
     }
 
     pub(crate) fn admin(&self) -> Result<Admin, Failure> {
@@ -131,7 +211,7 @@ impl Connection {
         let properties = self.properties(&ProducerConfig::names(), options)?;
         let config = ProducerConfig::from_properties(pairs(&properties));
         let mut config = config.map_err(|error| wrong_setting(error, &properties))?;
-        config.client.refusal_timeout_ms = self.refusal_timeout_ms(&properties);
+        self.prepare(&mut config.client, &properties);
         Ok(config)
     }
 
@@ -143,12 +223,12 @@ impl Connection {
         let properties = self.properties(&ConsumerConfig::names(), options)?;
         let config = ConsumerConfig::from_properties(pairs(&properties));
         let mut config = config.map_err(|error| wrong_setting(error, &properties))?;
-        config.client.refusal_timeout_ms = self.refusal_timeout_ms(&properties);
+        self.prepare(&mut config.client, &properties);
         Ok(config)
     }
 
-    /// Returns the settings in the order in which they are applied: Klamm's defaults, the file, the
-    /// options, and `--property`. The last one of a name wins.
+    /// Returns the settings in the order in which they are applied: Klamm's defaults, the profile, the file,
+    /// the options, and `--property`. The last one of a name wins.
     fn properties(
         &self,
         known: &[&str],
@@ -160,8 +240,14 @@ impl Connection {
         let mut properties: Properties = patience
             .map(|(name, ms)| Property::new(name, *ms, Origin::Default))
             .collect();
-        if let Some(path) = &self.command_config {
-            properties.extend(client_file::read(path, known)?);
+        if let Some(profile) = self.profile() {
+            let is_own = |name: &str| name == READ_ONLY || service::has_setting(name);
+            properties.extend(profile.file.client_settings(known, is_own)?);
+        }
+        if let Some(file) = self.command_config()? {
+            let has_services = !matches!(self.source, Source::Given);
+            let is_used = |name: &str| has_services && service::has_setting(name);
+            properties.extend(file.client_settings(known, is_used)?);
         }
         self.add_servers(&mut properties);
 
@@ -173,17 +259,17 @@ impl Connection {
         Ok(properties)
     }
 
-    /// Adds the bootstrap servers. The flag overrides the file, the file the environment, and the
+    /// Adds the bootstrap servers. The flag overrides the files, those the environment, and the
     /// environment the default.
     fn add_servers(&self, properties: &mut Properties) {
         let names_servers = |property: &Property| property.name.starts_with("bootstrap.");
-        let servers = match (&self.bootstrap_server, env::var(BOOTSTRAP_VARIABLE)) {
+        let servers = match (&self.bootstrap_server, variable(BOOTSTRAP_VARIABLE)) {
             (Some(servers), _) => {
                 properties.retain(|property| !names_servers(property));
                 Property::new("bootstrap.servers", with_ports(servers), Origin::Option)
             }
             _ if properties.iter().any(names_servers) => return,
-            (None, Ok(servers)) if !servers.is_empty() => Property::new(
+            (None, Some(servers)) => Property::new(
                 "bootstrap.servers",
                 with_ports(&servers),
                 Origin::Environment(BOOTSTRAP_VARIABLE),
@@ -193,9 +279,61 @@ impl Connection {
         properties.push(servers);
     }
 
+    fn source(&self) -> Source {
+        match &self.source {
+            Source::CommandLine => choice::chosen().source,
+            source => source.clone(),
+        }
+    }
+
+    fn command_config(&self) -> Result<Option<ClientFile>, Failure> {
+        let read = |path: &PathBuf| ClientFile::read(path, "--command-config");
+        self.command_config.as_ref().map(read).transpose()
+    }
+
+    /// Returns the brokers that the options name, themselves or in their file.
+    fn named_brokers(&self) -> Result<Option<String>, Failure> {
+        let mut properties = self.property.iter();
+        let property = properties.rfind(|(name, _)| name == "bootstrap.servers");
+        let given = property.map(|(_, brokers)| brokers);
+        match (
+            given.or(self.bootstrap_server.as_ref()),
+            self.command_config()?,
+        ) {
+            (None, Some(file)) => file.get("bootstrap.servers"),
+            (given, _) => Ok(given.cloned()),
+        }
+    }
+
+    fn brokers(&self) -> Result<String, Failure> {
+        let brokers = self
+            .named_brokers()?
+            .or_else(|| Some(self.profile()?.brokers().to_owned()))
+            .or_else(|| variable(BOOTSTRAP_VARIABLE));
+        Ok(with_ports(brokers.as_deref().unwrap_or(DEFAULT_BOOTSTRAP)))
+    }
+
+    fn name_with(&self, addresses: &str) -> String {
+        match self.profile() {
+            Some(profile) => format!("profile {} ({addresses})", profile.name()),
+            None => addresses.to_owned(),
+        }
+    }
+
+    /// Completes the settings of a new client, and has questions name its cluster.
+    fn prepare(&self, client: &mut ClientConfig, properties: &Properties) {
+        client.refusal_timeout_ms = self.refusal_timeout_ms(properties);
+        missing_login::watch(client);
+
+        let is_address = |property: &&Property| property.name.starts_with("bootstrap.");
+        if let Some(addresses) = properties.iter().rfind(is_address) {
+            question::concerns("Cluster", &self.name_with(&addresses.value));
+        }
+    }
+
     fn admin_of(&self, properties: &Properties) -> Result<Admin, Failure> {
         let mut config = admin_config(properties)?;
-        config.client.refusal_timeout_ms = self.refusal_timeout_ms(properties);
+        self.prepare(&mut config.client, properties);
         Ok(Admin::new(config))
     }
 
@@ -218,6 +356,31 @@ fn pairs(properties: &Properties) -> impl Iterator<Item = (&str, &str)> {
     properties
         .iter()
         .map(|property| (property.name.as_str(), property.value.as_str()))
+}
+
+/// Returns a variable of the environment. `None` if it is unset or empty.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// Returns each `host:port` of a list.
+fn brokers_of(servers: &str) -> BTreeSet<String> {
+    let servers = with_ports(servers).to_lowercase();
+    // Java's clients accept a listener's name before an address.
+    let addresses = servers
+        .split(',')
+        .filter_map(|server| server.rsplit("://").next());
+    addresses
+        .filter(|address| !address.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Whether `host:port` is on this machine.
+pub(crate) fn is_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
 }
 
 /// Adds Kafka's usual port to the servers that have none.

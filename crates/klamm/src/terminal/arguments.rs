@@ -79,17 +79,6 @@ fn partition_range(text: &str) -> Result<std::ops::RangeInclusive<i32>, String> 
     }
 }
 
-/// Reads bytes per second.
-pub(crate) fn rate(text: &str) -> Result<i64, &'static str> {
-    let bytes = text
-        .parse()
-        .ok()
-        .or_else(|| klamm_operations::units::parse_bytes(text));
-    bytes
-        .filter(|bytes| *bytes > 0)
-        .ok_or("expected a number of bytes above 0, as 50MB")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

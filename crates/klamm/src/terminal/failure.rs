@@ -4,6 +4,7 @@ use std::fmt::{self, Display};
 use std::io::{self, Write};
 
 use crate::terminal::printable::printable_lines;
+use crate::terminal::{advice, rights};
 
 /// The end of a command that failed.
 #[derive(Debug)]
@@ -14,6 +15,8 @@ pub(crate) enum Failure {
     Failed(String),
     /// The reader of standard output has closed it. This is no error, so the exit code is 0.
     OutputClosed,
+    /// `--dry-run` has shown what the command would do, and ends it. The exit code is 0.
+    DryRun,
 }
 
 impl Failure {
@@ -43,7 +46,7 @@ impl Failure {
 
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            Self::OutputClosed => 0,
+            Self::OutputClosed | Self::DryRun => 0,
             Self::Failed(_) => 1,
             Self::Usage(_) => 2,
         }
@@ -63,6 +66,7 @@ impl Display for Failure {
         match self {
             Self::Usage(message) | Self::Failed(message) => f.write_str(message),
             Self::OutputClosed => f.write_str("standard output was closed"),
+            Self::DryRun => f.write_str("nothing was changed"),
         }
     }
 }
@@ -70,8 +74,9 @@ impl Display for Failure {
 /// Prints a line on standard error. A failure to write it is ignored, because it cannot be reported
 /// anywhere.
 pub(crate) fn note(text: &str) {
+    let text = advice::for_other_protocol(text).unwrap_or_else(|| rights::named_in(text));
     // Standard error has no buffer, and a container's log mixes other output between the pieces of a line.
-    let _ = io::stderr().write_all(format!("klamm: {}\n", printable_lines(text)).as_bytes());
+    let _ = io::stderr().write_all(format!("klamm: {}\n", printable_lines(&text)).as_bytes());
 }
 
 /// Adds what was being done to an error, as `what: error`.

@@ -57,6 +57,39 @@ impl Table {
         self.render().lines().map(cut).collect()
     }
 
+    /// Leaves out these columns, one after the other, until the table fits into `width` characters.
+    pub(crate) fn narrow(&mut self, width: usize, dispensable: &[&str]) {
+        for name in dispensable {
+            let column = self.rows[0].iter().position(|header| header == name);
+            if let Some(column) = column.filter(|_| self.width() > width) {
+                self.columns.remove(column);
+                for row in &mut self.rows {
+                    row.remove(column);
+                }
+            }
+        }
+    }
+
+    /// Renders the table. If it is wider than `width`, each row becomes a paragraph with a line for each cell.
+    pub(crate) fn render_or_list(&self, width: usize) -> String {
+        if self.width() <= width {
+            return self.render();
+        }
+
+        let header = &self.rows[0];
+        let name_width = header.iter().map(String::len).max().unwrap_or(0);
+        let paragraph = |row: &Vec<String>| -> String {
+            let line = |(name, cell)| format!("{name:name_width$}  {cell}\n");
+            header.iter().zip(row).map(line).collect()
+        };
+        Vec::from_iter(self.rows[1..].iter().map(paragraph)).join("\n")
+    }
+
+    fn width(&self) -> usize {
+        let widths = self.widths().into_iter().map(|width| width + 2);
+        widths.sum::<usize>().saturating_sub(2)
+    }
+
     fn widths(&self) -> Vec<usize> {
         (0..self.columns.len())
             .map(|column| {
@@ -113,6 +146,16 @@ mod tests {
         table.row(["größer".into(), "1234".into()]);
         assert_eq!(table.render_within(12), "A       B\ngrößer  1234\n");
         assert_eq!(table.render_within(11), "A       B\ngrößer  12…\n");
+    }
+
+    #[test]
+    fn a_narrow_terminal_gets_fewer_columns_or_a_list() {
+        let mut table = Table::new(&["A", "LONG", "C"]);
+        table.row(["1".into(), "2".into(), "3".into()]);
+        assert_eq!(table.render_or_list(10), table.render());
+        assert_eq!(table.render_or_list(9), "A     1\nLONG  2\nC     3\n");
+        table.narrow(9, &["LONG", "C"]);
+        assert_eq!(table.render(), "A  C\n1  3\n");
     }
 
     #[test]

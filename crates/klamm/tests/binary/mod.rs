@@ -32,6 +32,8 @@ pub(crate) fn command(arguments: &[&str]) -> Command {
         .args(arguments)
         .env("KLAMM_CHECK_INVARIANTS", "1")
         .env_remove("KLAMM_BOOTSTRAP")
+        .env_remove("KLAMM_PROFILE")
+        .env("KLAMM_CONFIG_DIR", "/dev/null/no-profiles")
         .env_remove("RUST_LOG")
         .stdin(Stdio::null());
     command

@@ -10,7 +10,7 @@ use klamm_registry::{Client, Config, Error, Schema, SchemaId, SchemaType, Server
 use crate::binary::{Broker, command};
 
 /// Returns a broker with a registry inside, and the registry's URL.
-fn with_registry(data: &Path) -> (Broker, String) {
+pub(crate) fn with_registry(data: &Path) -> (Broker, String) {
     let mut start = command(&[
         "start",
         "--listen=127.0.0.1:0",

@@ -5,6 +5,7 @@ use klamm_embedded::Broker;
 use klamm_log::disk::{Disk, RealDisk};
 use klamm_operations::time::shown_duration;
 use klamm_operations::units::shown_bytes;
+use serde_json::{Value, json};
 
 use super::{StoreOptions, progress, restore, selection};
 use crate::connection::Connection;
@@ -42,6 +43,10 @@ pub(super) struct Drill {
     #[arg(long, value_name = "NUMBER")]
     point: Option<u64>,
 
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     store: StoreOptions,
 }
@@ -68,10 +73,18 @@ impl Drill {
 
         let drill = klamm_backup::Drill::prepare(admin, store, selection, moment).await?;
         let mut output = Output::stdout();
-        restore::show(drill.plan(), moment, &mut output)?;
+        if !self.json {
+            restore::show(drill.plan(), moment, &mut output)?;
+        }
 
         let outcome = self.restore_and_compare(&drill).await?;
-        show(drill.plan(), &outcome, &mut output)
+        if self.json {
+            output.json(&as_json(drill.plan(), &outcome))?;
+        } else {
+            show(drill.plan(), &outcome, &mut output)?;
+        }
+        output.flush()?;
+        judge(drill.plan(), &outcome)
     }
 
     async fn restore_and_compare(
@@ -105,7 +118,6 @@ impl Drill {
     }
 }
 
-/// Prints the outcome, and fails unless it is flawless.
 fn show(plan: &Plan, outcome: &DrillOutcome, output: &mut Output) -> Result<(), Failure> {
     let ms = outcome.duration.as_millis().max(1) as u64;
     output.line(format!(
@@ -115,22 +127,41 @@ fn show(plan: &Plan, outcome: &DrillOutcome, output: &mut Output) -> Result<(), 
         shown_duration(ms as i64),
         shown_bytes(outcome.bytes.saturating_mul(1000) / ms),
     ))?;
-    output.flush()?;
 
     let comparison = &outcome.comparison;
-    if !comparison.differences.is_empty() {
+    if comparison.differences.is_empty() {
+        output.line(format!(
+            "Read back {} and {}, and found them equal.",
+            counted(comparison.records, "record"),
+            counted(plan.groups.len() as u64, "group")
+        ))?;
+    }
+    Ok(())
+}
+
+fn as_json(plan: &Plan, outcome: &DrillOutcome) -> Value {
+    json!({
+        "point": plan.point.map(|(number, _)| number),
+        "whole": plan.is_whole,
+        "topics": Vec::from_iter(plan.topics.iter().map(|topic| &topic.name)),
+        "groups": plan.groups,
+        "bytes": outcome.bytes,
+        "duration_ms": outcome.duration.as_millis() as u64,
+        "records": outcome.comparison.records,
+        "differences": outcome.comparison.differences,
+        "warnings": plan.warnings,
+    })
+}
+
+/// Fails unless the outcome is flawless.
+fn judge(plan: &Plan, outcome: &DrillOutcome) -> Result<(), Failure> {
+    let differences = &outcome.comparison.differences;
+    if !differences.is_empty() {
         return Err(Failure::new(format!(
             "the restored node differs from the backup:{}",
-            listed(&comparison.differences)
+            listed(differences)
         )));
     }
-    output.line(format!(
-        "Read back {} and {}, and found them equal.",
-        counted(comparison.records, "record"),
-        counted(plan.groups.len() as u64, "group")
-    ))?;
-    output.flush()?;
-
     if !plan.is_whole {
         return Err(Failure::new(
             "the restore point is not whole; the warnings say what it lacks",

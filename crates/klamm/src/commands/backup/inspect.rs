@@ -1,10 +1,12 @@
 //! `klamm backup verify`, `list`, `status`, `accept` and `retire`.
 
 use clap::Subcommand;
+use klamm_backup::Point;
 use klamm_operations::backups::{self, State};
 use klamm_operations::doctor::word as shell_word;
 use klamm_operations::time::{format_time, now_ms};
 use klamm_operations::units::shown_bytes;
+use serde_json::{Value, json};
 
 use super::StoreOptions;
 use super::drill::Drill;
@@ -12,6 +14,8 @@ use crate::connection::Connection;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::printable::printable_json;
+use crate::terminal::question::end_dry_run;
 use crate::terminal::table::Table;
 use klamm_remote::Place;
 
@@ -30,13 +34,23 @@ Examples:
     List(List),
     /// Show the backups that report to a cluster; needs no store
     #[command(after_help = "Examples:\n  klamm backup status")]
-    Status(Connection),
+    Status(Status),
     /// Accept the gaps of a backup, so that it is no longer failing; needs no cluster
     #[command(after_help = "Examples:\n  klamm backup accept --from /mnt/backup")]
     Accept(Accept),
     /// Remove the report of a backup that has ended for good; its restore points stay
     #[command(after_help = "Examples:\n  klamm backup retire /mnt/backup")]
     Retire(Retire),
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct Status {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
 }
 
 #[derive(clap::Args, Debug)]
@@ -54,6 +68,10 @@ pub(super) struct Retire {
     /// The location, as `klamm backup status` shows it
     #[arg(value_name = "LOCATION")]
     place: String,
+
+    /// Only show what would be done
+    #[arg(long)]
+    dry_run: bool,
 
     #[command(flatten)]
     connection: Connection,
@@ -73,6 +91,10 @@ pub(super) struct Verify {
     #[arg(long)]
     quick: bool,
 
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     store: StoreOptions,
 }
@@ -87,6 +109,10 @@ pub(super) struct List {
     #[arg(long, value_name = "COUNT", default_value_t = 20)]
     last: usize,
 
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     store: StoreOptions,
 }
@@ -97,7 +123,7 @@ impl Inspect {
             Self::Verify(command) => command.run().await?,
             Self::Drill(command) => return command.run().await,
             Self::List(command) => (command.run().await?, None),
-            Self::Status(connection) => status(connection).await?,
+            Self::Status(command) => status(command).await?,
             Self::Accept(command) => (command.run().await?, None),
             Self::Retire(command) => (command.run().await?, None),
         };
@@ -135,6 +161,26 @@ impl Verify {
             )
             .await;
 
+        let failure = if !verdict.damaged.is_empty() {
+            Some("the backup is damaged")
+        } else if !verdict.lacks.is_empty() {
+            Some("the backup is incomplete")
+        } else {
+            None
+        };
+        if self.json {
+            let document = json!({
+                "ok": failure.is_none(),
+                "manifests": verdict.manifests,
+                "objects": verdict.objects,
+                "bytes": verdict.bytes,
+                "newest": verdict.newest.as_ref().map(point_as_json),
+                "damaged": verdict.damaged,
+                "lacks": verdict.lacks,
+            });
+            return Ok((lines_of(&document), failure));
+        }
+
         let manifests = counted(verdict.manifests, "manifest");
         let objects = counted(verdict.objects, "object");
         let mut lines = vec![format!(
@@ -154,28 +200,20 @@ impl Verify {
                 .iter()
                 .map(|(object, fault)| format!("{object} {fault}")),
         );
-
-        let failure = if !verdict.damaged.is_empty() {
-            Some("the backup is damaged")
-        } else if !verdict.lacks.is_empty() {
-            Some("the backup is incomplete")
-        } else {
-            None
-        };
         Ok(([lines, verdict.lacks].concat(), failure))
     }
 }
 
 impl List {
     async fn run(&self) -> Result<Vec<String>, Failure> {
+        let points = klamm_backup::points(self.store.open_existing(&self.from)?, self.last).await?;
+        if self.json {
+            return Ok(lines_of(&points.iter().map(point_as_json).collect()));
+        }
+
         let mut table = Table::new(&["POINT", "TIME", "TOPICS", "GROUPS", "SIZE", "STATE"]);
         let mut lines = Vec::new();
-        for point in klamm_backup::points(self.store.open_existing(&self.from)?, self.last).await? {
-            let state = match (point.is_point, point.lacks.is_empty()) {
-                (false, _) => "unfinished",
-                (true, false) => "partial",
-                (true, true) => "whole",
-            };
+        for point in points {
             let topics = point.topics.to_string();
             let groups = point.groups.to_string();
             table.row([
@@ -184,7 +222,7 @@ impl List {
                 topics,
                 groups,
                 shown_bytes(point.bytes),
-                state.to_owned(),
+                state_of(&point).to_owned(),
             ]);
             lines.extend(
                 point
@@ -219,9 +257,19 @@ impl Retire {
             Place::folder_of(&self.place).and_then(|folder| Place::open_folder(folder).ok());
         let place = folder.map_or_else(|| self.place.clone(), |folder| folder.to_string());
 
-        if backups::retire(&admin, &place)
-            .await
-            .map_err(|error| Failure::new(error.to_string()))?
+        if self.dry_run {
+            let listed = backups::list(&admin)
+                .await
+                .map_err(|error| Failure::new(error.to_string()))?;
+            if listed.iter().any(|backup| backup.place == place) {
+                end_dry_run(&format!("The report of the backup to {place} is removed."))?;
+            }
+        }
+
+        if !self.dry_run
+            && backups::retire(&admin, &place)
+                .await
+                .map_err(|error| Failure::new(error.to_string()))?
         {
             Ok(vec![format!(
                 "Removed the report of the backup to {place}."
@@ -234,22 +282,31 @@ impl Retire {
     }
 }
 
-async fn status(connection: &Connection) -> Result<Report, Failure> {
-    let listed = backups::list(&connection.admin()?)
+async fn status(command: &Status) -> Result<Report, Failure> {
+    let listed = backups::list(&command.connection.admin()?)
         .await
         .map_err(|error| Failure::new(error.to_string()))?;
     if listed.is_empty() {
-        return Ok((Vec::new(), Some("no backup has reported to this cluster")));
+        let lines = if command.json {
+            lines_of(&json!([]))
+        } else {
+            Vec::new()
+        };
+        return Ok((lines, Some("no backup has reported to this cluster")));
     }
 
     let mut table = Table::new(&["PLACE", "STATE", "POINT", "TIME", "SIZE"]);
     let mut lines = Vec::new();
+    let mut documents = Vec::new();
     let mut failure = None;
     for backup in listed {
         let state = backup.state(now_ms());
         if matches!(state, State::Failing | State::Overdue) {
             failure = Some("a backup needs attention");
         }
+        let mut document = json!(backup);
+        document["state"] = state.name().into();
+        documents.push(document);
 
         let point = backup
             .point
@@ -278,5 +335,34 @@ async fn status(connection: &Connection) -> Result<Report, Failure> {
             shown_bytes(backup.bytes),
         ]);
     }
+
+    if command.json {
+        return Ok((lines_of(&documents.into()), failure));
+    }
     Ok(([vec![table.render()], lines].concat(), failure))
+}
+
+fn state_of(point: &Point) -> &'static str {
+    match (point.is_point, point.lacks.is_empty()) {
+        (false, _) => "unfinished",
+        (true, false) => "partial",
+        (true, true) => "whole",
+    }
+}
+
+fn point_as_json(point: &Point) -> Value {
+    json!({
+        "point": point.number,
+        "taken_ms": point.taken_ms,
+        "state": state_of(point),
+        "topics": point.topics,
+        "groups": point.groups,
+        "bytes": point.bytes,
+        "lacks": point.lacks,
+        "notices": point.notices,
+    })
+}
+
+fn lines_of(document: &Value) -> Vec<String> {
+    vec![printable_json(&format!("{document:#}")).into_owned()]
 }

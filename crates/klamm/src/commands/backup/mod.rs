@@ -10,19 +10,21 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use klamm_backup::{BackupOptions, Key, Retention, Round, Selection, Store};
-use klamm_operations::time::{format_time, parse_duration};
+use klamm_client::Admin;
+use klamm_operations::time::{ParseError, format_time, parse_duration};
 use klamm_operations::units::shown_bytes;
 use klamm_remote::Place;
 
 pub(crate) use self::restore::Restore;
 use crate::connection::Connection;
 use crate::signals;
-use crate::terminal::arguments::{key_value, rate};
+use crate::terminal::arguments::key_value;
 use crate::terminal::count::counted;
 use crate::terminal::failure::{Context, Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::progress_line::ProgressLine;
-use crate::terminal::question::Consent;
+use crate::terminal::quantities::size;
+use crate::terminal::question::Caution;
 
 /// Back up a cluster to an object store or a folder
 #[derive(Args, Debug)]
@@ -56,12 +58,12 @@ pub(crate) struct Backup {
     once: bool,
 
     /// The time between restore points; with --once, until the next run [default: the location's, or 1m]
-    #[arg(long, value_name = "DURATION")]
-    interval: Option<String>,
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    interval: Option<i64>,
 
     /// Every time within this span stays restorable; or 'forever' [default: the location's, or 7d]
-    #[arg(long, value_name = "DURATION")]
-    retention: Option<String>,
+    #[arg(long, value_name = "DURATION", value_parser = retention)]
+    retention: Option<Retention>,
 
     /// Only this topic, or ^PATTERN; may be given several times
     #[arg(long, value_name = "TOPIC")]
@@ -80,7 +82,7 @@ pub(crate) struct Backup {
     allow_torn_transactions: Option<bool>,
 
     /// Bytes per second to copy at most, as 50MB
-    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    #[arg(long, value_name = "BYTES", value_parser = size)]
     throttle: Option<i64>,
 
     /// Copy everything again, as after a check has found damage
@@ -92,7 +94,7 @@ pub(crate) struct Backup {
     no_status: bool,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     store: StoreOptions,
@@ -122,17 +124,12 @@ impl Backup {
             return command.run().await;
         }
 
-        let duration =
-            |text: &str| parse_duration(text).map_err(|error| Failure::usage(error.to_string()));
         let mut options = BackupOptions::default();
         if self.all_topics || !self.topic.is_empty() || !self.exclude.is_empty() {
             options.selection = Some(selection(&self.topic, &self.exclude)?);
         }
-        options.retention = match self.retention.as_deref() {
-            Some("forever") => Some(Retention::Forever),
-            span => span.map(duration).transpose()?.map(Retention::Ms),
-        };
-        options.interval_ms = self.interval.as_deref().map(duration).transpose()?;
+        options.retention = self.retention;
+        options.interval_ms = self.interval;
         options.allows_torn_transactions = self.allow_torn_transactions;
         options.throttle = self.throttle.map(i64::unsigned_abs);
         options.is_anew = self.anew;
@@ -140,6 +137,10 @@ impl Backup {
 
         let to = self.to.as_deref().unwrap_or_default();
         let admin = self.connection.admin()?;
+        if self.caution.dry_run {
+            let outlook = self.outlook(admin, to, options).await?;
+            return self.caution.announce(|| outlook);
+        }
         if let Some(folder) = Place::folder_of(to) {
             // The folder is private because it will hold the users' keys. Its parent is not
             // created: a missing one is more likely a volume that is not mounted.
@@ -149,8 +150,8 @@ impl Backup {
 
         let losses = backup.narrowing()?.join("\n");
         if !losses.is_empty() {
-            if self.consent.asks() {
-                self.consent.confirm(|| losses)?
+            if self.caution.consent.asks() {
+                self.caution.confirm(|| losses)?
             } else {
                 note(&losses)
             }
@@ -190,6 +191,30 @@ impl Backup {
             _ = signals::server_asked_to_stop() => Ok(()),
             Err(error) = backup.run(&mut done) => Err(error.into()),
         }
+    }
+
+    /// Returns what a run would give up of the location's restore points.
+    async fn outlook(
+        &self,
+        admin: Admin,
+        to: &str,
+        options: BackupOptions,
+    ) -> Result<String, Failure> {
+        let is_empty = |folder: &Path| {
+            !folder
+                .read_dir()
+                .is_ok_and(|mut files| files.next().is_some())
+        };
+        if Place::folder_of(to).is_some_and(is_empty) {
+            return Ok(format!("{to} gets its first restore point."));
+        }
+
+        // Opening marks a location that has no backup yet, and listing refuses such a one.
+        klamm_backup::points(self.store.open_existing(to)?, 1).await?;
+        let backup = klamm_backup::Backup::open(admin, self.store.open(to)?, options).await?;
+        let mut sentences = backup.narrowing()?;
+        sentences.push(format!("{to} gets a further restore point."));
+        Ok(sentences.join("\n"))
     }
 }
 
@@ -276,6 +301,13 @@ impl StoreOptions {
             ))),
             None => self.open(url),
         }
+    }
+}
+
+fn retention(text: &str) -> Result<Retention, ParseError> {
+    match text {
+        "forever" => Ok(Retention::Forever),
+        span => parse_duration(span).map(Retention::Ms),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use klamm_backup::{Moment, Plan, RestoreOptions, Step};
-use klamm_operations::time::{format_time, now_ms, parse_time};
+use klamm_operations::time::format_time;
 use klamm_operations::units::shown_bytes;
 
 use super::{StoreOptions, progress, selection};
@@ -12,6 +12,7 @@ use crate::terminal::arguments::key_value;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::quantities::time;
 use crate::terminal::table::Table;
 
 /// Restore a cluster or topics from a backup or tiered storage
@@ -42,8 +43,8 @@ pub(crate) struct Restore {
     exclude: Vec<String>,
 
     /// The state at this time, or this long ago [default: the newest restore point]
-    #[arg(long, value_name = "TIME", conflicts_with = "point")]
-    at: Option<String>,
+    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "point")]
+    at: Option<i64>,
 
     /// The restore point with this number
     #[arg(long, value_name = "NUMBER")]
@@ -154,13 +155,8 @@ impl Restore {
         }
         options.selection = selection(&names, &self.exclude)?;
 
-        let time = self
+        options.moment = self
             .at
-            .as_deref()
-            .map(|text| parse_time(text, now_ms()))
-            .transpose();
-        let time = time.map_err(|error| Failure::usage(error.to_string()))?;
-        options.moment = time
             .map(Moment::Time)
             .or(self.point.map(Moment::Point))
             .unwrap_or_default();

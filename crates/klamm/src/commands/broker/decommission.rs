@@ -9,11 +9,11 @@ use klamm_operations::decommissioning::{Decommissioning, Objection, Progress};
 
 use crate::connection::Connection;
 use crate::signals::asked_to_stop_or;
-use crate::terminal::arguments::rate;
 use crate::terminal::count::counted;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::progress_line::ProgressLine;
+use crate::terminal::quantities::size;
 use crate::terminal::question::Consent;
 
 const EXAMPLES: &str = "\
@@ -39,7 +39,7 @@ pub(crate) struct Decommission {
     id: i32,
 
     /// Bytes per second that each broker may spend on the move [default: the balancer's]
-    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    #[arg(long, value_name = "BYTES", value_parser = size)]
     throttle: Option<i64>,
 
     /// Carry the plan out

@@ -11,6 +11,7 @@ use crate::connection::Connection;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::rights;
 
 const LOOK: Duration = Duration::from_millis(250);
 /// The controller checks every second, so leaders that have not moved within this time will not
@@ -75,7 +76,8 @@ impl Maintenance {
         if !self.end {
             // The maintenance itself has succeeded either way.
             let verdict = super::may_stop::verdict(&admin, id).await;
-            output.line(verdict.unwrap_or_else(|failure| failure.to_string()))?;
+            output
+                .line(verdict.unwrap_or_else(|failure| rights::named_in(&failure.to_string())))?;
         }
         output.flush()
     }

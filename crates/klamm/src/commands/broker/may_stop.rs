@@ -5,11 +5,12 @@ use std::time::Duration;
 use clap::Args;
 use klamm_client::Admin;
 use klamm_operations::stopping::Harm;
+use serde_json::json;
 
-use crate::commands::cluster::duration;
 use crate::connection::Connection;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
+use crate::terminal::quantities::duration;
 
 const EXAMPLES: &str = "\
 The exit code is 1 if the metadata quorum would lose its majority, or a partition
@@ -31,6 +32,10 @@ pub(crate) struct MayStop {
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     wait: Option<Duration>,
 
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     connection: Connection,
 }
@@ -44,8 +49,15 @@ impl MayStop {
         };
 
         let mut output = Output::stdout();
-        output.line(sentence(&harm, self.id)?)?;
-        output.flush()
+        let verdict = sentence(&harm, self.id);
+        match &verdict {
+            _ if self.json => output.json(
+                &json!({ "node": self.id, "may_stop": verdict.is_ok(), "reasons": harm.reasons() }),
+            )?,
+            Ok(sentence) => output.line(sentence)?,
+            Err(_) => {}
+        }
+        output.flush().and(verdict.map(drop))
     }
 
     async fn wait_for_others(&self, admin: &Admin, wait: Duration) -> Result<Harm, Failure> {

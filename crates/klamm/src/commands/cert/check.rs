@@ -9,6 +9,7 @@ use klamm_net::tls::{Chain, Judge};
 use klamm_security::ssl_principal::PrincipalRules;
 use klamm_text::properties;
 use klamm_text::providers::Providers;
+use serde_json::json;
 
 use crate::commands::user::read_password;
 use crate::terminal::failure::{Context, Failure};
@@ -60,6 +61,10 @@ pub(crate) struct Check {
     /// Judge them as certificates of the server with this name or address
     #[arg(long, value_name = "NAME")]
     host: Option<String>,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
 }
 
 /// Where a chain comes from, and the chain or the reason why it cannot be read.
@@ -78,6 +83,7 @@ impl Check {
         let chains = self.chains(&settings)?;
 
         let mut output = Output::stdout();
+        let mut documents = Vec::new();
         let mut refused = 0;
         for (name, chain) in &chains {
             let verdict = chain
@@ -85,8 +91,18 @@ impl Check {
                 .map_err(String::clone)
                 .and_then(|chain| self.judge(&judge, &rules, chain));
             refused += usize::from(verdict.is_err());
+            if self.json {
+                let (Ok(sentence) | Err(sentence)) = &verdict;
+                documents.push(
+                    json!({ "file": name, "accepted": verdict.is_ok(), "verdict": sentence }),
+                );
+                continue;
+            }
             let verdict = verdict.unwrap_or_else(|reason| format!("refused: {reason}"));
             output.line(printable(&format!("{name}: {verdict}")))?;
+        }
+        if self.json {
+            output.json(&documents.into())?;
         }
         output.flush()?;
 

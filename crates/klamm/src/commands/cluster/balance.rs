@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use klamm_client::Admin;
 use klamm_operations::balance::{Execution, Load, Measure, Options, Plan, Progress, Step};
-use klamm_operations::units::{parse_bytes, shown_bytes};
+use klamm_operations::units::shown_bytes;
 use serde_json::{Value, json};
 
-use super::duration;
 use crate::connection::Connection;
 use crate::signals::asked_to_stop_or;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::progress_line::ProgressLine;
+use crate::terminal::quantities::{duration, size};
 use crate::terminal::table::Table;
 
 /// The width of the bar of the broker with the most replicas.
@@ -196,7 +196,7 @@ impl Balance {
 }
 
 fn rate(text: &str) -> Result<u64, String> {
-    let bytes = parse_bytes(text).and_then(|bytes| u64::try_from(bytes).ok());
+    let bytes = size(text).ok().map(i64::unsigned_abs);
     bytes
         .filter(|bytes| *bytes >= 1024)
         .ok_or_else(|| "write it as 50MB or 50000000; the least is 1KiB".to_owned())

@@ -10,6 +10,7 @@ use serde_json::json;
 use crate::connection::Connection;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
+use crate::terminal::quantities::duration;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
@@ -32,7 +33,7 @@ Soft delete and versioning keep the relay's objects, and bill them. Azure does n
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Cost {
     /// How long to measure; 0s takes the mean since each broker's start
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = super::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     over: Duration,
 
     /// The price of a gigabyte from one rack to another, both ends together

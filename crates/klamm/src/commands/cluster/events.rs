@@ -3,12 +3,13 @@
 use clap::Args;
 use klamm_operations::health::Picture;
 use klamm_operations::nodes::{self, Answer, Answers, Event};
-use klamm_operations::time::{format_time, now_ms, parse_duration};
+use klamm_operations::time::format_time;
 use serde_json::json;
 
 use crate::connection::Connection;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
+use crate::terminal::quantities::recent_time;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
@@ -37,8 +38,8 @@ const KINDS: [&str; 10] = [
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Events {
-    /// Only the events of this last time, such as 15m or 2h
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    /// Only the events since this time, or since this long ago, as 15m
+    #[arg(long, value_name = "TIME", value_parser = recent_time)]
     since: Option<i64>,
 
     /// Only these kinds; the elections and ISRs that a fencing changes are part of its `broker` event
@@ -128,8 +129,7 @@ impl Events {
     }
 
     fn is_wanted(&self, event: &Event) -> bool {
-        self.since
-            .is_none_or(|ms| event.at_ms >= now_ms().saturating_sub(ms))
+        self.since.is_none_or(|ms| event.at_ms >= ms)
             && (self.kind.is_empty() || self.kind.contains(&event.kind))
             && self
                 .subject

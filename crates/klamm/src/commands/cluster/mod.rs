@@ -10,8 +10,7 @@ mod health;
 mod restart;
 mod scrub;
 mod software;
-
-use std::time::Duration;
+mod temporary;
 
 use clap::Subcommand;
 
@@ -32,6 +31,7 @@ pub(crate) enum ClusterCommand {
     Events(events::Events),
     Cost(cost::Cost),
     Dev(dev::Dev),
+    Test(temporary::Test),
 }
 
 impl ClusterCommand {
@@ -46,13 +46,7 @@ impl ClusterCommand {
             Self::Events(command) => block_on(noting_delay(command.run())),
             Self::Cost(command) => block_on(command.run()),
             Self::Dev(command) => command.run(verbose),
+            Self::Test(command) => block_on(command.run()),
         }
     }
-}
-
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let ms = klamm_operations::time::parse_duration(text).map_err(|error| error.to_string())?;
-    u64::try_from(ms)
-        .map(Duration::from_millis)
-        .map_err(|_| "it must not be negative".to_owned())
 }

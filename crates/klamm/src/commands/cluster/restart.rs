@@ -9,13 +9,13 @@ use klamm_client::Admin;
 use klamm_operations::health::Node;
 use klamm_operations::rolling::{Operator, OperatorError, Progress, RestartError, RollingRestart};
 
-use super::duration;
 use super::health::note_unchecked_disks;
 use crate::connection::Connection;
 use crate::terminal::count::counted;
 use crate::terminal::failure::{Context, Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::progress_line::ProgressLine;
+use crate::terminal::quantities::duration;
 
 const EXAMPLES: &str = "\
 The command runs in sh, once for each node, with KLAMM_NODE_ID and

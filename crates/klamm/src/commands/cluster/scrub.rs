@@ -9,10 +9,10 @@ use serde_json::json;
 
 use super::health::print_flaws;
 use crate::connection::Connection;
-use crate::terminal::arguments::rate;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::progress_line::ProgressLine;
+use crate::terminal::quantities::size;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
@@ -120,7 +120,7 @@ impl Scrub {
 }
 
 fn rate_or_none(text: &str) -> Result<i64, &'static str> {
-    if text == "0" { Ok(0) } else { rate(text) }
+    if text == "0" { Ok(0) } else { size(text) }
 }
 
 fn shown_progress(progress: Progress) -> String {

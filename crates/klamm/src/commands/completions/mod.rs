@@ -1,7 +1,8 @@
 //! `klamm completions`: scripts that complete klamm's commands and options in a shell, and the names of
-//! topics, groups, brokers and settings, for which they ask `klamm complete-names`.
+//! topics, groups, connectors and the like, for which they ask `klamm complete-names`.
 
 mod names;
+mod typed;
 
 use clap::{Args, ValueEnum};
 use clap_complete::Shell;

@@ -1,13 +1,20 @@
-//! `klamm complete-names`: names of topics, groups, brokers and settings for the completion scripts.
+//! `klamm complete-names`: the names of topics, groups, connectors and the like, for the completion scripts.
 
-use clap::Args;
-use klamm_client::Admin;
+use std::time::Duration;
+
+use clap::{Args, Command};
 use klamm_config::setting::Scope;
 use klamm_config::table;
 
-use crate::connection::Connection;
-use crate::terminal::failure::Failure;
+use super::typed::Typed;
+use crate::commands::connect::Api;
+use crate::commands::registry::RegistryAddress;
+use crate::connection::{Connection, Profile, choice};
+use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;
+
+/// The user waits after pressing a key.
+const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Print the names that may stand next on a command line
 #[derive(Args, Debug)]
@@ -23,23 +30,21 @@ enum Names {
     Topics,
     Groups,
     Brokers,
+    Connectors,
+    Subjects,
+    Profiles,
     Settings(Scope),
 }
 
 impl CompleteNames {
-    /// Prints the names. The user waits after pressing a key, so names that cannot be fetched
-    /// quickly are silently left out.
-    pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let words: Vec<&str> = self.words.iter().map(String::as_str).collect();
-        let Some(wanted) = names_after(&words) else {
+    /// Prints the names. The scripts hide a failure, so names that cannot be fetched quickly are left out.
+    pub(crate) async fn run(&self, commands: Command) -> Result<(), Failure> {
+        let typed = Typed::parse(commands, &self.words);
+        let Some(wanted) = names_after(&typed) else {
             return Ok(());
         };
-        let names = match wanted {
-            Names::Settings(scope) => table::all(scope)
-                .map(|setting| setting.name.to_owned())
-                .collect(),
-            _ => names(&connection(&words).admin()?, wanted).await?,
-        };
+        let names = tokio::time::timeout(PATIENCE, names(&typed, wanted)).await;
+        let names = names.context(|| "cannot fetch the names".to_owned())??;
 
         let mut output = Output::stdout();
         for name in &names {
@@ -49,80 +54,100 @@ impl CompleteNames {
     }
 }
 
-async fn names(admin: &Admin, wanted: Names) -> Result<Vec<String>, Failure> {
+async fn names(typed: &Typed, wanted: Names) -> Result<Vec<String>, Failure> {
     Ok(match wanted {
-        Names::Topics => admin
-            .list_topics(false)
-            .await?
-            .iter()
-            .map(|topic| topic.name.to_string())
+        Names::Settings(scope) => table::all(scope)
+            .map(|setting| setting.name.to_owned())
             .collect(),
-        Names::Groups => admin
-            .list_groups(&[], &[])
-            .await?
-            .into_iter()
-            .map(|group| group.id)
-            .collect(),
-        Names::Brokers => admin
-            .describe_cluster(false)
-            .await?
-            .brokers
-            .iter()
-            .map(|node| node.broker.id.to_string())
-            .collect(),
-        Names::Settings(_) => Vec::new(),
+        Names::Profiles => Profile::names()?,
+        Names::Topics => {
+            let topics = cluster(typed)?.admin()?.list_topics(false).await?;
+            topics.iter().map(|topic| topic.name.to_string()).collect()
+        }
+        Names::Groups => {
+            let groups = cluster(typed)?.admin()?.list_groups(&[], &[]).await?;
+            groups.into_iter().map(|group| group.id).collect()
+        }
+        Names::Brokers => {
+            let brokers = cluster(typed)?
+                .admin()?
+                .describe_cluster(false)
+                .await?
+                .brokers;
+            brokers
+                .iter()
+                .map(|node| node.broker.id.to_string())
+                .collect()
+        }
+        Names::Connectors => {
+            cluster(typed)?;
+            let worker = Api::of_flags(typed.value("url"), typed.value("token"));
+            serde_json::from_value(worker.get(&["connectors"]).await?).unwrap_or_default()
+        }
+        Names::Subjects => {
+            let file = typed.value("registry-config").map(Into::into);
+            let registry = RegistryAddress::of(typed.value("registry"), file, cluster(typed)?);
+            registry.client()?.subjects().await.unwrap_or_default()
+        }
     })
 }
 
-/// Returns a connection to the cluster that the command line names.
-fn connection(words: &[&str]) -> Connection {
-    let value = |names: [&str; 2]| {
-        let at = words.iter().position(|word| names.contains(word))?;
-        words.get(at + 1).map(|value| (*value).to_owned())
-    };
-    Connection::for_a_moment(
-        value(["-b", "--bootstrap-server"]),
-        value(["--command-config", "--command-config"]),
-    )
+/// Chooses the cluster that the command line names, and returns a connection to it.
+fn cluster(typed: &Typed) -> Result<Connection, Failure> {
+    let flag = typed.value("profile");
+    let profile = choice::profile_name(flag.as_deref()).map(|name| Profile::named(&name));
+    let options = Connection::for_a_moment(
+        typed.value("bootstrap-server"),
+        typed.value("command-config"),
+    );
+    choice::choose(options, profile.transpose()?, flag.is_some())?;
+    Ok(choice::chosen())
 }
 
 /// Returns the kind of names that follow these words.
-fn names_after(words: &[&str]) -> Option<Names> {
-    let command = words.first()?;
-    let action = words.get(1).copied().unwrap_or_default();
-    if let Some(names) = value_of(command, action, words.last()?) {
-        return Some(names);
+fn names_after(typed: &Typed) -> Option<Names> {
+    let (command, action) = typed.path.split_once(' ').unwrap_or((&typed.path, ""));
+    if let Some(option) = &typed.open_option {
+        return value_of(command, action, option);
     }
 
-    // Any other option is followed by its own value, or is unknown.
-    let is_option = words.last().is_some_and(|word| word.starts_with('-'));
-    match (*command, action) {
-        _ if is_option => None,
-        ("produce", _) => (words.len() == 1).then_some(Names::Topics),
-        ("consume", _) => Some(Names::Topics),
-        (
-            "topic",
-            "list" | "describe" | "alter" | "delete" | "offsets" | "size" | "delete-records",
-        ) => Some(Names::Topics),
-        ("partition", "elect-leader" | "move-dir") => Some(Names::Topics),
-        ("group", "describe" | "delete" | "reset-offsets" | "delete-offsets") => {
-            Some(Names::Groups)
+    let is_first = typed.positionals == 0;
+    let (names, takes_several) = match (command, action) {
+        ("topic" | "queue", "create" | "") | ("topic", "undelete") | ("table", "list" | "") => {
+            return None;
         }
-        ("broker", "log-dirs" | "decommission") => Some(Names::Brokers),
-        ("config", "describe" | "set" | "delete") => Some(Names::Settings(scope_of(words))),
-        ("settings", _) => Some(Names::Settings(Scope::Broker)),
-        _ => None,
-    }
+        ("topic", "alter") => (Names::Topics, false),
+        ("consume" | "topic", _) => (Names::Topics, true),
+        ("partition", "elect-leader" | "move-dir" | "accept-loss") => (Names::Topics, true),
+        ("produce", _) => (Names::Topics, false),
+        ("table" | "queue" | "schedule", _) if !action.is_empty() => (Names::Topics, false),
+        ("group", "describe" | "delete") => (Names::Groups, true),
+        ("group", "reset-offsets" | "delete-offsets") => (Names::Groups, false),
+        ("broker", "log-dirs" | "decommission") => (Names::Brokers, true),
+        ("connect", "pause" | "resume" | "stop" | "restart" | "delete") => {
+            (Names::Connectors, true)
+        }
+        ("connect", "describe" | "edit" | "offsets") => (Names::Connectors, false),
+        ("schema", _) if !action.is_empty() => (Names::Subjects, false),
+        ("profile", "describe" | "alter" | "delete") => (Names::Profiles, false),
+        ("config", "describe" | "set" | "delete") => (Names::Settings(scope_of(typed)), true),
+        ("settings", _) => (Names::Settings(Scope::Broker), true),
+        _ => return None,
+    };
+    (is_first || takes_several).then_some(names)
 }
 
 /// Returns the kind of names that an option takes as its value.
 fn value_of(command: &str, action: &str, option: &str) -> Option<Names> {
     match (command, option) {
-        ("config" | "group" | "partition", "--topic" | "-t") => Some(Names::Topics),
-        (_, "--group" | "-g") => Some(Names::Groups),
-        (_, "--broker") => Some(Names::Brokers),
-        ("start" | "format", "--set") | ("start", "-s") => Some(Names::Settings(Scope::Broker)),
-        ("topic", "--config" | "-c" | "--delete-config") if action != "list" => {
+        (_, "profile" | "to-profile") => Some(Names::Profiles),
+        (_, "topic") => Some(Names::Topics),
+        (_, "group" | "share") => Some(Names::Groups),
+        (_, "broker") => Some(Names::Brokers),
+        ("acl", "connector") => Some(Names::Connectors),
+        ("acl" | "produce", "subject") => Some(Names::Subjects),
+        ("start" | "format", "set") => Some(Names::Settings(Scope::Broker)),
+        ("topic", "config" | "delete-config") if action != "list" => {
             Some(Names::Settings(Scope::Topic))
         }
         _ => None,
@@ -130,11 +155,10 @@ fn value_of(command: &str, action: &str, option: &str) -> Option<Names> {
 }
 
 /// Returns the kind of resource whose settings `klamm config` is about.
-fn scope_of(words: &[&str]) -> Scope {
-    let has = |names: [&str; 2]| words.iter().any(|word| names.contains(word));
-    match (has(["--topic", "-t"]), has(["--group", "-g"])) {
-        (true, _) => Scope::Topic,
-        (_, true) => Scope::Group,
+fn scope_of(typed: &Typed) -> Scope {
+    match (typed.value("topic"), typed.value("group")) {
+        (Some(_), _) => Scope::Topic,
+        (_, Some(_)) => Scope::Group,
         _ => Scope::Broker,
     }
 }
@@ -142,6 +166,7 @@ fn scope_of(words: &[&str]) -> Scope {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::Cli;
 
     #[test]
     fn places_know_their_names() {
@@ -154,7 +179,10 @@ mod tests {
                 Some(Names::Settings(Scope::Topic)),
             ),
             ("produce", Some(Names::Topics)),
+            ("produce -b h:1", Some(Names::Topics)),
             ("produce orders", None),
+            ("consume -e", Some(Names::Topics)),
+            ("consume -en", None),
             ("consume orders --group", Some(Names::Groups)),
             ("consume orders --from", None),
             ("config set --topic", Some(Names::Topics)),
@@ -166,11 +194,19 @@ mod tests {
             ("start --set", Some(Names::Settings(Scope::Broker))),
             ("group reset-offsets", Some(Names::Groups)),
             ("group", None),
+            ("connect pause lines", Some(Names::Connectors)),
+            ("schema check", Some(Names::Subjects)),
+            ("schema check orders-value", None),
+            ("--profile", Some(Names::Profiles)),
+            ("-b h:1 topic delete", Some(Names::Topics)),
+            #[cfg(feature = "iceberg")]
+            ("table create", Some(Names::Topics)),
+            ("", None),
         ];
         for (line, expected) in table {
-            let words: Vec<&str> = line.split(' ').collect();
-            assert_eq!(names_after(&words), expected, "{line}");
+            let words = Vec::from_iter(line.split_whitespace().map(str::to_owned));
+            let typed = Typed::parse(Cli::definition(), &words);
+            assert_eq!(names_after(&typed), expected, "{line}");
         }
-        assert_eq!(names_after(&[]), None);
     }
 }

@@ -1,14 +1,24 @@
 //! `klamm config list`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use klamm_client::{Admin, ConfigEntry, ConfigResource};
+use klamm_protocol::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::commands::config::resource::{is_own, name_of, shown_value};
 use crate::connection::Connection;
-use crate::terminal::failure::Failure;
+use crate::terminal::advice::explain_code;
+use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::table::Table;
+
+const DENIALS: [ErrorCode; 3] = [
+    ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+    ErrorCode::GROUP_AUTHORIZATION_FAILED,
+    ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+];
 
 /// List every setting that was changed while the cluster ran, of topics, brokers, groups and the cluster
 #[derive(Args, Debug)]
@@ -28,6 +38,19 @@ impl List {
         let answers = admin
             .describe_configs(&resources(&admin).await?, false)
             .await?;
+
+        let refusals = answers
+            .iter()
+            .filter_map(|(_, entries)| entries.as_ref().err());
+        let refused = refusals.map(|refusal| refusal.code);
+        let denied = BTreeSet::from_iter(
+            refused
+                .filter(|code| DENIALS.contains(code))
+                .map(explain_code),
+        );
+        for reason in denied {
+            note(&format!("some settings are not listed: {reason}"));
+        }
 
         // A resource is skipped if it may not be described, or was deleted in the meantime.
         let seen = answers

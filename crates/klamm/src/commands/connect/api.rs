@@ -1,36 +1,55 @@
 //! How commands reach a worker's REST API.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
 use klamm_connect::RestClient;
 use serde_json::Value;
 
+use crate::connection::service::{Address, Service};
+use crate::connection::{choice, variable};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::question;
 
 const ATTEMPTS_MAX: usize = 30;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Args, Debug)]
 pub(crate) struct Api {
-    /// Any worker of the cluster, with user:password@ if it asks for them
-    #[arg(
-        long,
-        env = "KLAMM_CONNECT_URL",
-        hide_env_values = true,
-        default_value = "http://127.0.0.1:8083"
-    )]
-    url: String,
+    /// Any worker of the cluster, with user:password@ if it asks for them [env: KLAMM_CONNECT_URL]
+    /// [default: the profile's, or http://127.0.0.1:8083]
+    #[arg(long)]
+    #[allow(rustdoc::bare_urls, reason = "a help text")]
+    url: Option<String>,
 
-    /// An OAuth token, for a worker that checks rights
-    #[arg(long, env = "KLAMM_CONNECT_TOKEN", hide_env_values = true)]
+    /// An OAuth token, for a worker that checks rights [env: KLAMM_CONNECT_TOKEN]
+    #[arg(long)]
+    token: Option<String>,
+
+    #[arg(skip)]
+    found: OnceLock<Endpoint>,
+}
+
+/// The worker that the options mean.
+#[derive(Debug)]
+struct Endpoint {
+    url: String,
     token: Option<String>,
 }
 
 impl Api {
     pub(crate) fn at(url: String, token: Option<String>) -> Self {
-        Self { url, token }
+        Self::of_flags(Some(url), token)
+    }
+
+    pub(crate) fn of_flags(url: Option<String>, token: Option<String>) -> Self {
+        Self {
+            url,
+            token,
+            found: OnceLock::new(),
+        }
     }
 
     pub(crate) async fn get(&self, path: &[&str]) -> Result<Value, Failure> {
@@ -49,8 +68,9 @@ impl Api {
             check_name(segment)?;
         }
 
-        let mut client = RestClient::new(&self.url)?;
-        if let Some(token) = &self.token {
+        let endpoint = self.endpoint()?;
+        let mut client = RestClient::new(&endpoint.url)?;
+        if let Some(token) = &endpoint.token {
             client = client.with_token(token);
         }
 
@@ -61,6 +81,39 @@ impl Api {
             }
         }
         Ok(client.call(method, path, query, body).await?)
+    }
+
+    /// Whether the worker runs on this machine.
+    #[cfg(feature = "iceberg")]
+    pub(crate) fn is_local(&self) -> Result<bool, Failure> {
+        let url = crate::connection::service::without_login(&self.endpoint()?.url);
+        let address = url
+            .rsplit("://")
+            .next()
+            .and_then(|rest| rest.split('/').next());
+        Ok(address.is_some_and(crate::connection::is_loopback))
+    }
+
+    fn endpoint(&self) -> Result<&Endpoint, Failure> {
+        if let Some(endpoint) = self.found.get() {
+            return Ok(endpoint);
+        }
+
+        let cluster = choice::chosen();
+        let address = match Service::Worker.named(self.url.as_deref(), &cluster)? {
+            Some(address) => address,
+            None => Address::at(Service::Worker.own_default("--url", &cluster)?),
+        };
+        question::concerns("Connect worker", &address.shown());
+
+        // The variable's token was issued for the variable's worker, and not for a profile's.
+        let of_variable = variable("KLAMM_CONNECT_TOKEN").filter(|_| !cluster.ignores_variables());
+        let token = self.token.clone().or(address.token()).or(of_variable);
+        let url = match token {
+            Some(_) => address.url,
+            None => address.url_with_login(),
+        };
+        Ok(self.found.get_or_init(|| Endpoint { url, token }))
     }
 }
 
@@ -81,7 +134,7 @@ pub(super) struct Named {
     pub(super) names: Vec<String>,
 
     #[command(flatten)]
-    api: Api,
+    pub(super) api: Api,
 }
 
 impl Named {

@@ -31,6 +31,13 @@ impl Described {
     /// Returns the connectors, or fails with every error of their settings. With `checks`, the
     /// worker also checks the database or store of each.
     async fn validated(&self, checks: bool) -> Result<Vec<NewConnector>, Failure> {
+        let (connectors, problems): (Vec<_>, Vec<_>) =
+            self.judged(checks).await?.into_iter().unzip();
+        refuse(&problems.concat()).map(|()| connectors)
+    }
+
+    /// Returns each connector with the errors of its settings.
+    async fn judged(&self, checks: bool) -> Result<Vec<(NewConnector, Vec<String>)>, Failure> {
         let mut connectors = self
             .files
             .iter()
@@ -50,15 +57,17 @@ impl Described {
             name.clone_from(needed("name")?);
             check_name(name)?;
             needed("connector.class")?;
-            problems.extend(validate(&self.api, name, settings, checks).await?);
+            problems.push(validate(&self.api, name, settings, checks).await?);
         }
-
-        if problems.is_empty() {
-            Ok(connectors)
-        } else {
-            Err(Failure::new(problems.join("\nklamm: ")))
-        }
+        Ok(connectors.into_iter().zip(problems).collect())
     }
+}
+
+fn refuse(problems: &[String]) -> Result<(), Failure> {
+    if problems.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(problems.join("\nklamm: ")))
 }
 
 /// Prints the warnings about settings that have a `connector.class`, and returns their errors.
@@ -189,10 +198,25 @@ pub(super) struct Validate {
     /// Check only the settings
     #[arg(long)]
     offline: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
 }
 
 impl Validate {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        if self.json {
+            let judged = self.described.judged(!self.offline).await?;
+            let documents = judged.iter().map(|(connector, problems)| {
+                json!({ "name": connector.name, "valid": problems.is_empty(), "problems": problems })
+            });
+            output.json(&documents.collect())?;
+            return refuse(&Vec::from_iter(
+                judged.into_iter().flat_map(|(_, problems)| problems),
+            ));
+        }
+
         for connector in self.described.validated(!self.offline).await? {
             output.line(format!("connector {} is valid", connector.name))?;
         }

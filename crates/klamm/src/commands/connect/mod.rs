@@ -10,11 +10,11 @@ use clap::{Args, Subcommand};
 
 use self::api::Named;
 use self::worker::WorkerOptions;
-pub(crate) use self::worker::default_plugins;
+pub(crate) use self::worker::plugins_for;
 pub(crate) use self::{api::Api, change::validate};
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;
-use crate::terminal::question::{Consent, listed};
+use crate::terminal::question::{Caution, listed};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -62,7 +62,7 @@ enum ConnectCommand {
     #[command(after_help = "Examples:\n  klamm connect delete lines")]
     Delete {
         #[command(flatten)]
-        consent: Consent,
+        caution: Caution,
 
         #[command(flatten)]
         named: Named,
@@ -103,8 +103,13 @@ impl Connect {
             ConnectCommand::Stop(named) => {
                 named.each("PUT", &["stop"], "", "stopped", output).await
             }
-            ConnectCommand::Delete { consent, named } => {
-                consent.confirm(|| {
+            ConnectCommand::Delete { caution, named } => {
+                if caution.dry_run || caution.consent.asks() {
+                    for name in &named.names {
+                        named.api.get(&["connectors", name]).await?;
+                    }
+                }
+                caution.confirm(|| {
                     format!(
                         "These connectors are deleted with their settings:{}",
                         listed(&named.names)

@@ -7,7 +7,7 @@ use clap::Args;
 use super::api::{Api, cell, items};
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;
-use crate::terminal::question::Consent;
+use crate::terminal::question::Caution;
 use crate::terminal::table::Table;
 
 /// Show a connector's offsets, or change those of a stopped one
@@ -35,7 +35,7 @@ pub(super) struct Offsets {
     reset: bool,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     api: Api,
@@ -60,7 +60,8 @@ impl Offsets {
         };
 
         if method != "GET" {
-            self.consent
+            self.api.get(&["connectors", &self.connector]).await?;
+            self.caution
                 .confirm(|| format!("Connector {} loses its present offsets.", self.connector))?;
         }
 

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use klamm_client::SecuritySettings;
-use klamm_console::{Access, Config, OpenId, PASSWORD_MECHANISMS, Server};
+use klamm_console::{Access, Cluster, Config, OpenId, PASSWORD_MECHANISMS, Server};
 use klamm_node::services::console::{password_mechanisms, read_masks, serve};
 use klamm_text::properties;
 
 use crate::commands::registry::RegistryAddress;
-use crate::connection::Connection;
+use crate::connection::service::Service;
+use crate::connection::{Connection, Profile, choice};
 use crate::signals::server_asked_to_stop;
 use crate::terminal::arguments::key_value;
 use crate::terminal::failure::{Context, Failure};
@@ -25,6 +26,8 @@ Examples:
   klamm console --registry http://127.0.0.1:8081 --connect http://127.0.0.1:8083
   # every visitor logs in as a Kafka user
   klamm console -b kafka-1:9093 --property security.protocol=SASL_SSL
+  # the clusters of all your profiles, each with its stored login
+  klamm console --all-profiles --no-login
   # two clusters with single sign-on, below a path of a reverse proxy
   klamm console --cluster eu=eu.properties --cluster us=us.properties \\
     --oidc oidc.properties --public-url https://ops.example.com/kafka
@@ -47,26 +50,16 @@ pub(crate) struct Console {
     #[arg(long, value_name = "NAME")]
     host: Vec<String>,
 
-    /// The schema registry that decodes Avro, Protobuf and JSON Schema
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "KLAMM_REGISTRY",
-        hide_env_values = true
-    )]
+    /// The schema registry that decodes Avro, Protobuf and JSON Schema [env: KLAMM_REGISTRY]
+    #[arg(long, value_name = "URL")]
     registry: Option<String>,
 
     /// A file with schema.registry.url, basic.auth.user.info and schema.registry.ssl.*
     #[arg(long, value_name = "FILE")]
     registry_config: Option<PathBuf>,
 
-    /// A Connect worker, with user:password@ if it asks for them
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "KLAMM_CONNECT_URL",
-        hide_env_values = true
-    )]
+    /// A Connect worker, with user:password@ if it asks for them [env: KLAMM_CONNECT_URL]
+    #[arg(long, value_name = "URL")]
     connect: Option<String>,
 
     /// Give a visitor's password to a registry or a Connect worker that asks for a login
@@ -81,7 +74,7 @@ pub(crate) struct Console {
     #[arg(long)]
     read_only: bool,
 
-    /// Ask for no login: every visitor acts with the credentials of --command-config
+    /// Ask for no login: every visitor acts with the credentials of the profile or of --command-config
     #[arg(long)]
     no_login: bool,
 
@@ -107,6 +100,13 @@ pub(crate) struct Console {
     )]
     cluster: Vec<(String, String)>,
 
+    /// Show the clusters of all profiles
+    #[arg(
+        long,
+        conflicts_with_all = ["bootstrap_server", "command_config", "property", "registry", "registry_config", "connect", "cluster"]
+    )]
+    all_profiles: bool,
+
     #[command(flatten)]
     connection: Connection,
 }
@@ -114,14 +114,23 @@ pub(crate) struct Console {
 impl Console {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         klamm_node::process::raise_open_files_limit();
-        let client = self.connection.consumer_config(&[])?.client;
+        // Beside a list of clusters, the chosen profile plays no part.
+        let single = if self.all_profiles || !self.cluster.is_empty() {
+            &Connection::patient(None, None, Vec::new())
+        } else {
+            &self.connection
+        };
+        let client = single.consumer_config(&[])?.client;
         let openid = self.oidc.as_deref().map(files::openid).transpose()?;
         let access = self.access(&client.security, &[openid.as_ref()])?;
 
         let mut config = Config::new(&self.listen, client, access);
         config.tls = self.tls.as_deref().map(read_tls).transpose()?;
         config.hosts = self.host.clone();
-        config.is_read_only = self.read_only;
+        let is_guarded = choice::chosen()
+            .profile()
+            .is_some_and(|profile| profile.is_read_only());
+        config.is_read_only = self.read_only || (is_guarded && !self.all_profiles);
         config.masks = self
             .masks
             .as_deref()
@@ -129,20 +138,14 @@ impl Console {
             .transpose()?
             .unwrap_or_default();
 
-        let registry = self.registry.clone().filter(|url| !url.is_empty());
-        config.registry = RegistryAddress::named(registry, self.registry_config.clone())?;
-        config.connect_url = self.connect.clone().filter(|url| !url.is_empty());
         config.passes_password_to_registry = self.pass_password;
         config.passes_password_to_connect = self.pass_password;
         config.public_url = self.public_url.clone();
 
-        if !self.cluster.is_empty() && (config.registry.is_some() || config.connect_url.is_some()) {
-            let remedy =
-                "put klamm.console.registry.url and klamm.console.connect.url into its file";
-            let flags = "--registry and --connect, or their environment variables,";
-            return Err(Failure::usage(format!(
-                "{flags} do not say which --cluster they are for; {remedy}"
-            )));
+        if self.all_profiles {
+            config.clusters = self.profiles(openid.as_ref())?;
+        } else {
+            self.add_services(&mut config)?;
         }
         for (name, path) in &self.cluster {
             let file = files::Settings::of_cluster(Path::new(path))?;
@@ -157,6 +160,63 @@ impl Console {
             _ = server_asked_to_stop() => Ok(()),
             failure = serve(server) => Ok(failure?),
         }
+    }
+
+    /// Adds the registry and the worker of the one cluster.
+    fn add_services(&self, config: &mut Config) -> Result<(), Failure> {
+        let cluster = self.connection.clone();
+        let registry =
+            RegistryAddress::of(self.registry.clone(), self.registry_config.clone(), cluster);
+        config.registry = registry.client_if_named(self.no_login)?;
+        config.connect_url = self.worker_url(&self.connection)?;
+
+        if !self.cluster.is_empty() && (config.registry.is_some() || config.connect_url.is_some()) {
+            let remedy =
+                "put klamm.console.registry.url and klamm.console.connect.url into its file";
+            let flags = "--registry and --connect, or their environment variables, or a profile's,";
+            return Err(Failure::usage(format!(
+                "{flags} do not say which --cluster they are for; {remedy}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns a cluster for each profile.
+    fn profiles(&self, openid: Option<&files::Settings>) -> Result<Vec<Cluster>, Failure> {
+        let mut clusters = Vec::new();
+        for name in Profile::names()? {
+            let profile = Profile::named(&name)?;
+            let connection = Connection::of_profile(&profile);
+            let client = connection.consumer_config(&[])?.client;
+            let access = self.access(&client.security, &[openid]);
+            let access =
+                access.map_err(|reason| Failure::usage(format!("profile {name}: {reason}")))?;
+
+            let mut cluster = Cluster::new(&name, client, access);
+            cluster.is_read_only = profile.is_read_only();
+            cluster.registry =
+                RegistryAddress::of_profile(&profile).client_if_named(self.no_login)?;
+            cluster.connect_url = self.worker_url(&connection)?;
+            clusters.push(cluster);
+        }
+
+        if clusters.is_empty() {
+            return Err(Failure::new(
+                "there is no profile; klamm profile create makes one",
+            ));
+        }
+        Ok(clusters)
+    }
+
+    /// The login at the brokers reaches the worker only where visitors act with it anyway.
+    fn worker_url(&self, cluster: &Connection) -> Result<Option<String>, Failure> {
+        let flag = self.connect.as_deref();
+        let address = Service::Worker.named(flag, cluster)?;
+        let url = address.map(|address| match self.no_login {
+            true => address.url_with_login(),
+            false => address.url,
+        });
+        Ok(url.filter(|url| !url.is_empty()))
     }
 
     /// Returns how visitors get access. A setting of OpenID Connect comes from the first file that

@@ -10,7 +10,7 @@ use crate::connection::Connection;
 use crate::terminal::count::counted;
 use crate::terminal::failure::{Context, Failure, note};
 use crate::terminal::output::Output;
-use crate::terminal::question::Consent;
+use crate::terminal::question::Caution;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -30,7 +30,7 @@ pub(crate) struct Delete {
     keep_slot: bool,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     api: Api,
@@ -45,7 +45,7 @@ impl Delete {
         let admin = self.connection.admin()?;
         let topics = worker::topics(&admin, &copy.topic_prefix()).await?;
         let topics = counted(topics.len() as u64, "topic");
-        self.consent.confirm(|| {
+        self.caution.confirm(|| {
             format!(
                 "Copy {} and its {topics} will be deleted. The targets keep their tables.",
                 self.name

@@ -11,7 +11,7 @@ use crate::connection::Connection;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
-use crate::terminal::question::{Consent, listed};
+use crate::terminal::question::{Caution, listed};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -40,7 +40,7 @@ pub(crate) struct Resync {
     restart: bool,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     api: Api,
@@ -61,14 +61,17 @@ impl Resync {
         let tables = self.chosen(&status.tables)?;
         let names = Vec::from_iter(tables.iter().map(|table| table.name()));
         if self.rebuild {
-            self.consent.confirm(|| {
+            let admin = self.connection.admin()?;
+            self.caution.confirm(|| {
                 format!(
                     "The targets lose these tables until they are read again:{}",
                     listed(&names)
                 )
             })?;
-            worker::rebuild(&self.api, &self.connection.admin()?, &copy, &tables).await?;
+            worker::rebuild(&self.api, &admin, &copy, &tables).await?;
         } else {
+            self.caution
+                .announce(|| format!("The copy reads these tables again:{}", listed(&names)))?;
             worker::request_snapshot(&self.api, &copy, &names).await?;
         }
 
@@ -97,7 +100,7 @@ impl Resync {
 
     /// The setting stays as `false`, which tells a task without a position to sweep each topic.
     async fn restart(&self, copy: &DatabaseCopy) -> Result<(), Failure> {
-        self.consent.confirm(|| {
+        self.caution.confirm(|| {
             let source = copy.source_url().unwrap_or_default();
             format!("The targets lose each row that {source} does not have now.")
         })?;

@@ -1,12 +1,13 @@
 //! `klamm group delete`.
 
 use clap::Args;
+use klamm_client::ErrorCode;
 
 use crate::connection::Connection;
-use crate::terminal::advice::sort_out;
+use crate::terminal::advice::{explain_code, sort_out};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
-use crate::terminal::question::{Consent, listed};
+use crate::terminal::question::{Caution, listed};
 
 /// Delete groups without members, and their offsets
 #[derive(Args, Debug)]
@@ -17,7 +18,7 @@ pub(crate) struct Delete {
     groups: Vec<String>,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     connection: Connection,
@@ -25,14 +26,23 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        self.consent.confirm(|| {
+        let admin = self.connection.admin()?;
+        if self.caution.dry_run {
+            for name in &self.groups {
+                if !admin.describe_group(name).await?.members.is_empty() {
+                    let reason = explain_code(ErrorCode::NON_EMPTY_GROUP);
+                    return Err(Failure::new(format!("group {name}: {reason}")));
+                }
+            }
+        }
+        self.caution.confirm(|| {
             format!(
                 "These groups are deleted with their offsets:{}",
                 listed(&self.groups)
             )
         })?;
 
-        let outcomes = self.connection.admin()?.delete_groups(&self.groups).await?;
+        let outcomes = admin.delete_groups(&self.groups).await?;
         let (deleted, result) = sort_out(outcomes, |name| format!("group {name}"));
         let mut output = Output::stdout();
         for (name, ()) in &deleted {

@@ -9,7 +9,7 @@ use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::TopicPartitions;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
-use crate::terminal::question::{Consent, listed};
+use crate::terminal::question::{Caution, listed};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -30,7 +30,7 @@ pub(crate) struct DeleteOffsets {
     topic: Vec<TopicPartitions>,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     connection: Connection,
@@ -50,7 +50,7 @@ impl DeleteOffsets {
             )));
         }
 
-        self.consent.confirm(|| {
+        self.caution.confirm(|| {
             format!(
                 "Group {} forgets its offsets of:{}",
                 self.group,

@@ -26,7 +26,8 @@ Examples:
 
 BEHIND is the age of the oldest record that the group has yet to read. It needs
 the right to read the topic. For a share group, a further table shows the
-records that run, wait for a retry, or wait for their dead letter.";
+records that run, wait for a retry, or wait for their dead letter. A narrow
+terminal leaves out MEMBER, HOST and CLIENT, which --members shows.";
 
 /// Show a group's offsets and lag, or its members
 #[derive(Args, Debug)]
@@ -105,15 +106,16 @@ impl Describe {
         if !self.members && !described.offsets.is_empty() {
             output.line(lag_line(described))?;
         }
-        let table = if self.members {
-            members_table(group)
-        } else {
-            offsets_table(described)
-        };
-        output.line(table.render())?;
+        // Scripts get every column, whatever the terminal beside them is.
+        let terminal = terminal_size::terminal_size_of(std::io::stdout());
+        let width = terminal.map_or(usize::MAX, |(width, _)| width.0.into());
         if self.members {
-            return Ok(());
+            return output.line(members_table(group).render_or_list(width));
         }
+
+        let mut table = offsets_table(described);
+        table.narrow(width, &["MEMBER", "HOST", "CLIENT"]);
+        output.line(table.render())?;
         share_records::print(output, &described.shares)
     }
 }

@@ -17,6 +17,7 @@ use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::TopicPartitions;
 use crate::terminal::failure::{Context, Failure, note};
 use crate::terminal::output::Output;
+use crate::terminal::quantities::recent_time;
 use crate::terminal::question::{Consent, listed};
 use crate::terminal::table::Table;
 
@@ -94,7 +95,7 @@ struct TargetArgs {
     to_offset: Option<i64>,
 
     /// The first record at or after a time; UTC unless it names a zone
-    #[arg(long, value_name = "DATETIME", value_parser = datetime)]
+    #[arg(long, value_name = "TIME", value_parser = recent_time)]
     to_datetime: Option<i64>,
 
     /// The first record not older than this, as 2h, 7d or PT2H
@@ -108,11 +109,6 @@ struct TargetArgs {
     /// The offsets in a file: lines of topic,partition,offset
     #[arg(long, value_name = "FILE", conflicts_with_all = ["topic", "all_topics"])]
     from_file: Option<PathBuf>,
-}
-
-fn datetime(text: &str) -> Result<i64, String> {
-    time::parse_datetime(text)
-        .ok_or_else(|| "expected a datetime, as 2026-03-31T18:00:00Z".to_owned())
 }
 
 impl TargetArgs {

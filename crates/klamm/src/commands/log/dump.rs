@@ -43,6 +43,10 @@ pub(crate) struct Dump {
     #[arg(long)]
     verify: bool,
 
+    /// Print a line of JSON for each line
+    #[arg(long)]
+    json: bool,
+
     /// The kind of the records, if the name of the folder does not say it
     #[arg(long, value_name = "KIND")]
     decode_as: Option<Contents>,
@@ -50,7 +54,7 @@ pub(crate) struct Dump {
 
 impl Dump {
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        let mut report = Report::new(Output::stdout());
+        let mut report = Report::new(Output::stdout(), self.json);
         for path in &self.paths {
             self.dump_path(&mut report, path)?;
             if self.verify {

@@ -5,35 +5,60 @@ use std::path::Path;
 
 use klamm_log::disk::RealDisk;
 use klamm_log::has_journal;
+use serde_json::{Value, json};
 
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::printable::printable_json;
 use crate::terminal::progress_line::ProgressLine;
 
 /// The output of a dump, with the number of problems found so far.
 pub(crate) struct Report {
     pub(crate) output: Output,
+    /// Whether each entry is a line of JSON.
+    is_json: bool,
     problems: usize,
     progress: ProgressLine,
 }
 
 impl Report {
-    pub(crate) fn new(output: Output) -> Self {
+    pub(crate) fn new(output: Output, is_json: bool) -> Self {
         Self {
             output,
+            is_json,
             problems: 0,
             progress: ProgressLine::new(!io::stdout().is_terminal()),
         }
     }
 
+    /// Prints one entry, as a line of text or of JSON. Its JSON begins with its `type`.
+    pub(crate) fn entry(
+        &mut self,
+        text: impl AsRef<str>,
+        json: impl FnOnce() -> Value,
+    ) -> Result<(), Failure> {
+        if self.is_json {
+            return self
+                .output
+                .bytes(printable_json(&format!("{}\n", json())).as_bytes());
+        }
+        self.output.line(text)
+    }
+
+    /// Prints a line that has no structure.
     pub(crate) fn line(&mut self, line: impl AsRef<str>) -> Result<(), Failure> {
-        self.output.line(line)
+        let line = line.as_ref();
+        self.entry(
+            line,
+            || json!({ "type": "text", "text": line.trim_start() }),
+        )
     }
 
     /// Prints the heading of a file.
     pub(crate) fn file(&mut self, path: &Path) -> Result<(), Failure> {
         self.progress.show(|| path.display().to_string());
-        self.line(path.display().to_string())
+        let path = path.display().to_string();
+        self.entry(&path, || json!({ "type": "file", "path": path }))
     }
 
     /// Prints a note if the log directory of this path has a journal, which explains a damaged end
@@ -58,7 +83,11 @@ impl Report {
     /// Prints and counts a problem.
     pub(crate) fn problem(&mut self, what: impl AsRef<str>) -> Result<(), Failure> {
         self.problems += 1;
-        self.output.line(format!("  WRONG: {}", what.as_ref()))
+        let what = what.as_ref();
+        self.entry(
+            format!("  WRONG: {what}"),
+            || json!({ "type": "WRONG", "problem": what }),
+        )
     }
 
     /// Ends the dump. Fails if there was a problem.

@@ -6,6 +6,7 @@ use klamm_log::TimestampOffset;
 use klamm_log::disk::File;
 use klamm_log::dump::{read_offset_index, read_time_index, read_transaction_index};
 use klamm_operations::time::format_time;
+use serde_json::json;
 
 use crate::commands::log::findings::Report;
 use crate::terminal::failure::Failure;
@@ -22,10 +23,11 @@ pub(crate) fn dump_offsets(
     };
 
     for entry in &entries {
-        report.line(format!(
-            "  offset {}  at byte {}",
-            entry.offset, entry.position
-        ))?;
+        let text = format!("  offset {}  at byte {}", entry.offset, entry.position);
+        report.entry(
+            text,
+            || json!({ "type": "offset", "offset": entry.offset, "position": entry.position }),
+        )?;
     }
     Ok(())
 }
@@ -49,7 +51,10 @@ pub(crate) fn dump_times(
         )
     };
     for entry in &entries {
-        report.line(describe(entry))?;
+        report.entry(
+            describe(entry),
+            || json!({ "type": "time", "timestamp": entry.timestamp, "offset": entry.offset }),
+        )?;
     }
     Ok(())
 }
@@ -62,13 +67,22 @@ pub(crate) fn dump_aborted(report: &mut Report, file: &dyn File) -> Result<(), F
     };
 
     for transaction in aborted {
-        report.line(format!(
+        let text = format!(
             "  producer {}  offsets {}-{} aborted  last stable offset {}",
             transaction.producer_id,
             transaction.first_offset,
             transaction.last_offset,
             transaction.last_stable_offset
-        ))?;
+        );
+        report.entry(text, || {
+            json!({
+                "type": "aborted",
+                "producer_id": transaction.producer_id,
+                "first_offset": transaction.first_offset,
+                "last_offset": transaction.last_offset,
+                "last_stable_offset": transaction.last_stable_offset,
+            })
+        })?;
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Files of record batches: `.log` segments, and the metadata's `.checkpoint` snapshots.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use klamm_log::disk::File;
 use klamm_log::dump::{BatchEntry, Batches, Headers, ScanError};
 use klamm_operations::time::format_time;
@@ -7,6 +8,7 @@ use klamm_records::{
     AnyBatch, BatchHeader, Compression, DecompressLimits, NO_PRODUCER_ID, NO_SEQUENCE, Record,
     Records, TimestampType,
 };
+use serde_json::{Value, json};
 
 use crate::commands::log::findings::Report;
 use crate::commands::log::record_text::{Contents, describe_control, plain};
@@ -82,7 +84,9 @@ fn dump_batches(
 }
 
 fn dump_entry(report: &mut Report, entry: &BatchEntry, expected: &mut i64) -> Result<(), Failure> {
-    report.line(format!("  {}", describe_entry(entry)))?;
+    report.entry(format!("  {}", describe_entry(entry)), || {
+        batch_as_json(entry)
+    })?;
     if entry.base_offset < *expected {
         report.problem(format!(
             "offset {} comes after offset {}",
@@ -178,7 +182,8 @@ fn dump_records(
         match records.next_record() {
             Ok(None) => return Ok(()),
             Ok(Some(record)) if depth.records => {
-                report.line(describe_record(&record, is_control, depth.contents))?;
+                let text = describe_record(&record, is_control, depth.contents);
+                report.entry(text, || record_as_json(&record, is_control, depth.contents))?;
             }
             Ok(Some(_)) => {}
             Err(error) => return report.problem(error.to_string()),
@@ -217,4 +222,53 @@ fn describe_record(record: &Record<'_>, is_control: bool, contents: Contents) ->
         record.offset,
         format_time(record.timestamp)
     )
+}
+
+fn batch_as_json(entry: &BatchEntry) -> Value {
+    let header = entry.header.as_ref();
+    let attributes = header.map(|header| header.attributes);
+    json!({
+        "type": "batch",
+        "first_offset": entry.base_offset,
+        "last_offset": entry.last_offset,
+        "position": entry.position,
+        "bytes": entry.size,
+        "max_timestamp": entry.max_timestamp,
+        "records": header.map(|header| header.count),
+        "leader_epoch": header.map(|header| header.partition_leader_epoch),
+        "producer_id": header.map(|header| header.producer_id),
+        "producer_epoch": header.map(|header| header.producer_epoch),
+        "first_sequence": header.map(|header| header.base_sequence),
+        "compression": attributes.and_then(|flags| Some(flags.compression()?.to_string())),
+        "transactional": attributes.map(|flags| flags.is_transactional()),
+        "control": attributes.map(|flags| flags.is_control()),
+    })
+}
+
+/// Bytes that are no UTF-8 become `{"base64": …}`. A record of Kafka's own is also `decoded`.
+fn record_as_json(record: &Record<'_>, is_control: bool, contents: Contents) -> Value {
+    let part = |bytes: Option<&[u8]>| {
+        bytes.map(|bytes| match str::from_utf8(bytes) {
+            Ok(text) => json!(text),
+            Err(_) => json!({ "base64": BASE64_STANDARD.encode(bytes) }),
+        })
+    };
+    let decoded = match contents {
+        _ if is_control => Some(describe_control(record.key, record.value)),
+        Contents::Plain => None,
+        contents => Some(contents.describe(record.key, record.value)),
+    };
+
+    let headers = record
+        .headers
+        .map(|header| json!({ "key": header.key_str(), "value": part(header.value) }));
+    json!({
+        "type": "record",
+        "offset": record.offset,
+        "timestamp": record.timestamp,
+        "key": part(record.key),
+        "value": part(record.value),
+        "headers": headers.collect::<Value>(),
+        "decoded": decoded,
+    })
 }

@@ -6,6 +6,7 @@ use klamm_log::ProducerState;
 use klamm_log::disk::{RealDisk, read_file};
 use klamm_log::dump::read_snapshot;
 use klamm_operations::time::format_time;
+use serde_json::json;
 
 use crate::commands::log::findings::Report;
 use crate::commands::log::index::unreadable;
@@ -23,7 +24,18 @@ pub(crate) fn dump(report: &mut Report, path: &Path) -> Result<(), Failure> {
     };
 
     for producer in &producers {
-        report.line(describe(producer))?;
+        report.entry(describe(producer), || {
+            json!({
+                "type": "producer",
+                "producer_id": producer.producer_id,
+                "producer_epoch": producer.producer_epoch,
+                "last_sequence": producer.last_sequence(),
+                "last_offset": producer.last_offset(),
+                "timestamp": producer.last_timestamp,
+                "coordinator_epoch": producer.coordinator_epoch,
+                "transaction_start": producer.current_transaction_start,
+            })
+        })?;
     }
     Ok(())
 }

@@ -16,6 +16,7 @@ use klamm_log::remote::{
 use klamm_metadata::TopicIdPartition;
 use klamm_operations::units::shown_bytes;
 use klamm_replica::tier::{Catalog, RemoteLog};
+use serde_json::json;
 
 use super::dump::verify_folder;
 use super::findings::Report;
@@ -59,13 +60,17 @@ pub(crate) struct Verify {
     #[arg(short, long, value_name = "NAME=VALUE", requires = "remote")]
     set: Vec<String>,
 
+    /// Print a line of JSON for each line
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     connection: Connection,
 }
 
 impl Verify {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let mut report = Report::new(Output::stdout());
+        let mut report = Report::new(Output::stdout(), self.json);
         if self.remote {
             self.verify_remote(&mut report).await?;
         } else {
@@ -234,10 +239,13 @@ impl Remote<'_> {
             }
         }
 
-        report.line(format!(
+        let text = format!(
             "{name}: {count} sound remote segments, {}",
             shown_bytes(bytes)
-        ))?;
+        );
+        report.entry(text, || {
+            json!({ "type": "remote", "topic": *name.topic, "partition": name.partition, "segments": count, "bytes": bytes })
+        })?;
 
         keep_unlisted(&mut unlisted, self.catalog.log(id));
         if !faults.is_empty() || !unlisted.is_empty() {

@@ -16,7 +16,8 @@ use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::printable::printable;
 use crate::terminal::progress_line::ProgressLine;
-use crate::terminal::question::{Consent, listed};
+use crate::terminal::quantities::duration_or_seconds;
+use crate::terminal::question::{Caution, listed};
 
 /// Switch over: stop the writes to the old cluster, copy the rest, compare both, and open the new one
 #[derive(Args, Debug)]
@@ -30,11 +31,11 @@ pub(super) struct Finish {
     ignore_members: bool,
 
     /// How long each step is tried, such as the wait for open transactions
-    #[arg(long, value_name = "SECONDS", default_value_t = 90)]
-    timeout: u32,
+    #[arg(long, value_name = "DURATION", default_value = "90s", value_parser = duration_or_seconds)]
+    timeout: Duration,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     compare: Compare,
@@ -66,15 +67,19 @@ impl Finish {
         let both = clusters.both(None)?;
         let options = SwitchOptions {
             ignores_members: self.ignore_members,
-            timeout: Duration::from_secs(self.timeout.into()),
+            timeout: self.timeout,
             last: self.compare.last,
         };
 
         let switch = Switch::prepare(&both, options).await.map_err(failure)?;
         let hands_over = switch.hands_over();
         if hands_over {
-            self.consent.confirm(|| consequence(switch.outlook()))?;
+            self.caution.confirm(|| consequence(switch.outlook()))?;
         }
+        self.caution.announce(|| {
+            "The new cluster takes the writes already, and an unfinished switch is completed."
+                .to_owned()
+        })?;
 
         let compared = switch.compare(&mut progress()).await.map_err(failure)?;
         let verdict = compared.verdict();

@@ -11,9 +11,9 @@ mod sides;
 use clap::{Args, Subcommand};
 
 use self::sides::Clusters;
-use crate::terminal::arguments::rate;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::quantities::size;
 use crate::terminal::question::Consent;
 
 const EXAMPLES: &str = "\
@@ -42,7 +42,7 @@ pub(crate) struct Migrate {
     once: bool,
 
     /// Bytes per second to copy at most, as 50MB
-    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    #[arg(long, value_name = "BYTES", value_parser = size)]
     throttle: Option<i64>,
 
     #[command(flatten)]

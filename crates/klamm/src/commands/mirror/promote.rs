@@ -12,7 +12,8 @@ use crate::terminal::count::counted;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::printable::printable;
-use crate::terminal::question::Consent;
+use crate::terminal::quantities::duration_or_seconds;
+use crate::terminal::question::Caution;
 
 /// Fail over to an exact mirror: fence the source, copy the rest, and make the copies writable
 #[derive(Args, Debug)]
@@ -26,7 +27,7 @@ Examples:
   klamm mirror promote --clusters A --set 'A->B.topics=orders' --reverse")]
 pub(super) struct Promote {
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     file: FileOptions,
@@ -40,12 +41,12 @@ pub(super) struct Promote {
     reverse: bool,
 
     /// Lift the fences of a promotion that failed
-    #[arg(long, conflicts_with_all = ["force", "reverse", "json"])]
+    #[arg(long, conflicts_with_all = ["force", "reverse", "json", "dry_run"])]
     cancel: bool,
 
-    /// How long each step is tried, such as the wait for open transactions [default: 90, with --force 15]
-    #[arg(long, value_name = "SECONDS")]
-    timeout: Option<u32>,
+    /// How long each step is tried, such as the wait for open transactions [default: 90s, with --force 15s]
+    #[arg(long, value_name = "DURATION", value_parser = duration_or_seconds)]
+    timeout: Option<Duration>,
 
     /// Print JSON
     #[arg(long)]
@@ -55,7 +56,12 @@ pub(super) struct Promote {
 impl Promote {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let mut reports = Vec::new();
-        for mirror in self.chosen().await? {
+        let mirrors = self.chosen().await?;
+        self.caution.announce(|| {
+            Vec::from_iter(mirrors.iter().map(|mirror| self.consequence(mirror))).join("\n")
+        })?;
+
+        for mirror in mirrors {
             if self.cancel {
                 let topics = counted(mirror.cancel_promotion().await?.len() as u64, "topic");
                 output.line(format!(
@@ -115,20 +121,29 @@ impl Promote {
         }
     }
 
+    fn consequence(&self, mirror: &Mirror) -> String {
+        let source = &mirror.flow().source;
+        let target = &mirror.flow().target;
+        let loss = if self.force {
+            " Records that are not copied yet are lost."
+        } else {
+            ""
+        };
+        format!(
+            "Cluster {source} stops taking writes, and cluster {target} takes them instead.{loss}"
+        )
+    }
+
     async fn promote(&self, mirror: &Arc<Mirror>) -> Result<Report, Failure> {
-        let seconds = self.timeout.unwrap_or(if self.force { 15 } else { 90 });
-        self.consent.confirm(|| {
-            let source = &mirror.flow().source;
-            let target = &mirror.flow().target;
-            let loss = if self.force { " Records that are not copied yet are lost." } else { "" };
-            format!("Cluster {source} stops taking writes, and cluster {target} takes them instead.{loss}")
-        })?;
+        let default = Duration::from_secs(if self.force { 15 } else { 90 });
+        let timeout = self.timeout.unwrap_or(default);
+        self.caution.confirm(|| self.consequence(mirror))?;
 
         note(&format!(
-            "promoting {}; each step is tried for up to {seconds} s",
-            mirror.flow()
+            "promoting {}; each step is tried for up to {} s",
+            mirror.flow(),
+            timeout.as_secs_f64()
         ));
-        let timeout = Duration::from_secs(seconds.into());
         let promoted = mirror
             .promote(Promotion {
                 force: self.force,

@@ -12,7 +12,7 @@ use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::TopicPartitions;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
-use crate::terminal::question::{Consent, listed};
+use crate::terminal::question::{Caution, listed};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -39,7 +39,7 @@ pub(crate) struct ElectLeader {
     unclean: bool,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     connection: Connection,
@@ -83,14 +83,19 @@ impl ElectLeader {
             Some(self.chosen(admin).await?.into_iter().collect::<Vec<_>>())
         };
 
+        let named = |all: &str| partitions.as_ref().map_or_else(|| listed([all]), listed);
         if self.unclean {
-            self.consent.confirm(|| {
-                let named = partitions
-                    .as_ref()
-                    .map_or_else(|| listed(["all without a leader"]), listed);
+            self.caution.confirm(|| {
+                let named = named("all without a leader");
                 format!("These partitions lose the records that their new leader lacks:{named}")
             })?;
         }
+        self.caution.announce(|| {
+            format!(
+                "These partitions get their preferred leader:{}",
+                named("all")
+            )
+        })?;
         Ok(admin.elect_leaders(election, partitions.as_deref()).await?)
     }
 

@@ -2,12 +2,14 @@
 
 use clap::{ArgGroup, Args};
 use klamm_client::Producer;
-use klamm_operations::schedules::{self, Cancellation, Cancelled, Position};
+use klamm_operations::schedules::{self, Cancellation, Cancelled, Position, Selection};
+use klamm_operations::time::format_time;
 
 use super::Queue;
 use crate::connection::Connection;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::question::end_dry_run;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -16,6 +18,9 @@ Examples:
   klamm schedule cancel orders --entry 0-1790000000000-17
 
 The exit status is 1 if no such record was pending.";
+
+const NOT_PENDING: &str =
+    "no such record is pending; it has been delivered or cancelled, or has another key or id";
 
 /// Cancel a pending record
 #[derive(Args, Debug)]
@@ -36,12 +41,20 @@ pub(crate) struct Cancel {
     #[arg(long, value_name = "ENTRY")]
     entry: Option<Position>,
 
+    /// Only show what would be done
+    #[arg(long)]
+    dry_run: bool,
+
     #[command(flatten)]
     connection: Connection,
 }
 
 impl Cancel {
     pub(super) async fn run(&self) -> Result<(), Failure> {
+        if self.dry_run {
+            return self.rehearse().await;
+        }
+
         let producer = Producer::new(self.connection.producer_config(&[])?)
             .map_err(|error| Failure::new(error.to_string()))?;
         let key = self.key.as_deref().map(str::as_bytes);
@@ -53,9 +66,7 @@ impl Cancel {
         let said = match schedules::cancel(&producer, &self.queue.inbox(), cancellation).await? {
             Cancelled::Yes => "The record is cancelled.",
             Cancelled::NotPending => {
-                return Err(Failure::new(
-                    "no such record is pending; it has been delivered or cancelled, or has another key or id",
-                ));
+                return Err(Failure::new(NOT_PENDING));
             }
             _ => {
                 "The cancellation is in the inbox, and no scheduler has confirmed it yet. It cancels a record that is not due yet."
@@ -65,5 +76,29 @@ impl Cancel {
         let mut output = Output::stdout();
         output.line(said)?;
         output.flush()
+    }
+
+    async fn rehearse(&self) -> Result<(), Failure> {
+        let mut selection = Selection::default();
+        selection.key = self.key.clone().map(String::into_bytes);
+        selection.id = self.id.clone().map(String::into_bytes);
+        let admin = self.connection.admin()?;
+        let listing = schedules::pending(&admin, &self.queue.inbox(), &selection).await?;
+
+        let found = listing.records.iter().find(|record| match self.entry {
+            Some(entry) => record.position.to_string() == entry.to_string(),
+            None => record.key.is_some() == self.key.is_some(),
+        });
+        match found {
+            Some(record) => end_dry_run(&format!(
+                "The record {}, which is due at {}, is cancelled.",
+                record.position,
+                format_time(record.due_ms)
+            )),
+            None if listing.has_more => {
+                end_dry_run("The record is cancelled, if it is among those that are due later.")
+            }
+            None => Err(Failure::new(NOT_PENDING)),
+        }
     }
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use clap::Args;
 use klamm_client::{Admin, AdminConfig};
 use klamm_operations::schedules::{self, NewInbox};
-use klamm_operations::time::{ParseError, parse_duration};
 use klamm_scheduler::{Config, Error};
 use klamm_text::endpoint::HostPort;
 use tokio::net::TcpListener;
@@ -17,6 +16,7 @@ use super::{Queue, command_for};
 use crate::connection::Connection;
 use crate::signals;
 use crate::terminal::failure::{Context, Failure, note};
+use crate::terminal::quantities::duration;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -67,10 +67,6 @@ pub(crate) struct Run {
 
     #[command(flatten)]
     connection: Connection,
-}
-
-fn duration(text: &str) -> Result<Duration, ParseError> {
-    parse_duration(text).map(|ms| Duration::from_millis(ms.unsigned_abs()))
 }
 
 impl Run {

@@ -3,12 +3,12 @@
 use clap::Args;
 use klamm_client::Admin;
 use klamm_operations::applications::{ResetError, StoppedApplication};
-use klamm_operations::time;
 
 use crate::connection::Connection;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::quantities;
 use crate::terminal::question::{Consent, listed};
 
 const EXAMPLES: &str = "\
@@ -32,7 +32,7 @@ pub(crate) struct Reset {
     application: String,
 
     /// Rewind to a time instead of the oldest records: a datetime, or an age such as 2h
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| time::parse_time(text, time::now_ms()))]
+    #[arg(long, value_name = "TIME", value_parser = quantities::time)]
     from: Option<i64>,
 
     /// Only make the group forget its topology; offsets and topics stay

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use klamm_client::{Consumer, Event, StartAt, TopicPartition};
-use klamm_registry::{Client, SchemaType};
+use klamm_registry::SchemaType;
 use serde_json::Value;
 
+use crate::commands::registry::RegistryAddress;
 use crate::connection::Connection;
 use crate::terminal::failure::{Context, Failure};
 
@@ -85,7 +86,7 @@ pub(super) async fn sample(
 /// registry show it.
 pub(super) async fn format(
     samples: &[Vec<u8>],
-    registry: &Client,
+    registry: &RegistryAddress,
     subject: &str,
 ) -> Result<Option<(Format, bool)>, Failure> {
     // A few bad records must not decide for the topic.
@@ -128,9 +129,16 @@ pub(super) async fn format(
     let id = samples
         .iter()
         .find_map(|sample| klamm_registry::SchemaId::take(&mut &sample[..]));
+    // Records without an id need no registry, so a cluster need not have one.
+    let no_schema = (!samples.is_empty()).then_some((Format::Bytes, false));
+    let registry = match (id, registry.client_if_known()?) {
+        (_, Some(known)) => known,
+        (Some(_), None) => registry.client()?,
+        (None, None) => return Ok(no_schema),
+    };
     let schema = match (registry.latest(subject).await, id) {
         (Ok(latest), _) => latest.schema,
-        (_, None) => return Ok((!samples.is_empty()).then_some((Format::Bytes, false))),
+        (_, None) => return Ok(no_schema),
         (_, Some(id)) => registry.schema(id).await.context(|| {
             format!(
                 "the records of {subject} seem to name a schema; give --registry, or --format or --key-format"

@@ -11,7 +11,7 @@ use super::queries::Catalog;
 use crate::commands::connect::Api;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
-use crate::terminal::question::Consent;
+use crate::terminal::question::Caution;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -37,7 +37,7 @@ pub(crate) struct DropTable {
     api: Api,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 }
 
 impl DropTable {
@@ -50,7 +50,7 @@ impl DropTable {
             .unwrap_or_default();
         let mut removal = self.find(given).await?;
 
-        self.consent.confirm(|| {
+        self.caution.confirm(|| {
             format!(
                 "The table {} will be removed with all of its rows and files.",
                 removal.table()
@@ -69,7 +69,7 @@ impl DropTable {
         }
 
         // No connector names the table's catalog, so the options do.
-        if let Some((name, value)) = self.catalog.setting_beside(&settings).await? {
+        if let Some((name, value)) = self.catalog.setting_beside(&settings, &self.api).await? {
             settings.insert(name.to_owned(), value);
         }
         Ok(Removal::without_sink(&all, &self.name, &settings).await?)

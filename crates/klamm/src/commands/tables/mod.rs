@@ -17,7 +17,7 @@ pub(crate) use self::queries::locate_catalog;
 use crate::commands::connect::Api;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
-use crate::terminal::question::Consent;
+use crate::terminal::question::Caution;
 
 /// Keep topics as Apache Iceberg tables
 #[derive(Subcommand, Debug)]
@@ -57,14 +57,14 @@ pub(crate) struct Delete {
     api: Api,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 }
 
 impl Delete {
     async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let all = Sinks::read(&self.api).await?;
         let name = &all.only(&self.topic)?.status.connector;
-        self.consent
+        self.caution
             .confirm(|| format!("The table of {} will get no further records.", self.topic))?;
         delete_connector(&self.api, name).await?;
         output.line(format!(

@@ -84,7 +84,7 @@ impl Options {
     ) -> Result<Settings, Failure> {
         let mut given = self.given(table)?;
         let mut settings = self.of_topic(topic, &mut given).await?;
-        if let Some((name, value)) = self.catalog.setting_beside(&given).await? {
+        if let Some((name, value)) = self.catalog.setting_beside(&given, &self.api).await? {
             // A user who tries tables out wants to see rows soon, and files in a folder cost little.
             if name.ends_with("warehouse") {
                 settings.insert("commit.interval.ms".to_owned(), "2000".to_owned());
@@ -99,7 +99,7 @@ impl Options {
     pub(super) async fn changed(&self, topic: &str, old: &Settings) -> Result<Settings, Failure> {
         let mut kept = old.clone();
         let given = self.given(None)?;
-        if let Some((name, value)) = self.catalog.setting_beside(old).await?
+        if let Some((name, value)) = self.catalog.setting_beside(old, &self.api).await?
             && old.get(name) != Some(&value)
         {
             return Err(Failure::usage(
@@ -206,7 +206,7 @@ impl Options {
 
     /// Returns the settings that follow from the topic. A text's column is added to the given ones.
     async fn of_topic(&self, topic: &str, given: &mut Settings) -> Result<Settings, Failure> {
-        let registry = self.registry.client()?;
+        let registry = &self.registry;
         let admin = self.connection.admin()?;
         let partitions = partition_count(&admin, topic).await?;
         let [keys, values] = detect::sample(&self.connection, topic, partitions).await?;
@@ -218,7 +218,7 @@ impl Options {
         };
         let (format, is_change) = match (
             self.format,
-            detect::format(&values, &registry, &format!("{topic}-value")).await,
+            detect::format(&values, registry, &format!("{topic}-value")).await,
         ) {
             (Some(format), found) => (format, matches!(found, Ok(Some((_, true))))),
             (None, _) if given.contains_key("value.converter") => (Format::Bytes, false),
@@ -264,7 +264,7 @@ impl Options {
             Some(format) => format,
             None if !has_key || given.contains_key("key.converter") => Format::Bytes,
             None => {
-                let found = detect::format(&keys, &registry, &format!("{topic}-key")).await?;
+                let found = detect::format(&keys, registry, &format!("{topic}-key")).await?;
                 let (format, _) = found.ok_or_else(|| unknown("--key-format"))?;
                 format
             }

@@ -9,20 +9,19 @@ use klamm_iceberg::unstable::DEFAULT_TABLE;
 use klamm_iceberg::{FOLDER_PROPERTY, table_name};
 use serde_json::Value;
 
+use crate::commands::connect::Api;
 use crate::commands::dev::catalog_file;
+use crate::connection::choice;
+use crate::connection::service::Service;
 use crate::terminal::failure::{Context, Failure};
 
-const DEV_URL: &str = "http://127.0.0.1:8181";
+const DEV_URL: &str = Service::Catalog.default_url();
 
 #[derive(Args, Debug)]
 pub(super) struct Catalog {
-    /// An Iceberg REST catalog [default: that of klamm dev, http://127.0.0.1:8181]
-    #[arg(
-        long,
-        value_name = "URL",
-        env = "KLAMM_CATALOG",
-        hide_env_values = true
-    )]
+    /// An Iceberg REST catalog [env: KLAMM_CATALOG] [default: the profile's, or that of klamm dev,
+    /// http://127.0.0.1:8181]
+    #[arg(long, value_name = "URL")]
     #[allow(rustdoc::bare_urls, reason = "a help text")]
     catalog: Option<String>,
 }
@@ -30,29 +29,22 @@ pub(super) struct Catalog {
 /// Returns the URL or the folder by which a connector reaches a catalog; without `url`, the one that `klamm table` uses.
 pub(crate) async fn locate_catalog(url: Option<&str>) -> Result<String, Failure> {
     let catalog = Catalog {
-        catalog: url
-            .map(str::to_owned)
-            .or(std::env::var("KLAMM_CATALOG").ok()),
+        catalog: url.map(str::to_owned),
     };
-    let (_, place) = catalog.setting().await.map_err(|failure| match url {
-        Some(_) => failure,
-        None => Failure::new(format!(
-            "the catalog of klamm dev is not at {DEV_URL}; start it, or name one as iceberg:URL"
-        )),
-    })?;
+    let (_, place) = catalog.setting("iceberg:URL").await?;
     Ok(place)
 }
 
 impl Catalog {
-    fn url(&self) -> &str {
-        self.catalog
-            .as_deref()
-            .unwrap_or(DEV_URL)
-            .trim_end_matches('/')
+    /// Returns the catalog of the flag, a file, the profile or the variable.
+    fn named(&self) -> Result<Option<String>, Failure> {
+        let address = Service::Catalog.named(self.catalog.as_deref(), &choice::chosen())?;
+        Ok(address.map(|address| address.url.trim_end_matches('/').to_owned()))
     }
 
-    fn is_named(&self) -> bool {
-        self.catalog.is_some()
+    /// Whether the user has named a catalog that overrides a table's own. A profile's does not.
+    fn overrides(&self) -> bool {
+        self.catalog.is_some() || Service::Catalog.of_variable(&choice::chosen()).is_some()
     }
 
     /// Returns the setting that leads a connector to the catalog. `None` if the settings have a
@@ -60,25 +52,36 @@ impl Catalog {
     pub(super) async fn setting_beside(
         &self,
         settings: &Settings,
+        worker: &Api,
     ) -> Result<Option<(&'static str, String)>, Failure> {
         let has_catalog = settings.contains_key("iceberg.catalog.uri")
             || settings.contains_key("iceberg.catalog.warehouse");
-        if has_catalog && !self.is_named() {
-            Ok(None)
-        } else {
-            self.setting().await.map(Some)
+        if has_catalog && !self.overrides() {
+            return Ok(None);
         }
+        if self.named()?.is_none() && !worker.is_local()? {
+            return Err(Failure::usage(
+                "the catalog of klamm dev is a folder of this machine, and the worker runs on another; name one with --catalog",
+            ));
+        }
+        self.setting("--catalog").await.map(Some)
     }
 
     /// Returns the setting that leads a connector to the catalog. That of `klamm dev` is read-only, so the connector
-    /// gets its folder.
-    async fn setting(&self) -> Result<(&'static str, String), Failure> {
-        let client = klamm_http::client_builder_for(self.url())
+    /// gets its folder. `option` is how the user can name another.
+    async fn setting(&self, option: &str) -> Result<(&'static str, String), Failure> {
+        let named = self.named()?;
+        let url = match &named {
+            Some(url) => url,
+            None => Service::Catalog.own_default(option, &choice::chosen())?,
+        };
+
+        let client = klamm_http::client_builder_for(url)
             .timeout(Duration::from_secs(5))
             .build();
         let request = client
             .context(|| "cannot make an HTTP client".to_owned())?
-            .get(format!("{}/v1/config", self.url()));
+            .get(format!("{url}/v1/config"));
         let answer = async { request.send().await.ok()?.bytes().await.ok() }.await;
         let config: Value = answer
             .as_ref()
@@ -88,20 +91,17 @@ impl Catalog {
         match config["defaults"][FOLDER_PROPERTY].as_str() {
             Some(folder) => Ok(("iceberg.catalog.warehouse", folder.to_owned())),
             // Only the workers have to reach a catalog that the user names.
-            None if self.is_named() => Ok(("iceberg.catalog.uri", self.url().to_owned())),
+            None if named.is_some() => Ok(("iceberg.catalog.uri", url.to_owned())),
             None => Err(Failure::new(format!(
-                "the catalog of klamm dev is not at {DEV_URL}; start it, or name one with --catalog"
+                "the catalog of klamm dev is not at {DEV_URL}; start it, or name one with {option}"
             ))),
         }
     }
 
     /// Returns the address of the catalog that serves a table in a folder. `None` if that is unknown.
     fn of_folder(&self, folder: Option<&str>) -> Option<String> {
-        if self.is_named() {
-            Some(self.url().to_owned())
-        } else {
-            catalog_file::read(Path::new(folder?))
-        }
+        let named = self.named().ok().flatten();
+        named.or_else(|| catalog_file::read(Path::new(folder?)))
     }
 
     pub(super) fn queries(&self, topic: &str, settings: &Value) -> String {

@@ -6,7 +6,7 @@ use klamm_iceberg::unstable::{self as procedures, Progress, RebuildOptions, Sink
 use super::options::Options;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
-use crate::terminal::question::Consent;
+use crate::terminal::question::Caution;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -34,7 +34,7 @@ pub(crate) struct Rebuild {
     options: Options,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 }
 
 fn start(text: &str) -> Result<(i32, i64), String> {
@@ -63,7 +63,7 @@ impl Rebuild {
         let admin = self.options.connection.admin()?;
         let rebuild = procedures::Rebuild::plan(api, &admin, &all, old, options).await?;
         self.options.validate(&rebuild.filling_settings()).await?;
-        self.consent.confirm(|| {
+        self.caution.confirm(|| {
             format!(
                 "The table {table} will be replaced by one with the records that {topic} has now."
             )

@@ -49,6 +49,10 @@ pub(crate) struct Describe {
     /// The topic, or NAMESPACE.TABLE
     topic: String,
 
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     catalog: Catalog,
 
@@ -62,6 +66,18 @@ impl Describe {
         let found = all.named(&self.topic);
         if found.is_empty() {
             return Err(Error::NoTable(self.topic.clone()).into());
+        }
+
+        if self.json {
+            let described = found.iter().map(|sink| {
+                let mut document = as_json(&sink.status);
+                document["queries"] = self
+                    .catalog
+                    .queries(&sink.status.topic, &json!(sink.settings))
+                    .into();
+                document
+            });
+            return output.json(&described.collect());
         }
 
         for Sink {

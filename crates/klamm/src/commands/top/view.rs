@@ -8,6 +8,7 @@ use klamm_operations::units::shown_bytes;
 
 use crate::commands::group::shown_age;
 use crate::terminal::printable::printable;
+use crate::terminal::rights;
 use crate::terminal::table::Table;
 
 const KEYS: &str = "keys: all, brokers, topics, groups, clients; in, out; quit";
@@ -58,7 +59,7 @@ impl View {
             activity
                 .gaps
                 .iter()
-                .map(|gap| format!("not shown: {}", printable(gap))),
+                .map(|gap| format!("not shown: {}", printable(&rights::named_in(gap)))),
         );
 
         let parts = Part::value_variants()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use klamm_client::{Admin, AlterConfig, ConfigResource, NewPartitions, ResourceType};
-use klamm_operations::shown;
+use klamm_operations::{retention, shown};
 
 use crate::commands::config::alter::confirm_retention;
 use crate::commands::config::deletion::check_deleted;
@@ -15,7 +15,7 @@ use crate::terminal::arguments::key_value;
 use crate::terminal::count::counted;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
-use crate::terminal::question::Consent;
+use crate::terminal::question::{Caution, listed};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -46,7 +46,7 @@ pub(crate) struct Alter {
     delete_config: Vec<String>,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     connection: Connection,
@@ -95,8 +95,13 @@ impl Alter {
     }
 
     async fn confirm(&self, admin: &Admin) -> Result<(), Failure> {
+        if self.caution.dry_run {
+            let outlook = self.outlook(admin).await?;
+            return self.caution.announce(|| outlook);
+        }
+
         confirm_retention(
-            self.consent,
+            self.caution.consent,
             admin,
             &ConfigResource::topic(&self.topic),
             &self.changes(),
@@ -106,9 +111,31 @@ impl Alter {
         let Some(total) = self.partitions else {
             return Ok(());
         };
-        self.consent.confirm(|| {
+        self.caution.confirm(|| {
             format!("Topic {} gets {total} partitions. Keys then go to other partitions, and the number cannot be lowered.", self.topic)
         })
+    }
+
+    /// Returns what the command would change, and which records that would delete.
+    async fn outlook(&self, admin: &Admin) -> Result<String, Failure> {
+        let changes = self.changes();
+        let partitions = self
+            .partitions
+            .map(|total| counted(total.unsigned_abs(), "partition"));
+        let steps = listed(changes.iter().map(describe_change).chain(partitions));
+        let mut outlook = format!("Topic {} gets:{steps}", self.topic);
+
+        if !changes.is_empty() {
+            let topic = ConfigResource::topic(&self.topic);
+            let deleting = retention::deleting(admin, &topic, &changes).await?;
+            if !deleting.is_empty() {
+                outlook += &format!(
+                    "\nThese delete records that are kept now:{}",
+                    listed(deleting)
+                );
+            }
+        }
+        Ok(outlook)
     }
 
     async fn alter_settings(&self, admin: &Admin, validate_only: bool) -> Result<(), Failure> {

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
 use klamm_operations::offsets::look_up;
-use klamm_operations::time::{now_ms, parse_time};
 use klamm_text::encoding;
 use serde_json::{Value, json};
 
@@ -16,6 +15,7 @@ use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::TopicPartitions;
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;
+use crate::terminal::quantities::time_unless_number;
 use crate::terminal::question::{Consent, listed};
 use crate::terminal::table::Table;
 
@@ -26,7 +26,7 @@ Examples:
   # everything that is there now
   klamm topic delete-records orders --before end --execute
   # what is older than 30 days
-  klamm topic delete-records orders --before @30d
+  klamm topic delete-records orders --before 30d
   klamm topic delete-records orders:0,3 --before 1200 --execute
   # the file of Kafka's kafka-delete-records
   klamm topic delete-records --plan offsets.json --execute";
@@ -39,7 +39,7 @@ pub(crate) struct DeleteRecords {
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_parser = TopicPartitions::parse, required_unless_present = "plan", requires = "before")]
     topics: Vec<TopicPartitions>,
 
-    /// The first record to keep: an offset, end, or @TIME with a datetime, ms since 1970 or an age as @30d
+    /// The first record to keep: an offset, end, a datetime, an age as 30d, or @ and ms since 1970
     #[arg(long, value_name = "WHERE", value_parser = Before::parse)]
     before: Option<Before>,
 
@@ -72,15 +72,13 @@ enum Before {
 
 impl Before {
     fn parse(text: &str) -> Result<Self, String> {
-        if let Some(time) = text.strip_prefix('@') {
-            return parse_time(time, now_ms())
-                .map(Self::Time)
-                .map_err(|error| error.to_string());
+        if let Some(ms) = time_unless_number(text) {
+            return Ok(Self::Time(ms));
         }
         match text.parse() {
             Ok(offset) if offset >= 0 => Ok(Self::Offset(offset)),
             _ if matches!(text, "end" | "latest") => Ok(Self::End),
-            _ => Err("expected an offset, end, or a time as @30d or @2026-03-31".to_owned()),
+            _ => Err("expected an offset, end, or a time as 30d or 2026-03-31".to_owned()),
         }
     }
 }
@@ -333,7 +331,7 @@ mod tests {
         assert_eq!(Before::parse("12"), Ok(Before::Offset(12)));
         assert_eq!(Before::parse("end"), Ok(Before::End));
         assert_eq!(Before::parse("@1970-01-02"), Ok(Before::Time(86_400_000)));
-        for text in ["-1", "start", "@", "2d"] {
+        for text in ["-1", "start", "@", "2 moons"] {
             assert!(Before::parse(text).is_err(), "{text}");
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::time::{format_time, now_ms, parse_time};
+use klamm_operations::time::format_time;
 use serde_json::{Value, json};
 
 use crate::commands::topic::named_partitions;
@@ -13,6 +13,7 @@ use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::TopicPartitions;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::quantities::time;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
@@ -53,7 +54,7 @@ fn spec(text: &str) -> Result<OffsetSpec, String> {
         "earliest" => Ok(OffsetSpec::Earliest),
         "latest" => Ok(OffsetSpec::Latest),
         "max-timestamp" => Ok(OffsetSpec::MaxTimestamp),
-        time => parse_time(time, now_ms())
+        other => time(other)
             .map(OffsetSpec::Timestamp)
             .map_err(|error| error.to_string()),
     }

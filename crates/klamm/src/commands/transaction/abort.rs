@@ -8,7 +8,7 @@ use crate::connection::Connection;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::printable::printable;
-use crate::terminal::question::{Consent, listed};
+use crate::terminal::question::{Caution, listed};
 
 const EXAMPLES: &str = "\
 A transaction that its coordinator knows is aborted on all of its partitions, and its producer is
@@ -40,7 +40,7 @@ pub(crate) struct Abort {
     transactional_id: Option<String>,
 
     #[command(flatten)]
-    consent: Consent,
+    caution: Caution,
 
     #[command(flatten)]
     connection: Connection,
@@ -52,7 +52,7 @@ impl Abort {
         let mut output = Output::stdout();
 
         if let Some(id) = &self.transactional_id {
-            self.consent.confirm(|| {
+            self.caution.confirm(|| {
                 format!("The open transaction of {id} is aborted, and its producer is fenced.")
             })?;
             hanging::fence(&admin, id).await?;
@@ -71,7 +71,7 @@ impl Abort {
                 )));
             }
 
-            self.consent.confirm(|| {
+            self.caution.confirm(|| {
                 let producers = listed(open.iter().map(|transaction| transaction.producer_id));
                 format!("The open transactions of these producers on {topic}-{index} are aborted:{producers}")
             })?;

@@ -28,8 +28,12 @@ pub(crate) struct FindHanging {
     topics: Vec<String>,
 
     /// Only those without a record for this long
-    #[arg(long, value_name = "MS", default_value_t = 900_000)]
-    longer_than_ms: i64,
+    #[arg(long, value_name = "DURATION", default_value = "15m", value_parser = time::parse_duration)]
+    longer_than: i64,
+
+    /// The same in milliseconds
+    #[arg(long, value_name = "MS", hide = true, conflicts_with = "longer_than")]
+    longer_than_ms: Option<i64>,
 
     /// Print JSON
     #[arg(long)]
@@ -42,8 +46,8 @@ pub(crate) struct FindHanging {
 impl FindHanging {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let hanging =
-            hanging::find(&admin, &self.topics, self.longer_than_ms, time::now_ms()).await?;
+        let idle_ms = self.longer_than_ms.unwrap_or(self.longer_than);
+        let hanging = hanging::find(&admin, &self.topics, idle_ms, time::now_ms()).await?;
 
         let mut output = Output::stdout();
         if self.json {

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use klamm_client::{TransactionFilter, TransactionListing};
+use klamm_operations::time::parse_duration;
 use serde_json::{Value, json};
 
 use crate::connection::Connection;
@@ -28,7 +29,11 @@ pub(crate) struct List {
     pattern: Option<String>,
 
     /// Only those whose transaction began longer ago than this
-    #[arg(long, value_name = "MS")]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    longer_than: Option<i64>,
+
+    /// The same in milliseconds
+    #[arg(long, value_name = "MS", hide = true, conflicts_with = "longer_than")]
     longer_than_ms: Option<i64>,
 
     /// Print JSON
@@ -44,7 +49,7 @@ impl List {
         let filter = TransactionFilter {
             states: self.state.clone(),
             producer_ids: Vec::new(),
-            longer_than_ms: self.longer_than_ms,
+            longer_than_ms: self.longer_than.or(self.longer_than_ms),
             pattern: self.pattern.clone(),
         };
         let listed = self.connection.admin()?.list_transactions(&filter).await?;

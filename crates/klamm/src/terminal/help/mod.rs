@@ -1,76 +1,23 @@
 //! The help of all commands: the headings of `klamm --help`, and the sentence that says whether a command
 //! changes something.
 //!
-//! A new command needs a line in `table.rs`, and an `after_help` with `Examples:` beside its arguments. The
+//! A new command needs a row in `table.rs`, and an `after_help` with `Examples:` beside its arguments. The
 //! tests in `tests.rs` walk all commands, and parse every example.
 
+mod row;
 mod table;
 #[cfg(test)]
 mod tests;
 
 use std::fmt::Write;
 
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgAction, Command};
 
-use self::table::{EFFECTS, HEADINGS};
+use self::row::Effect;
+pub(crate) use self::row::{Reach, Right, Row};
+use self::table::{COMMANDS, HEADINGS};
 
-/// Whether a command only reads, only plans, or acts.
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Effect {
-    /// It changes nothing, whatever its options are.
-    Reads,
-    /// It acts at once, and ends.
-    Acts,
-    /// It acts at once, unless it gets this option.
-    ActsUnless(&'static str),
-    /// It acts at once, unless it gets `--dry-run`.
-    ActsUnlessDryRun,
-    /// It is a server, which runs until it is stopped.
-    Serves,
-    /// It runs until it is stopped, unless it gets this option.
-    ServesUnless(&'static str),
-    /// It prints a plan, and acts only with `--execute`.
-    Plans,
-    /// As `Plans`, but this one option acts without `--execute`.
-    PlansExcept(&'static str),
-    /// It changes nothing, unless it gets one of these options.
-    ReadsUnless(&'static str),
-    /// It checks a backup, and stores what it finds damaged.
-    ChecksBackup,
-}
-
-impl Effect {
-    /// Returns the text for the help, in lines that fit 80 columns.
-    fn sentence(self) -> String {
-        let plans = "Without --execute, this command only prints its plan.";
-        match self {
-            Self::Reads => "This command changes nothing.".to_owned(),
-            Self::Acts => "This command acts at once.".to_owned(),
-            Self::ActsUnless(option) => {
-                format!("This command acts at once. With {option}, it changes nothing.")
-            }
-            Self::ActsUnlessDryRun => {
-                "This command acts at once. With --dry-run, it changes nothing.".to_owned()
-            }
-            Self::Serves => "This command acts at once, and runs until it is stopped.".to_owned(),
-            Self::ServesUnless(option) => {
-                format!("This command acts at once. Without {option}, it runs until it is stopped.")
-            }
-            Self::Plans => plans.to_owned(),
-            Self::PlansExcept(option) => format!("{plans} {option} acts at once."),
-            Self::ReadsUnless(options) => {
-                format!("This command changes nothing, except with {options}.")
-            }
-            Self::ChecksBackup => {
-                "This command changes no cluster and no restore point. It notes damage that it\n\
-                 finds in the backup's location."
-                    .to_owned()
-            }
-        }
-    }
-}
-
-/// Returns the command line with the headings and the effects in its help.
+/// Returns the command line with the headings and the effects in its help, and with `--dry-run` for plans.
 pub(crate) fn arrange(root: Command) -> Command {
     let options = heading(&root, "Options");
     let template = template(
@@ -81,39 +28,52 @@ pub(crate) fn arrange(root: Command) -> Command {
         .mut_subcommands(|command| with_effects(command, ""))
 }
 
-/// Returns whether this command line asks for a change that has an end, and not only for output.
-pub(crate) fn asks_for_change(mut matches: &ArgMatches) -> bool {
-    let mut words = Vec::new();
-    while let Some((word, below)) = matches.subcommand() {
-        words.push(word);
-        matches = below;
-    }
+/// `None` for a command that only holds subcommands.
+pub(crate) fn row_of(path: &str) -> Option<&'static Row> {
+    COMMANDS.iter().find(|row| row.path == path)
+}
 
-    match effect_of(&words.join(" ")) {
-        Some(Effect::Acts | Effect::ActsUnless(_) | Effect::ActsUnlessDryRun) => true,
-        Some(Effect::Plans | Effect::PlansExcept(_)) => {
-            matches!(matches.try_get_one("execute"), Ok(Some(&true)))
-        }
-        _ => false,
-    }
+/// Whether these words are a command, or the first words of one.
+pub(crate) fn begins_a_command(words: &str) -> bool {
+    let mut rests = COMMANDS
+        .iter()
+        .filter_map(|row| row.path.strip_prefix(words));
+    rests.any(|rest| rest.is_empty() || rest.starts_with(' '))
 }
 
 /// Adds the effect to the help of a command and of all commands below it. `parents` is as `topic `.
 fn with_effects(command: Command, parents: &str) -> Command {
     let path = format!("{parents}{}", command.get_name());
     let command = command.mut_subcommands(|child| with_effects(child, &format!("{path} ")));
-    match effect_of(&path) {
-        Some(effect) => command.help_template(template("{all-args}", Some(effect))),
+    match row_of(&path) {
+        Some(row) => with_dry_run(command, row.effect)
+            .help_template(template("{all-args}", Some(row.effect))),
         None => command,
     }
 }
 
-/// `None` for a command that only holds subcommands.
-fn effect_of(path: &str) -> Option<Effect> {
-    EFFECTS
-        .iter()
-        .find(|(known, _)| *known == path)
-        .map(|(_, effect)| *effect)
+/// Gives `--dry-run` to a command that plans, so that a script can add it to any command that destroys.
+fn with_dry_run(command: Command, effect: Effect) -> Command {
+    let id_of = |name: &str| {
+        let mut arguments = command.get_arguments();
+        let found = arguments.find(|argument| argument.get_long() == Some(name));
+        found.map(|argument| argument.get_id().clone())
+    };
+    if !effect.plans() || id_of("dry-run").is_some() {
+        return command;
+    }
+
+    let acting = match effect {
+        Effect::PlansExcept(option) => option,
+        _ => "",
+    };
+    let dry_run = Arg::new("dry_run")
+        .long("dry-run")
+        .action(ArgAction::SetTrue)
+        .conflicts_with_all(row::names_in(acting).chain(["execute"]).filter_map(id_of))
+        .help("Print the plan and change nothing; this is the default")
+        .help_heading(None::<&str>);
+    command.arg(dry_run)
 }
 
 /// Returns clap's usual layout, with the effect below the first line.

@@ -1,11 +1,13 @@
-//! Walks all commands: each has a heading, an effect that fits its options, and examples that parse.
+//! Walks all commands: each has a heading, a row in the table whose promises its options keep, and examples that parse.
 
-use clap::{Command, CommandFactory};
+use clap::{Arg, Command};
 
-use super::table::{EFFECTS, HEADINGS};
-use super::{Effect, arrange, effect_of};
+use super::row::{Duty, names_in};
+use super::table::{COMMANDS, HEADINGS};
+use super::{Effect, Reach, Row, row_of};
 use crate::cli::Cli;
 use crate::kafka_tools::translation;
+use crate::terminal::leading_options::moved_behind_command;
 
 /// What the shell variables of the examples stand for. All of them are ids.
 const SOME_ID: &str = "07R5amHmR32VDA6jHkGbTA";
@@ -23,7 +25,7 @@ fn all_commands() -> Vec<(String, Command)> {
         }
     }
     let mut all = Vec::new();
-    collect(&Cli::command(), "", &mut all);
+    collect(&Cli::definition(), "", &mut all);
     all
 }
 
@@ -33,7 +35,7 @@ fn help_of(path: &str) -> String {
         .into_iter()
         .chain(path.split_whitespace())
         .chain(["--help"]);
-    arrange(Cli::command())
+    Cli::definition()
         .try_get_matches_from(words)
         .unwrap_err()
         .to_string()
@@ -111,51 +113,226 @@ fn every_top_level_command_stands_under_one_heading() {
     );
 }
 
-#[test]
-fn every_command_says_whether_it_plans_or_acts() {
-    let commands = all_commands();
-    for (path, command) in &commands {
-        let only_holds_others = command.is_subcommand_required_set();
-        assert_eq!(
-            effect_of(path).is_none(),
-            only_holds_others,
-            "{path}: see help/table.rs"
-        );
-        let Some(effect) = effect_of(path) else {
-            continue;
-        };
-        let plans = matches!(effect, Effect::Plans | Effect::PlansExcept(_));
-        assert_eq!(plans, has_option(command, "execute"), "{path}");
-        assert_eq!(
-            effect == Effect::ActsUnlessDryRun,
-            !plans && has_option(command, "dry-run"),
-            "{path}"
-        );
-        if let Effect::PlansExcept(options)
+/// Words that name a command that destroys.
+const DESTROYING: &[&str] = &[
+    "delete", "remove", "drop", "reset", "expire", "abort", "retire", "purge",
+];
+
+/// The spellings that every option with such a value takes.
+const SPELLINGS: &[(&str, &[&str])] = &[
+    (
+        "DURATION",
+        &["500ms", "90s", "1h30m", "1.5 hours", "1d", "PT2H"],
+    ),
+    (
+        "TIME",
+        &[
+            "2026-03-31",
+            "2026-03-31T18:00:00Z",
+            "1774980000000",
+            "2h",
+            "2h ago",
+            "now",
+        ],
+    ),
+    (
+        "WHERE",
+        &[
+            "2026-03-31",
+            "2026-03-31T18:00:00Z",
+            "@1774980000000",
+            "2h",
+            "@2h",
+            "17",
+        ],
+    ),
+    ("BYTES", &["50000000", "50MB", "1GiB", "64 KiB"]),
+];
+/// Names of values that would be a time or a size in another spelling.
+const OTHER_UNITS: &[&str] = &[
+    "MS", "SECONDS", "MINUTES", "HOURS", "DAYS", "DATETIME", "SIZE", "MB",
+];
+/// Options that are spelt otherwise, and why.
+const OTHER_SPELLINGS: &[(&str, &str, &str)] = &[
+    (
+        "produce",
+        "deliver-at",
+        "a time in the future is no age, and needs its zone; --delay takes a duration",
+    ),
+    (
+        "cert dev",
+        "days",
+        "the option's name is the unit, as in OpenSSL",
+    ),
+];
+
+/// Returns the promises of a row that its command does not keep.
+fn broken_promises(row: &Row, command: &Command) -> Vec<&'static str> {
+    let has = |name| has_option(command, name);
+    let Row {
+        effect,
+        duty,
+        reach,
+        ..
+    } = *row;
+    let named_options = match effect {
+        Effect::PlansExcept(options)
         | Effect::ActsUnless(options)
         | Effect::ReadsUnless(options)
-        | Effect::ServesUnless(options) = effect
-        {
-            let mut names = options
-                .split(' ')
-                .filter_map(|word| word.strip_prefix("--"));
-            assert!(names.all(|name| has_option(command, name)), "{path}");
+        | Effect::ServesUnless(options) => options,
+        _ => "",
+    };
+    let reads = matches!(
+        effect,
+        Effect::Reads | Effect::ReadsUnless(_) | Effect::ChecksBackup
+    );
+    let last_word = row.path.rsplit(' ').next().unwrap();
+    let is_destroying = has("yes") || last_word.split('-').any(|word| DESTROYING.contains(&word));
+    let has_brokers = has("bootstrap-server") && has("property");
+    // These ask the registry or a worker, and the console asks for its visitors.
+    let is_checked_elsewhere = row.path.starts_with("schema ") || effect == Effect::ServesVisitors;
+
+    let promises = [
+        (
+            effect.plans() == has("execute"),
+            "a command plans if and only if it has --execute",
+        ),
+        (
+            effect != Effect::ActsUnlessDryRun || has("dry-run"),
+            "it lacks the --dry-run of its effect",
+        ),
+        (
+            effect != Effect::Acts || !has("dry-run"),
+            "its effect is ActsUnlessDryRun",
+        ),
+        (
+            names_in(named_options).all(has),
+            "its effect names an option that it lacks",
+        ),
+        (
+            effect != Effect::Reads || !has("yes"),
+            "it asks, so it acts",
+        ),
+        (
+            command
+                .clone()
+                .render_help()
+                .to_string()
+                .contains(&effect.sentence()),
+            "its help lacks its effect",
+        ),
+        (
+            !reads || duty != Duty::Changes,
+            "a command that reads shows something",
+        ),
+        (
+            reads || matches!(duty, Duty::Changes | Duty::Destroys),
+            "it changes something",
+        ),
+        (
+            !reads || duty == Duty::Prints || has("json"),
+            "it shows something, and lacks --json",
+        ),
+        (
+            duty != Duty::Prints || matches!(reach, Reach::Local),
+            "what a cluster answers has a structure",
+        ),
+        (
+            !is_destroying || duty == Duty::Destroys,
+            "its name or its question says that it destroys",
+        ),
+        (
+            duty != Duty::Destroys || has("dry-run"),
+            "it destroys something, and lacks --dry-run",
+        ),
+        (
+            !(has("command-config") && has("property") || has("url") && has("token"))
+                || matches!(reach, Reach::Cluster(_)),
+            "its options take a profile, so its reach is Cluster",
+        ),
+        (
+            !has_brokers
+                || is_checked_elsewhere
+                || matches!(reach, Reach::Local)
+                || !reach.rights().is_empty(),
+            "it asks brokers, and names no right for their refusals",
+        ),
+    ];
+    let broken = promises.into_iter().filter(|(is_kept, _)| !is_kept);
+    broken.map(|(_, fault)| fault).collect()
+}
+
+/// Returns the faults in the times and sizes that an option takes.
+fn misspellings(argument: &Arg) -> Vec<String> {
+    let name = match argument.get_value_names() {
+        Some([name]) if !argument.is_hide_set() => name.as_str(),
+        _ => return Vec::new(),
+    };
+    if OTHER_UNITS.contains(&name) {
+        return vec![format!("takes {name}, and not a TIME, a DURATION or BYTES")];
+    }
+    let Some((_, spellings)) = SPELLINGS.iter().find(|(kind, _)| *kind == name) else {
+        return Vec::new();
+    };
+
+    let takes = |text: &str| {
+        let alone = Arg::new("value").value_parser(argument.get_value_parser().clone());
+        Command::new("k")
+            .arg(alone)
+            .try_get_matches_from(["k", text])
+            .is_ok()
+    };
+    let refused = spellings.iter().filter(|text| !takes(text));
+    let mut faults = Vec::from_iter(refused.map(|text| format!("refuses {text}")));
+    if takes("2 moons") {
+        faults.push("takes any text".to_owned());
+    }
+    faults
+}
+
+#[test]
+fn every_command_is_classified_and_has_what_its_kind_promises() {
+    let commands = all_commands();
+    let mut faults = Vec::new();
+    for (path, command) in &commands {
+        let row = match (row_of(path), command.is_subcommand_required_set()) {
+            (Some(row), false) => row,
+            (None, true) => continue,
+            _ => {
+                faults.push(format!(
+                    "{path}: each command that can be run, and no other, has a row in help/table.rs"
+                ));
+                continue;
+            }
+        };
+        faults.extend(
+            broken_promises(row, command)
+                .iter()
+                .map(|fault| format!("{path}: {fault}")),
+        );
+
+        for argument in command.get_arguments() {
+            let option = argument.get_long().unwrap_or(argument.get_id().as_str());
+            if !OTHER_SPELLINGS
+                .iter()
+                .any(|(of, name, _)| of == path && *name == option)
+            {
+                faults.extend(
+                    misspellings(argument)
+                        .iter()
+                        .map(|fault| format!("{path} --{option} {fault}")),
+                );
+            }
         }
-        assert!(
-            effect != Effect::Reads || !has_option(command, "yes"),
-            "{path} asks, so it acts"
-        );
-        assert!(help_of(path).contains(&effect.sentence()), "{path}");
     }
-    for (path, _) in EFFECTS
-        .iter()
-        .filter(|(path, _)| cfg!(feature = "iceberg") || !path.starts_with("table"))
-    {
-        assert!(
-            commands.iter().any(|(known, _)| known == path),
-            "there is no command {path}"
-        );
+
+    let is_built = |row: &&Row| cfg!(feature = "iceberg") || !row.path.starts_with("table");
+    for row in COMMANDS.iter().filter(is_built) {
+        if !commands.iter().any(|(path, _)| path == row.path) {
+            faults.push(format!("there is no command {}", row.path));
+        }
     }
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
 #[test]
@@ -163,7 +340,7 @@ fn every_command_has_an_example_and_all_examples_parse() {
     let mut faults = Vec::new();
     for (path, command) in all_commands()
         .into_iter()
-        .chain([(String::new(), Cli::command())])
+        .chain([(String::new(), Cli::definition())])
     {
         let examples = examples(&command);
         if !examples
@@ -173,9 +350,11 @@ fn every_command_has_an_example_and_all_examples_parse() {
             faults.push(format!("klamm {path} has no example of its own"));
         }
         for words in examples {
-            let arguments = translation::translate(words.iter().map(Into::into));
+            let arguments = translation::translate(moved_behind_command(
+                words.iter().map(Into::into).collect(),
+            ));
             // clap returns a help text as an error, too.
-            if let Err(error) = Cli::command().try_get_matches_from(arguments)
+            if let Err(error) = Cli::definition().try_get_matches_from(arguments)
                 && error.use_stderr()
             {
                 faults.push(format!("{}: {error}", words.join(" ")));

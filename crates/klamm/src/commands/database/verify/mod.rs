@@ -53,6 +53,10 @@ pub(crate) struct Verify {
     #[arg(long)]
     repair: bool,
 
+    /// With --repair, only compare
+    #[arg(long)]
+    dry_run: bool,
+
     /// How long the copy may take to catch up
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = time::parse_duration)]
     wait: i64,
@@ -134,7 +138,7 @@ impl Verify {
                     .await?,
             );
         }
-        if self.repair {
+        if self.repair && !self.dry_run {
             self.repair(&mut findings, output).await?;
         }
         if self.json {

@@ -21,6 +21,7 @@ use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::TopicPartitions;
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;
+use crate::terminal::quantities::size;
 use crate::terminal::table::Table;
 
 const EXAMPLES: &str = "\
@@ -56,8 +57,8 @@ pub(crate) struct Reassign {
     #[arg(short, long, value_name = "N", requires = "to", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
 
-    /// Bytes per second that each broker may spend on the move
-    #[arg(long, value_name = "BYTES", conflicts_with = "no_wait", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Bytes per second that each broker may spend on the move, as 50MB
+    #[arg(long, value_name = "BYTES", conflicts_with = "no_wait", value_parser = |text: &str| size(text).map(i64::unsigned_abs))]
     throttle: Option<u64>,
 
     /// Carry the plan out, and wait until all is moved

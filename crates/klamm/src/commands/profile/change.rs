@@ -1,0 +1,179 @@
+//! `klamm profile create`, `alter` and `delete`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::show::Summary;
+use crate::commands::user::read_password;
+use crate::connection::service::Service;
+use crate::connection::{Draft, Profile, READ_ONLY, with_ports};
+use crate::terminal::arguments::key_value;
+use crate::terminal::failure::{Context, Failure, note};
+use crate::terminal::output::Output;
+use crate::terminal::question::{Caution, ask_secret};
+
+const CREATE_EXAMPLES: &str = "\
+Examples:
+  # from the file of a Java or librdkafka client, with its registry and logins
+  klamm profile create staging --from client.properties
+  # asks for the password, which also serves the registry and the worker
+  klamm profile create prod -b kafka-1:9093 --user ann --read-only \\
+    --registry https://registry:8081 --connect https://connect:8083";
+
+/// Store a new profile; no server is contacted
+#[derive(Args, Debug)]
+#[command(after_help = CREATE_EXAMPLES)]
+pub(crate) struct Create {
+    /// Letters, digits, - and _
+    name: String,
+
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// Change some settings of a profile; an empty value removes one
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  klamm profile alter staging --registry https://registry:8081
+  klamm profile alter prod --read-only=false")]
+pub(crate) struct Alter {
+    /// The profile
+    #[arg(value_name = "PROFILE")]
+    name: String,
+
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// Delete a profile with its stored password; the cluster is not touched
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  klamm profile delete staging")]
+pub(crate) struct Delete {
+    /// The profile
+    #[arg(value_name = "PROFILE")]
+    name: String,
+
+    #[command(flatten)]
+    caution: Caution,
+}
+
+#[derive(Args, Debug)]
+#[group(required = true, multiple = true)]
+struct Settings {
+    /// A client's properties file, whose addresses and logins are copied; the other options override it
+    #[arg(long, value_name = "FILE", alias = "command-config")]
+    from: Option<PathBuf>,
+
+    /// The brokers; several are separated by commas
+    #[arg(short, long, value_name = "HOST:PORT")]
+    bootstrap_server: Option<String>,
+
+    /// Log in as this user: by SCRAM-SHA-512, and with TLS beyond this machine, unless the settings say otherwise
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+
+    /// A file with the password as its only line; - for standard input [default: ask at the terminal]
+    #[arg(long, value_name = "FILE", requires = "user")]
+    password_file: Option<PathBuf>,
+
+    /// The schema registry, with user:password@ if it has a login of its own
+    #[arg(long, value_name = "URL")]
+    registry: Option<String>,
+
+    /// A Connect worker, likewise
+    #[arg(long, value_name = "URL")]
+    connect: Option<String>,
+
+    /// An Iceberg REST catalog
+    #[arg(long, value_name = "URL")]
+    catalog: Option<String>,
+
+    /// Refuse every command that would change the cluster
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    read_only: Option<bool>,
+
+    /// A setting under Kafka's name, such as sasl.mechanism=PLAIN or ssl.truststore.location=ca.pem
+    #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
+    property: Vec<(String, String)>,
+}
+
+impl Create {
+    pub(super) fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let name = &self.name;
+        if Profile::path(name)?.exists() {
+            return Err(Failure::new(format!(
+                "profile {name} exists already; klamm profile alter changes it"
+            )));
+        }
+
+        let profile = self.settings.applied_to(Draft::default())?.store(name)?;
+        output.line(format!("created profile {name}"))?;
+        Summary::of(&profile)?.print(output)
+    }
+}
+
+impl Alter {
+    pub(super) fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let stored = Draft::of_stored(&self.name)?;
+        let profile = self.settings.applied_to(stored)?.store(&self.name)?;
+        output.line(format!("changed profile {}", self.name))?;
+        Summary::of(&profile)?.print(output)
+    }
+}
+
+impl Delete {
+    pub(super) fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let name = &self.name;
+        let path = Profile::existing_path(name)?;
+        self.caution
+            .confirm(|| format!("Profile {name} is deleted with its stored login."))?;
+        std::fs::remove_file(&path).context(|| format!("cannot delete {}", path.display()))?;
+        output.line(format!("deleted profile {name}"))
+    }
+}
+
+impl Settings {
+    fn applied_to(&self, mut draft: Draft) -> Result<Draft, Failure> {
+        if let Some(path) = &self.from {
+            let left_out = draft.import(path)?;
+            if !left_out.is_empty() {
+                note(&format!(
+                    "left out, since a profile has only addresses, logins and timeouts: {}",
+                    left_out.join(", ")
+                ));
+            }
+        }
+
+        let options = [
+            (
+                "bootstrap.servers",
+                self.bootstrap_server.as_deref().map(with_ports),
+            ),
+            (Service::Registry.setting(), self.registry.clone()),
+            (Service::Worker.setting(), self.connect.clone()),
+            (Service::Catalog.setting(), self.catalog.clone()),
+            (READ_ONLY, self.read_only.map(|is_set| is_set.to_string())),
+        ];
+        for (name, value) in options {
+            if let Some(value) = value {
+                draft.set(name, &value)?;
+            }
+        }
+        for (name, value) in &self.property {
+            draft.set(name, value)?;
+        }
+
+        // The login comes last, because it follows the brokers, the protocol and the mechanism.
+        if let Some(user) = &self.user {
+            let password = match &self.password_file {
+                Some(path) => read_password(path)?,
+                None => ask_secret(&format!("Password of {user}: "))?
+                    .ok_or_else(|| Failure::usage("--user needs a terminal, or --password-file"))?,
+            };
+            draft.log_in(user, &password);
+        }
+        Ok(draft)
+    }
+}

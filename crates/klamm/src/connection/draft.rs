@@ -1,0 +1,251 @@
+//! A profile while it is made or changed. It is stored only if clients can be made from it.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::path::{self, Path};
+
+use klamm_client::{AdminConfig, ClientConfig};
+use klamm_security::jaas::LoginModule;
+
+use super::client_file::{ClientFile, pass_over};
+use super::profile::{self, Profile, READ_ONLY};
+use super::service::{self, Service};
+use super::{Connection, brokers_of, is_loopback};
+use crate::terminal::failure::{Context, Failure};
+
+const BROKERS: &str = "bootstrap.servers";
+const JAAS: &str = "sasl.jaas.config";
+const MECHANISM: &str = "sasl.mechanism";
+const PROTOCOL: &str = "security.protocol";
+
+/// The settings of a profile that is not stored yet.
+#[derive(Default)]
+pub(crate) struct Draft {
+    settings: BTreeMap<String, String>,
+}
+
+impl Draft {
+    /// Begins with the settings of a stored profile, even if they are wrong.
+    pub(crate) fn of_stored(name: &str) -> Result<Self, Failure> {
+        let file = ClientFile::read(&Profile::existing_path(name)?, "the profile")?;
+        let lines = file.lines().iter();
+        Ok(Self {
+            settings: lines
+                .map(|line| (line.key.clone(), line.value.clone()))
+                .collect(),
+        })
+    }
+
+    /// Takes the addresses and logins from a client's file. Returns the names of its other settings.
+    ///
+    /// Those belong to the application, and would do harm in a command: its `transactional.id` would fence it.
+    pub(crate) fn import(&mut self, path: &Path) -> Result<Vec<String>, Failure> {
+        let file = ClientFile::read(path, "--from")?;
+        let mut left_out = Vec::new();
+        for line in file.lines() {
+            let value = absolute(&line.key, &line.value, path.parent());
+            let is_taken = line.key != "client.id"
+                && self.take(&line.key, &value).context(|| file.place(line))?;
+            if !is_taken {
+                pass_over(&line.key, &file.place(line))?;
+                left_out.push(line.key.clone());
+            }
+        }
+        Ok(left_out)
+    }
+
+    /// Sets a setting. An empty value removes it, except where Kafka gives the empty value a meaning.
+    pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<(), Failure> {
+        if value.is_empty() && name != "ssl.endpoint.identification.algorithm" {
+            self.settings.remove(name);
+        } else if !self.take(name, &absolute(name, value, None))? {
+            pass_over(name, "--property")?;
+            return Err(Failure::usage(format!(
+                "a profile has addresses, logins and timeouts, and not {name}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Sets the user and the password, and SASL's protocol and mechanism unless the settings have them.
+    pub(crate) fn log_in(&mut self, user: &str, password: &str) {
+        let get = |name: &str| {
+            self.settings
+                .get(name)
+                .map(|text| text.trim().to_uppercase())
+        };
+        let brokers = brokers_of(self.settings.get(BROKERS).map_or("", String::as_str));
+        // A password goes without TLS only where the settings say so, or where it stays on this machine.
+        let has_tls = match get(PROTOCOL) {
+            Some(protocol) => protocol.ends_with("SSL"),
+            None => {
+                !brokers.iter().all(|broker| is_loopback(broker))
+                    || self.settings.keys().any(|name| name.starts_with("ssl."))
+            }
+        };
+        let mechanism = get(MECHANISM)
+            .filter(|mechanism| mechanism == "PLAIN" || mechanism.starts_with("SCRAM-"))
+            .unwrap_or_else(|| "SCRAM-SHA-512".to_owned());
+
+        let class = match mechanism.as_str() {
+            "PLAIN" => "plain.PlainLoginModule",
+            _ => "scram.ScramLoginModule",
+        };
+        let options = [("username", user), ("password", password)];
+        let module = LoginModule {
+            class: format!("org.apache.kafka.common.security.{class}"),
+            options: options
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into(),
+        };
+
+        let protocol = if has_tls {
+            "SASL_SSL"
+        } else {
+            "SASL_PLAINTEXT"
+        };
+        self.settings.remove("sasl.username");
+        self.settings.remove("sasl.password");
+        self.settings.insert(PROTOCOL.into(), protocol.into());
+        self.settings.insert(MECHANISM.into(), mechanism);
+        self.settings.insert(JAAS.into(), module.to_text());
+    }
+
+    /// Checks the settings, without a connection, and stores them.
+    pub(crate) fn store(&self, name: &str) -> Result<Profile, Failure> {
+        let path = Profile::path(name)?;
+        let text = self.to_text();
+        let file = ClientFile::parse(format!("profile {name}"), text.as_bytes())?;
+        let profile = Profile::of_file(name, file)?;
+
+        let connection = Connection::of_profile(&profile);
+        let client: ClientConfig = connection.consumer_config(&[])?.client;
+        klamm_login::link_security(&client.security).context(|| format!("profile {name}"))?;
+        for service in Service::ALL {
+            service.check_settings(&profile.file)?;
+        }
+
+        profile::store(&path, &text).context(|| format!("cannot write {}", path.display()))?;
+        Ok(profile)
+    }
+
+    /// Returns whether a profile has such a setting. librdkafka's names become Kafka's.
+    fn take(&mut self, name: &str, value: &str) -> Result<bool, Failure> {
+        let name = match name {
+            "metadata.broker.list" => BROKERS,
+            "sasl.mechanisms" => MECHANISM,
+            other => other,
+        };
+        let is_kept = (AdminConfig::names().contains(&name) && name != "bootstrap.controllers")
+            || name.starts_with("config.providers")
+            || name == READ_ONLY
+            || service::has_setting(name);
+        if is_kept {
+            self.settings.insert(name.to_owned(), value.to_owned());
+            return Ok(true);
+        }
+
+        // The client knows librdkafka's names of the security settings, and shows which of Kafka's it has set.
+        let mut translated = AdminConfig::default();
+        let is_security = name.starts_with("ssl.") || name.starts_with("sasl.");
+        if !is_security || ClientConfig::names_without_effect().contains(&name) {
+            return Ok(false);
+        }
+        match translated.set(name, value) {
+            Err(klamm_client::ConfigError::Unknown { .. }) => return Ok(false),
+            outcome => outcome.map_err(|error| Failure::new(error.to_string()))?,
+        }
+        for name in AdminConfig::names() {
+            if let Some(value) = translated.client.security.get(name) {
+                self.settings.insert(name.to_owned(), value.to_owned());
+            }
+        }
+        Ok(true)
+    }
+
+    fn to_text(&self) -> String {
+        let line = |(name, value): (&String, &String)| {
+            format!("{}={}\n", escaped(name, " =:#!"), escaped(value, ""))
+        };
+        self.settings.iter().map(line).collect()
+    }
+}
+
+/// Makes the name of a store's file absolute, since a profile is used from any folder. As for Java's clients, it is
+/// relative to the working folder; if no such file is there, to the folder of the imported file.
+fn absolute(name: &str, value: &str, imported_from: Option<&Path>) -> String {
+    let file = Path::new(value.trim());
+    let is_file = name.contains("ssl.") && name.ends_with(".location") && !value.contains("${");
+    let beside = imported_from.map(|folder| folder.join(file));
+    let found = [Some(file), beside.as_deref()]
+        .into_iter()
+        .flatten()
+        .find(|candidate| is_file && candidate.exists());
+
+    match found.and_then(|found| path::absolute(found).ok()) {
+        Some(found) => found.display().to_string(),
+        None => value.to_owned(),
+    }
+}
+
+/// Escapes a text for a properties file, in ASCII. `special` are further characters that need a backslash.
+fn escaped(text: &str, special: &str) -> String {
+    let mut escaped = String::new();
+    for (index, character) in text.chars().enumerate() {
+        match character {
+            '\\' => escaped.push_str("\\\\"),
+            ' ' if index == 0 => escaped.push_str("\\ "),
+            _ if special.contains(character) => escaped.extend(['\\', character]),
+            ' '..='~' => escaped.push(character),
+            _ => {
+                for unit in character.encode_utf16(&mut [0; 2]) {
+                    let _ = write!(escaped, "\\u{unit:04x}");
+                }
+            }
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_text_is_read_back_as_it_was() {
+        let pieces = [
+            "", " ", "\\", "\n", "\r", "=", ":", "#", "!", "\t", "ü", "😀", "\\u00", "a",
+        ];
+        for first in pieces {
+            for second in pieces {
+                let text = format!("{first}{second}");
+                let settings = BTreeMap::from([(format!("{text}k"), text)]);
+                let written = Draft {
+                    settings: settings.clone(),
+                }
+                .to_text();
+
+                let lines = klamm_text::properties::parse(written.as_bytes()).unwrap();
+                let read = BTreeMap::from_iter(lines.into_iter().map(|it| (it.key, it.value)));
+                assert_eq!(read, settings, "{written}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_password_leaves_this_machine_only_over_tls_unless_the_settings_say_otherwise() {
+        let table = [
+            ("127.0.0.1:1", "", "SASL_PLAINTEXT"),
+            ("127.0.0.1:1", "SSL", "SASL_SSL"),
+            ("localhost:1,kafka:2", "", "SASL_SSL"),
+            ("kafka:2", "sasl_plaintext", "SASL_PLAINTEXT"),
+        ];
+        for (brokers, given, expected) in table {
+            let mut draft = Draft::default();
+            draft.set(BROKERS, brokers).unwrap();
+            draft.set(PROTOCOL, given).unwrap();
+            draft.log_in("ann", "secret");
+            assert_eq!(draft.settings[PROTOCOL], expected, "{brokers} {given}");
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! A profile: the addresses of one cluster with its login, in a file that only its user can read.
+//!
+//! The file is `profiles/NAME.properties` in Klamm's configuration folder. It has Kafka's client settings, those of
+//! Confluent's serializers for the registry, and four of Klamm's own.
+
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use klamm_text::spelling;
+
+use super::client_file::ClientFile;
+use super::service::{self, Service, WORKER_TOKEN};
+use crate::terminal::failure::{Context, Failure, note};
+
+pub(crate) const READ_ONLY: &str = "klamm.read.only";
+/// The variable that names Klamm's configuration folder.
+const FOLDER_VARIABLE: &str = "KLAMM_CONFIG_DIR";
+const EXTENSION: &str = ".properties";
+const NAME_BYTES_MAX: usize = 64;
+
+/// A stored profile.
+#[derive(Clone, Debug)]
+pub(crate) struct Profile {
+    name: String,
+    pub(super) file: ClientFile,
+    brokers: String,
+    is_read_only: bool,
+}
+
+impl Profile {
+    pub(crate) fn named(name: &str) -> Result<Self, Failure> {
+        let path = Self::path(name)?;
+        let mode = match fs::metadata(&path) {
+            Ok(metadata) => metadata.permissions().mode(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(unknown(name)),
+            Err(error) => return Err(error).context(|| path.display().to_string()),
+        };
+        if mode & 0o077 != 0 {
+            note(&format!(
+                "warning: other users can read profile {name}; run chmod 600 {}",
+                path.display()
+            ));
+        }
+        Self::of_file(name, ClientFile::read(&path, "the profile")?)
+    }
+
+    pub(super) fn of_file(name: &str, file: ClientFile) -> Result<Self, Failure> {
+        // A misspelt klamm.read.only would leave the cluster unprotected.
+        let is_unknown =
+            |key: &str| key.starts_with("klamm.") && key != READ_ONLY && !service::has_setting(key);
+        if let Some(line) = file.lines().iter().find(|line| is_unknown(&line.key)) {
+            return Err(Failure::new(format!(
+                "{}: a profile has no setting {}; Klamm's own are {READ_ONLY}, {}, {WORKER_TOKEN} and {}",
+                file.place(line),
+                line.key,
+                Service::Worker.setting(),
+                Service::Catalog.setting()
+            )));
+        }
+
+        let is_read_only = match file.get(READ_ONLY)?.map(|text| text.to_lowercase()) {
+            Some(text) => text
+                .parse()
+                .context(|| format!("profile {name}: {READ_ONLY}"))?,
+            None => false,
+        };
+        let brokers = file.get("bootstrap.servers")?.ok_or_else(|| {
+            Failure::new(format!(
+                "profile {name} names no brokers; it needs bootstrap.servers, or --bootstrap-server"
+            ))
+        })?;
+        Ok(Self {
+            name: name.to_owned(),
+            file,
+            brokers,
+            is_read_only,
+        })
+    }
+
+    /// Returns the names of all profiles, in order.
+    pub(crate) fn names() -> Result<Vec<String>, Failure> {
+        let folder = folder()?;
+        let entries = match fs::read_dir(&folder) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries.context(|| format!("cannot read {}", folder.display()))?,
+        };
+
+        let files = entries
+            .flatten()
+            .filter_map(|entry| entry.file_name().into_string().ok());
+        let mut names: Vec<String> = files
+            .filter_map(|file| Some(file.strip_suffix(EXTENSION)?.to_owned()))
+            .filter(|name| is_name(name))
+            .collect();
+        names.sort();
+        Ok(names)
+    }
+
+    /// Returns the file of the profile with this name, whether it exists or not.
+    pub(crate) fn path(name: &str) -> Result<PathBuf, Failure> {
+        if !is_name(name) {
+            return Err(Failure::usage(format!(
+                "'{name}' cannot be a profile's name, which has up to {NAME_BYTES_MAX} letters, digits, '-' and '_'"
+            )));
+        }
+        Ok(folder()?.join(format!("{name}{EXTENSION}")))
+    }
+
+    /// Like [`Self::path`], but fails if there is no such profile. It does not read the file, which may be damaged.
+    pub(crate) fn existing_path(name: &str) -> Result<PathBuf, Failure> {
+        let path = Some(Self::path(name)?).filter(|path| path.exists());
+        path.ok_or_else(|| unknown(name))
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(crate) fn brokers(&self) -> &str {
+        &self.brokers
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.is_read_only
+    }
+
+    pub(crate) fn setting_names(&self) -> impl Iterator<Item = &str> {
+        self.file.lines().iter().map(|line| line.key.as_str())
+    }
+
+    /// Fails if the profile is read-only. `command` is as `topic delete`.
+    pub(crate) fn refuse_change(&self, command: &str) -> Result<(), Failure> {
+        if self.is_read_only {
+            return Err(Failure::new(format!(
+                "profile {} is read-only, and this klamm {command} would change a cluster; choose another profile",
+                self.name
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// Writes a profile's file. A reader sees the old one or the new one, and no other user ever sees either.
+pub(super) fn store(path: &Path, text: &str) -> io::Result<()> {
+    let folder = path.parent().unwrap_or(path);
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder)?;
+
+    let draft = path.with_extension(format!("{}.draft", std::process::id()));
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&draft)?;
+    let stored = file
+        .write_all(text.as_bytes())
+        .and_then(|()| file.sync_all())
+        .and_then(|()| fs::rename(&draft, path));
+    if stored.is_err() {
+        let _ = fs::remove_file(&draft);
+    }
+    stored
+}
+
+fn folder() -> Result<PathBuf, Failure> {
+    let variable = |name: &str| {
+        let value = std::env::var_os(name).filter(|value| !value.is_empty());
+        value.map(PathBuf::from)
+    };
+    let own = variable(FOLDER_VARIABLE)
+        .or_else(|| Some(variable("XDG_CONFIG_HOME")?.join("klamm")))
+        .or_else(|| Some(variable("HOME")?.join(".config/klamm")));
+    own.map(|own| own.join("profiles")).ok_or_else(|| {
+        Failure::new(format!(
+            "profiles have no folder, since HOME is not set; set {FOLDER_VARIABLE}"
+        ))
+    })
+}
+
+/// A name is also that of a file, and a part of the console's addresses.
+fn is_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    (1..=NAME_BYTES_MAX).contains(&name.len())
+        && !name.starts_with('-')
+        && name.bytes().all(is_allowed)
+}
+
+fn unknown(name: &str) -> Failure {
+    let names = Profile::names().unwrap_or_default();
+    let advice = match spelling::nearest(name, names.iter().map(String::as_str), 2) {
+        Some(nearest) => format!("did you mean {nearest}?"),
+        None if names.is_empty() => "klamm profile create makes one".to_owned(),
+        None => format!("the profiles are {}", names.join(", ")),
+    };
+    Failure::usage(format!("there is no profile {name}; {advice}"))
+}
