@@ -111,6 +111,15 @@ impl Config {
         }
     }
 
+    /// Whether the registry's address is still the default one.
+    pub(crate) fn has_default_registry(&self) -> bool {
+        let urls = self
+            .registry
+            .iter()
+            .filter(|(name, _)| name == "schema.registry.url");
+        urls.count() == 1
+    }
+
     /// Returns whether the name is known.
     fn try_set(&mut self, name: &str, value: &str) -> Result<bool, String> {
         let items = || {

@@ -26,6 +26,7 @@ impl Wanted {
         }
 
         let registry = call.user.registry(&call.proxy.registry);
+        refuse_foreign_default(call, &registry).await?;
         let asked = Instant::now();
         let version = self.version(call, &registry).await?;
         let serializer = Serializer::new(&registry, &version)
@@ -144,4 +145,29 @@ impl Wanted {
 
 pub(super) fn invalid(reason: &str) -> Problem {
     Problem::new(INVALID_SCHEMA, format!("Invalid schema: {reason}"))
+}
+
+/// Fails if nobody has named the registry, and it says that it is another cluster's. This cluster's consumers would
+/// look its ids up in their own. A registry that does not say stays in use, as with Confluent's proxy.
+async fn refuse_foreign_default(call: &Call, registry: &Client) -> Result<()> {
+    if !call.proxy.config.has_default_registry() {
+        return Ok(());
+    }
+    let answer = registry.request(
+        "GET",
+        &["v1", "metadata", "id"],
+        "",
+        serde_json::Value::Null,
+    );
+    let answer = answer.await.unwrap_or_default();
+
+    match answer["scope"]["clusters"]["kafka-cluster"].as_str() {
+        Some(other) if other != call.cluster_id().await? => Err(Problem::new(
+            500,
+            format!(
+                "The schema registry at the default address belongs to cluster {other}; set schema.registry.url"
+            ),
+        )),
+        _ => Ok(()),
+    }
 }
