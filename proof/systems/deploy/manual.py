@@ -25,6 +25,7 @@ TESTS = {
     "acls.md": [RIGHTS] * 2,
     "backup.md": [PAGES + "test_a_backup_is_restored"] * 2,
     "balancing.md": [PAGES + "test_a_cluster_is_evened_out"],
+    "commands.md": ["proof/systems/daily/test_profiles.py::test_the_commands_of_the_page_run"],
     "console.md": [PAGES + "test_each_console_shows_its_cluster"],
     "containers.md": ["proof/systems/deploy/test_image.py::test_the_manuals_image_runs_its_compose_file", None],
     "database-verify.md": ["proof/systems/short/test_verify.py::test_a_changed_value_is_named_and_repaired"] * 2,
