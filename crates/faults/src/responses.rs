@@ -5,7 +5,7 @@
 
 use klamm_broker::faults::{ClientRequest, Verdict};
 use klamm_protocol::messages::*;
-use klamm_protocol::{ApiKey, Encode, ErrorCode, Writer, frame};
+use klamm_protocol::{ApiKey, Encode, ErrorCode, Records, Writer, frame};
 
 use crate::topics::body;
 
@@ -119,6 +119,8 @@ fn fetch(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> 
             partition_index: partition.partition,
             error_code,
             high_watermark: -1,
+            // librdkafka cannot read a null here.
+            records: Some(Records::Bytes(Default::default())),
             ..Default::default()
         });
         FetchableTopicResponse {
