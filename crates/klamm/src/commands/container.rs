@@ -1,5 +1,7 @@
 //! `klamm container`: the entry command and the health check of an image that stands in for Kafka's.
 
+mod setup;
+
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Instant;
@@ -8,9 +10,12 @@ use clap::{Args, Subcommand, ValueEnum};
 use klamm_broker::InitialController;
 use klamm_config::load::Options;
 use klamm_node::container::ImageStart;
+use klamm_node::faults::Port;
 use klamm_node::process::supervisor;
+use tokio::sync::oneshot;
 
-use crate::commands::{format, start};
+use self::setup::{Setup, SetupOptions};
+use crate::commands::{fault, format, start};
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 
@@ -19,6 +24,8 @@ Examples:
   # one node for clients on localhost:9092, data in /var/lib/kafka/data
   klamm container start
   KAFKA_NUM_PARTITIONS=3 klamm container start
+  # with the topics and first records of a file
+  KLAMM_APPLY=/etc/klamm/stack.yaml klamm container start
 
 It reads the variables and mounted files of apache/kafka, bitnami/kafka and
 confluentinc/cp-kafka. Outside an image, use klamm start --from-env.";
@@ -60,6 +67,13 @@ pub(crate) struct Start {
     /// A SCRAM user that a new cluster begins with, as klamm format takes it; @FILE reads one from each line
     #[arg(long, value_name = "USER")]
     add_scram: Vec<String>,
+
+    #[command(flatten)]
+    setup: SetupOptions,
+
+    /// Turn faults on demand on, with their API at this address; only for tests
+    #[arg(long, value_name = "HOST:PORT", env = "KLAMM_FAULTS_LISTENER")]
+    faults: Option<String>,
 
     /// The folder below which the images' paths are looked for
     #[arg(long, hide = true, default_value = "/")]
@@ -128,20 +142,43 @@ impl Start {
             format::initial_users(&self.add_scram)?,
             &self.initial_controllers,
         )?;
-        start::run_node(
-            loaded,
-            crate::signals::asked_to_stop_or(None),
-            move |server| {
-                start::tell_ready(server, began);
-                // Scripts and Testcontainers wait for one of these phrases of Kafka's in a container's log.
-                // Some read only standard output, where Kafka logs, and others only the rest of this node's log.
-                note(READY);
-                let _ = writeln!(
-                    io::stdout(),
-                    "[KafkaServer id={}] started: {READY}",
-                    server.node_id()
-                );
-            },
-        )
+        let setup = Setup::of(&self.setup, &loaded)?;
+        let faults = self.faults.as_deref().map(Port::bind).transpose()?;
+
+        // A setup that fails stops the node, and its failure becomes that of the command.
+        let (give_up, given_up) = oneshot::channel();
+        let (report, reported) = std::sync::mpsc::channel();
+        let stop = async move {
+            tokio::select! {
+                _ = crate::signals::asked_to_stop() => {}
+                Ok(failure) = given_up => drop(report.send(failure)),
+            }
+        };
+
+        fault::run_node(loaded, faults, stop, move |server| {
+            let announce = announcement(server, began);
+            match setup {
+                Some(setup) => setup.start(server, move |result| match result {
+                    Ok(()) => announce(),
+                    Err(failure) => _ = give_up.send(failure),
+                }),
+                None => announce(),
+            }
+        })?;
+        reported.try_recv().map_or(Ok(()), Err)
+    }
+}
+
+/// Returns a function that says that the node is ready.
+fn announcement(server: &klamm_broker::Server, began: Instant) -> impl FnOnce() + Send + use<> {
+    let as_any_node = start::announcement(server, began);
+    let id = server.node_id();
+    move || {
+        supervisor::set_setting_up(false);
+        as_any_node();
+        // Scripts and Testcontainers wait for one of these phrases of Kafka's in a container's log.
+        // Some read only standard output, where Kafka logs, and others only the rest of this node's log.
+        note(READY);
+        let _ = writeln!(io::stdout(), "[KafkaServer id={id}] started: {READY}");
     }
 }

@@ -103,17 +103,25 @@ pub(crate) fn all_problems(error: LoadError) -> Failure {
 
 /// Tells systemd, and writes the one line that a healthy broker writes.
 pub(crate) fn tell_ready(server: &Server, began: Instant) {
-    supervisor::notify("READY=1");
+    announcement(server, began)();
+}
+
+/// Returns a function that does what [`tell_ready`] does, for a node that has more to do first.
+pub(crate) fn announcement(server: &Server, began: Instant) -> impl FnOnce() + Send + use<> {
     let addresses: Vec<_> = server
         .addresses()
         .iter()
         .map(|(name, address)| format!("{name}://{address}"))
         .collect();
     let node = server.node_id();
-    let cluster = server.cluster_id();
+    let cluster = server.cluster_id().to_owned();
     let addresses = addresses.join(", ");
-    let took = began.elapsed().as_millis();
-    note(&format!(
-        "node {node} of cluster {cluster} is ready on {addresses} after {took} ms"
-    ));
+
+    move || {
+        supervisor::notify("READY=1");
+        let took = began.elapsed().as_millis();
+        note(&format!(
+            "node {node} of cluster {cluster} is ready on {addresses} after {took} ms"
+        ));
+    }
 }

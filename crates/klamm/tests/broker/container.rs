@@ -28,7 +28,7 @@ fn with(mut command: Command, variables: &str) -> Command {
 }
 
 /// The entry command of Apache's image, with `root` for the container's file system.
-fn entry(root: &Path, variables: &str) -> Command {
+pub(super) fn entry(root: &Path, variables: &str) -> Command {
     let mut entry = with(command(&["--root", root.to_str().unwrap()]), variables);
     entry
         .arg0("/etc/kafka/docker/run")
@@ -36,7 +36,7 @@ fn entry(root: &Path, variables: &str) -> Command {
     entry
 }
 
-fn health(root: &Path) -> i32 {
+pub(super) fn health(root: &Path) -> i32 {
     Run::from(
         command(&["container", "health"])
             .env("KLAMM_HEALTH_SOCKET", root.join("health"))

@@ -200,7 +200,12 @@ impl WorkerOptions {
 
 /// Returns the plug-ins of a worker without options.
 pub(crate) fn default_plugins() -> Result<Plugins, Failure> {
-    WorkerOptions::default().plugins(&Settings::new())
+    plugins_for(&Settings::new())
+}
+
+/// Returns the plug-ins of a worker with these settings.
+pub(crate) fn plugins_for(settings: &Settings) -> Result<Plugins, Failure> {
+    WorkerOptions::default().plugins(settings)
 }
 
 /// Whether a connector's class is none of the plug-ins, and a build with all features might have it.

@@ -2,14 +2,17 @@
 //!
 //! The broker has its own threads. The others are its clients on the main thread, and stop before it does,
 //! because they leave their groups through it. Any part that cannot start or go on ends the command;
-//! the sample's traffic stops alone.
+//! the sample's traffic stops alone. If a topic of the registry or the worker is deleted, the services start again.
 
 mod catalog;
 pub(crate) mod catalog_file;
+mod leftovers;
+mod own_topics;
 mod sample;
 mod schedulers;
+mod services;
+mod worker;
 
-use std::io::{self, Write};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -17,21 +20,22 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use futures_util::FutureExt;
 use klamm_broker::schemas::SchemasSlot;
-use klamm_client::ClientConfig;
 use klamm_config::load::{DEFAULT_DATA_DIR, Loaded, Options, load};
-use klamm_connect::Worker;
-use klamm_connect::config::Settings;
-use klamm_console::Access;
 use klamm_node::container;
+use klamm_node::faults::Port;
 use klamm_node::process::supervisor;
 use klamm_node::services::validation;
 use klamm_text::endpoint::HostPort;
 use tokio::sync::{SetOnce, oneshot};
 
-use crate::commands::start::{all_problems, run_node};
+use self::services::Surroundings;
+use self::worker::WorkerOptions;
+use crate::commands::definitions::Stack;
+use crate::commands::fault;
+use crate::commands::start::all_problems;
 use crate::runtime::block_on;
-use crate::terminal::failure::{Context, Failure};
-use crate::{logging, signals};
+use crate::signals;
+use crate::terminal::failure::Failure;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -40,6 +44,10 @@ Examples:
   klamm dev
   # with a small shop's topics, schema, group and connector, and live orders
   klamm dev --sample
+  # with the topics, schemas, connectors and first records of a file
+  klamm dev --apply stack.yaml
+  # for klamm fault
+  klamm dev --faults
   # in a container whose ports are published
   klamm dev --host 0.0.0.0 --data /var/lib/kafka/data
   # for clients in other containers, which know this one as kafka
@@ -49,16 +57,26 @@ Nothing asks for a login. Ctrl-C stops all of them, and the same command goes on
 with the same data.";
 
 const LOOPBACK: &str = "127.0.0.1";
+/// The id of the clients in this process, which faults spare.
+const CLIENT_ID: &str = "klamm-dev";
 /// The clients cannot leave their groups if the broker has failed.
 const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Run a broker, registry, Connect and console for development
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Dev {
     /// Load a sample, and keep producing and consuming its records
     #[arg(long)]
     sample: bool,
+
+    /// A file of klamm apply, which is applied at each start, before everything is ready
+    #[arg(long, value_name = "FILE", env = "KLAMM_APPLY")]
+    apply: Option<PathBuf>,
+
+    /// Turn faults on demand on; see klamm fault
+    #[arg(long)]
+    faults: bool,
 
     /// The folder for all data
     #[arg(short, long, value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
@@ -96,15 +114,30 @@ pub(crate) struct Dev {
     #[arg(long, value_name = "PORT")]
     rest_port: Option<u16>,
 
+    /// The port of the API of faults
+    #[arg(long, value_name = "PORT", default_value_t = fault::DEFAULT_PORT, requires = "faults")]
+    faults_port: u16,
+
     /// A setting of the broker; may be repeated
     #[arg(short, long, value_name = "NAME=VALUE")]
     set: Vec<String>,
+
+    #[command(flatten)]
+    worker: WorkerOptions,
 }
 
 impl Dev {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let began = Instant::now();
         let loaded = self.load()?;
+        let stack = self.apply.as_deref().map(Stack::read).transpose()?;
+        let worker_settings = self.worker.read()?;
+        let faults = self
+            .faults
+            .then(|| Port::bind(&self.bound(self.faults_port)));
+        let faults = faults.transpose()?;
+        let faults_address = faults.as_ref().map(|port| port.address().port());
+        supervisor::set_setting_up(true);
 
         let (stop, stopped) = oneshot::channel::<()>();
         let (ready, port) = oneshot::channel();
@@ -112,7 +145,7 @@ impl Dev {
         let node = std::thread::spawn(move || {
             // This sender is dropped when the broker's thread ends, which completes `ended`.
             let _alive = alive;
-            run_node(loaded, async { _ = stopped.await }, move |server| {
+            fault::run_node(loaded, faults, async { _ = stopped.await }, move |server| {
                 let listener = server
                     .addresses()
                     .iter()
@@ -122,13 +155,31 @@ impl Dev {
         });
 
         let served = block_on(async {
-            let end = async {
+            let mut end = pin!(async {
                 tokio::select! {
                     _ = signals::server_asked_to_stop() => {}
                     _ = ended => {}
                 }
+            });
+            let started: Option<(u16, SchemasSlot)> = tokio::select! {
+                biased;
+                () = &mut end => return Ok(()),
+                started = port => started.ok().flatten(),
             };
-            self.serve(port, end, began).await
+            // A broker that cannot start has its own failure, which overrides this one.
+            let (port, schemas) =
+                started.ok_or_else(|| Failure::new("klamm dev needs a listener PLAINTEXT"))?;
+
+            let surroundings = Surroundings {
+                broker: HostPort {
+                    host: self.advertised_host().to_owned(),
+                    port,
+                },
+                schemas,
+                worker_settings,
+                faults: faults_address.map(|port| self.advertised(port)),
+            };
+            self.serve(&surroundings, stack, end, began).await
         });
 
         drop(stop);
@@ -174,182 +225,38 @@ impl Dev {
         Ok(loaded)
     }
 
+    /// Runs the broker's clients until `end`, or until one of them cannot go on.
     async fn serve(
         &self,
-        port: oneshot::Receiver<Option<(u16, SchemasSlot)>>,
+        surroundings: &Surroundings,
+        stack: Option<Stack>,
         end: impl Future<Output = ()>,
         began: Instant,
     ) -> Result<(), Failure> {
-        let mut end = pin!(end);
-        let starting = async {
-            // A broker that cannot start has its own failure, which overrides this one.
-            let (port, slot) = port
-                .await
-                .ok()
-                .flatten()
-                .ok_or_else(|| Failure::new("klamm dev needs a listener PLAINTEXT"))?;
-
-            let broker = self.advertised(port);
-            let (registry, worker) =
-                tokio::try_join!(self.start_registry(&broker), self.start_worker(&broker))?;
-            if !self
-                .set
-                .iter()
-                .any(|setting| setting.starts_with(validation::URL))
-            {
-                validation::connect(
-                    &slot,
-                    vec![
-                        registry
-                            .local_client()
-                            .context(|| "the schema registry".to_owned())?,
-                    ],
-                );
-            }
-            Ok::<_, Failure>((broker, registry, worker))
-        };
-
-        let (broker, mut registry, worker) = tokio::select! {
-            biased;
-            () = &mut end => return Ok(()),
-            started = starting => started?,
-        };
-        worker.on_log_levels(logging::set_filter);
-        let registry_url = format!("http://{}", self.advertised(registry.address().port()));
-
-        let mut rest = None;
-        let running = async {
-            rest = self.start_rest(&broker, &registry_url).await?;
-            let console = self.start_console(&broker, &registry_url, worker.url())?;
-            let (catalog_address, catalog) = self.start_catalog().await?.unzip();
-            let sample = if self.sample {
-                Some(sample::Sample::load(&broker, &registry_url, &worker, &self.data).await?)
-            } else {
-                None
-            };
-
-            let rest = rest
-                .as_ref()
-                .map(|rest| self.advertised(rest.address().port()));
-            tell_ready(
-                [&broker, &registry_url, worker.url(), &console.url()],
-                [("catalog", catalog_address), ("REST", rest)],
-                began,
-            );
-            tokio::select! {
-                failed = console.serve() => match failed.context(|| "the console cannot serve".to_owned())? {},
-                Some(never) = async { Some(catalog?.await) } => match never {},
-                error = registry.failed() => Err(Failure::new(error.to_string())),
-                Some(never) = async { Some(sample?.run().await) } => match never {},
-            }
-        };
-
         let stopping = SetOnce::new();
-        let mut schedulers = Box::pin(schedulers::run(&broker, &self.data, &stopping).fuse());
-        let result = tokio::select! {
-            biased;
-            () = &mut end => Ok(()),
-            () = &mut schedulers => Err(Failure::new("the schedulers have ended")),
-            failed = running => failed,
+        let asked = async {
+            end.await;
+            let _ = stopping.set(());
+            std::future::pending().await
         };
+        let services = self
+            .run_services(surroundings, stack, &stopping, began)
+            .inspect(|_| _ = stopping.set(()));
 
-        let _ = stopping.set(());
-        let stop_rest = async {
-            if let Some(rest) = rest {
-                rest.stop().await;
+        let broker = surroundings.broker.to_string();
+        let patience = stopping.wait().then(|_| tokio::time::sleep(STOP_TIME_MAX));
+        let schedulers = async {
+            tokio::select! {
+                () = schedulers::run(&broker, &self.data, &stopping) => {}
+                () = patience => {}
             }
         };
-        let _ = tokio::time::timeout(STOP_TIME_MAX, async {
-            tokio::join!(worker.stop(), registry.stop(), stop_rest, schedulers)
-        })
-        .await;
-        result
-    }
 
-    async fn start_registry(&self, broker: &str) -> Result<klamm_registry::Server, Failure> {
-        let what = || "the schema registry (--registry-port)".to_owned();
-        let mut config = klamm_registry::Config::default();
-        config
-            .set("listeners", &self.bound(self.registry_port))
-            .context(what)?;
-        config
-            .set("kafkastore.bootstrap.servers", broker)
-            .context(what)?;
-        config
-            .set("kafkastore.topic.replication.factor", "1")
-            .context(what)?;
-        config
-            .set(
-                "klamm.allowed.hosts",
-                self.advertise.as_deref().unwrap_or_default(),
-            )
-            .context(what)?;
-        klamm_registry::Server::start(config).await.context(what)
-    }
-
-    async fn start_rest(
-        &self,
-        broker: &str,
-        registry: &str,
-    ) -> Result<Option<klamm_rest::Server>, Failure> {
-        let what = || "the REST proxy (--rest-port)".to_owned();
-        let mut config = klamm_rest::Config::default();
-        let Some(port) = self.rest_port else {
-            return Ok(None);
-        };
-        config.set("listeners", &self.bound(port)).context(what)?;
-        config.set("bootstrap.servers", broker).context(what)?;
-        config.set("schema.registry.url", registry).context(what)?;
-        config
-            .set(
-                "klamm.allowed.hosts",
-                self.advertise.as_deref().unwrap_or_default(),
-            )
-            .context(what)?;
-        klamm_rest::Server::start(config)
-            .await
-            .map(Some)
-            .context(what)
-    }
-
-    async fn start_worker(&self, broker: &str) -> Result<Worker, Failure> {
-        let settings = [
-            ("bootstrap.servers", broker.to_owned()),
-            (
-                "listeners",
-                format!("http://{}", self.bound(self.connect_port)),
-            ),
-            (
-                "rest.advertised.host.name",
-                self.advertised_host().to_owned(),
-            ),
-            // The worker of a run that was killed does not come back for its connectors.
-            ("scheduled.rebalance.max.delay.ms", "0".to_owned()),
-        ];
-        let settings = Settings::from_iter(settings.map(|(name, value)| (name.to_owned(), value)));
-        Worker::distributed(settings, crate::commands::connect::default_plugins()?)
-            .await
-            .context(|| "Connect (--connect-port)".to_owned())
-    }
-
-    fn start_console(
-        &self,
-        broker: &str,
-        registry: &str,
-        connect: &str,
-    ) -> Result<klamm_console::Server, Failure> {
-        let what = || "the console (--console-port)".to_owned();
-        let HostPort { host, port } = broker.parse::<HostPort>().context(what)?;
-        let client = ClientConfig {
-            bootstrap_servers: vec![(host, port)],
-            ..ClientConfig::default()
-        };
-        let mut config =
-            klamm_console::Config::new(&self.bound(self.console_port), client, Access::Shared);
-        config.hosts = self.advertise.iter().cloned().collect();
-        config.registry = Some(klamm_registry::Client::new(registry).context(what)?);
-        config.connect_url = Some(connect.to_owned());
-        klamm_console::Server::bind(config).context(what)
+        tokio::select! {
+            biased;
+            never = asked => never,
+            (result, ()) = async { tokio::join!(Box::pin(services), Box::pin(schedulers)) } => result,
+        }
     }
 
     fn bound(&self, port: u16) -> String {
@@ -368,32 +275,21 @@ impl Dev {
         .to_string()
     }
 
-    fn advertised_host(&self) -> &str {
-        self.advertise
-            .as_deref()
-            .unwrap_or(if matches!(&*self.host, "0.0.0.0" | "::") {
-                LOOPBACK
-            } else {
-                &self.host
-            })
+    /// Returns the URL at which the services reach each other. The advertised name may resolve only elsewhere.
+    fn local_url(&self, port: u16) -> String {
+        let host = self.local_host().to_owned();
+        format!("http://{}", HostPort { host, port })
     }
-}
 
-fn tell_ready(
-    [broker, registry, connect, console]: [&str; 4],
-    further: [(&str, Option<String>); 2],
-    began: Instant,
-) {
-    supervisor::notify("READY=1");
-    let [connect, console] = [connect, console].map(|url| url.trim_end_matches('/'));
-    let line =
-        |(name, address): (&str, Option<String>)| Some(format!("  {name:10}http://{}\n", address?));
-    let further: String = further.into_iter().filter_map(line).collect();
-    let took = began.elapsed().as_millis();
-    // A failure is ignored, because it cannot be reported anywhere.
-    let _ = writeln!(
-        io::stderr(),
-        "  broker    {broker}\n  registry  {registry}\n  Connect   {connect}\n  console   {console}\n\
-         {further}klamm: everything is ready after {took} ms; Ctrl-C stops it"
-    );
+    fn advertised_host(&self) -> &str {
+        self.advertise.as_deref().unwrap_or(self.local_host())
+    }
+
+    fn local_host(&self) -> &str {
+        if matches!(&*self.host, "0.0.0.0" | "::") {
+            LOOPBACK
+        } else {
+            &self.host
+        }
+    }
 }

@@ -19,7 +19,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// Returns once `stop` is set and all schedulers have left their groups.
 pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
-    let Ok(config) = AdminConfig::from_properties([("bootstrap.servers", broker)]) else {
+    let settings = [
+        ("bootstrap.servers", broker),
+        ("client.id", super::CLIENT_ID),
+    ];
+    let Ok(config) = AdminConfig::from_properties(settings) else {
         return;
     };
     let admin = Admin::new(config);

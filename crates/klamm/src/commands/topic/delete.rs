@@ -4,7 +4,7 @@ use clap::Args;
 use klamm_client::Refusal;
 use klamm_protocol::ErrorCode;
 
-use crate::commands::topic::topics_matching;
+use crate::commands::topic::matching::users_topics_matching;
 use crate::connection::Connection;
 use crate::terminal::advice::sort_out;
 use crate::terminal::failure::Failure;
@@ -43,7 +43,7 @@ pub(crate) struct Delete {
 impl Delete {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let topics = topics_matching(&admin, &self.topics).await?;
+        let topics = users_topics_matching(&admin, &self.topics).await?;
         let mut output = Output::stdout();
         if self.dry_run {
             for name in &topics {

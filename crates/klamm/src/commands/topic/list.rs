@@ -1,10 +1,12 @@
 //! `klamm topic list`.
 
+use std::io::{self, IsTerminal};
+
 use clap::Args;
 use klamm_client::Topic;
 use serde_json::{Value, json};
 
-use crate::commands::topic::topics_matching;
+use crate::commands::topic::matching::{is_left_out, topics_matching};
 use crate::connection::Connection;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
@@ -17,7 +19,7 @@ pub(crate) struct List {
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
 
-    /// List internal topics too, such as __consumer_offsets
+    /// List internal topics too, such as __consumer_offsets, and at a terminal those of the registry and Connect
     #[arg(short, long)]
     internal: bool,
 
@@ -35,6 +37,10 @@ impl List {
         let wanted = topics_matching(&admin, &self.topics).await?;
         let mut topics = admin.list_topics(self.internal).await?;
         topics.retain(|topic| wanted.is_empty() || wanted.iter().any(|name| *name == *topic.name));
+        // Scripts have always got the services' topics, so only a person is spared them.
+        if !self.internal && !self.json && io::stdout().is_terminal() {
+            topics.retain(|topic| !is_left_out(&topic.name, &self.topics));
+        }
 
         let mut output = Output::stdout();
         if self.json {

@@ -5,7 +5,16 @@
 use klamm_client::Admin;
 use klamm_text::pattern::Pattern;
 
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, note};
+
+/// The topics in which the schema registry and Connect keep their state, under their usual names.
+const OF_SERVICES: [&str; 5] = [
+    "_schemas",
+    "connect-configs",
+    "connect-offsets",
+    "connect-status",
+    "connect-statuses",
+];
 
 /// Whether this stands for several topics.
 pub(crate) fn is_pattern(name: &str) -> bool {
@@ -29,6 +38,36 @@ pub(crate) async fn topics_matching(
             .map(|topic| &*topic.name)
             .collect::<Vec<_>>(),
     )
+}
+
+/// Returns what [`topics_matching`] does, without the services' topics that the names do not ask for.
+pub(super) async fn users_topics_matching(
+    admin: &Admin,
+    names: &[String],
+) -> Result<Vec<String>, Failure> {
+    let mut topics = topics_matching(admin, names).await?;
+    let spared: Vec<_> = topics
+        .extract_if(.., |topic| is_left_out(topic, names))
+        .collect();
+    if !spared.is_empty() {
+        note(&format!(
+            "the pattern spares the services' topics, which go only by name: {}",
+            spared.join(", ")
+        ));
+    }
+    Ok(topics)
+}
+
+/// Whether a topic is a service's, and no name asks for it. A pattern does if it begins as the topic does: with `^_`
+/// or `^connect`.
+pub(super) fn is_left_out(topic: &str, names: &[String]) -> bool {
+    let start = if topic.starts_with('_') {
+        "^_"
+    } else {
+        "^connect"
+    };
+    let asks = |name: &String| name == topic || name.starts_with(start);
+    OF_SERVICES.contains(&topic) && !names.iter().any(asks)
 }
 
 fn expand(names: &[String], existing: &[&str]) -> Result<Vec<String>, Failure> {
@@ -72,6 +111,25 @@ fn matching(pattern: &str, existing: &[&str]) -> Result<Vec<String>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_services_topic_has_to_be_asked_for() {
+        let table = [
+            ("_schemas", "^.*", true),
+            ("connect-status", "^c", true),
+            ("connect-status", "^connect-", false),
+            ("_schemas", "^_", false),
+            ("_schemas", "_schemas", false),
+            ("connect-orders", "^.*", false),
+        ];
+        for (topic, name, expected) in table {
+            assert_eq!(
+                is_left_out(topic, &[name.to_owned()]),
+                expected,
+                "{topic} {name}"
+            );
+        }
+    }
 
     #[test]
     fn patterns_stand_for_the_topics_that_match() {

@@ -1,0 +1,37 @@
+//! Removes the members that a killed run has left in its groups.
+//!
+//! Each group would wait for their sessions to expire: ten seconds for the registry and the worker, and 45 for a sink
+//! connector. The members of the user's own applications stay, since those may still run.
+
+use klamm_client::{Admin, AdminError, GroupDescription, GroupMember};
+use klamm_operations::schedules::Inbox;
+
+pub(super) async fn remove(admin: &Admin) {
+    if let Err(error) = try_to_remove(admin).await {
+        tracing::warn!(target: "klamm::dev", "the start may wait for the members of the last run: {error}");
+    }
+}
+
+async fn try_to_remove(admin: &Admin) -> Result<(), AdminError> {
+    for listed in admin.list_groups(&[], &[]).await? {
+        if listed.state == "Empty" {
+            continue;
+        }
+
+        let mut group = admin.describe_group(&listed.id).await?;
+        if !is_of_service(&group) {
+            group.members.retain(is_sink_task);
+        }
+        admin.remove_group_members(&group).await?;
+    }
+    Ok(())
+}
+
+fn is_of_service(group: &GroupDescription) -> bool {
+    matches!(group.protocol_type.as_str(), "connect" | "sr")
+        || Inbox::named(&group.id).usual_target().is_some()
+}
+
+fn is_sink_task(member: &GroupMember) -> bool {
+    member.client_id.starts_with("connector-consumer-")
+}
