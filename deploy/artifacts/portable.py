@@ -82,8 +82,7 @@ def record(entry: tuple[str, File]) -> str:
 
 def for_tests(binary: Binary) -> Tree:
     """Returns the files that both test packages have."""
-    shared: Tree = {name: File.of_path(TESTING / name) for name in ["broker.properties", "broker.sh"]}
-    return shared | {"bin/klamm": binary.file}
+    return {"broker.sh": File.of_path(TESTING / "broker.sh"), "bin/klamm": binary.file}
 
 
 def write_tar(release: Release, name: str, tree: Tree) -> Path:

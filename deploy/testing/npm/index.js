@@ -5,12 +5,15 @@ const { spawn } = require("node:child_process");
 const { mkdtemp, rm } = require("node:fs/promises");
 const { tmpdir } = require("node:os");
 const { join } = require("node:path");
+const { Faults } = require("./faults.js");
 
-const READY = / is ready on .*?PLAINTEXT:\/\/127\.0\.0\.1:(\d+)\D/;
+// The line with which `klamm cluster test` says that it is ready.
+const READY = /^\{"bootstrap_servers":.*\n/m;
 const STOP_MS = 10_000;
 
-async function start({ settings = {}, timeoutMs = 30_000 } = {}) {
+async function start({ settings = {}, timeoutMs = 30_000, nodes = 1, faults = false } = {}) {
   const flags = Object.entries(settings).map(([name, value]) => `--set=${name}=${value}`);
+  flags.push(`--nodes=${nodes}`, ...(faults ? ["--faults"] : []));
   const folder = await mkdtemp(join(tmpdir(), "klamm-"));
   // It is detached because Ctrl-C must not end the script before it has removed the folder.
   const child = spawn("/bin/sh", [join(__dirname, "broker.sh"), folder, ...flags], {
@@ -25,15 +28,15 @@ async function start({ settings = {}, timeoutMs = 30_000 } = {}) {
   const stop = () => (stopped ??= end(child, closed, folder));
 
   let timer;
-  const port = await new Promise((resolve, reject) => {
+  const addresses = await new Promise((resolve, reject) => {
     child.stderr.on("data", function look() {
       const ready = READY.exec(log);
       if (!ready) return;
       child.stderr.off("data", look);
-      resolve(Number(ready[1]));
+      resolve(JSON.parse(ready[0]));
     });
     closed.then(() => reject("did not start"));
-    timer = setTimeout(reject, timeoutMs, `was not ready on a PLAINTEXT listener after ${timeoutMs} ms`);
+    timer = setTimeout(reject, timeoutMs, `was not ready after ${timeoutMs} ms`);
   })
     .finally(() => clearTimeout(timer))
     .catch(async (reason) => {
@@ -43,8 +46,11 @@ async function start({ settings = {}, timeoutMs = 30_000 } = {}) {
 
   for (const handle of [child, child.stdin, child.stderr]) handle.unref();
   return {
-    port,
-    bootstrapServers: `127.0.0.1:${port}`,
+    port: Number(addresses.bootstrap_servers.split(",")[0].split(":")[1]),
+    bootstrapServers: addresses.bootstrap_servers,
+    brokers: addresses.bootstrap_servers.split(","),
+    registryUrl: addresses.registry_url,
+    faults: faults ? new Faults(addresses.faults_url) : undefined,
     get log() {
       return log;
     },
@@ -76,4 +82,5 @@ function signal(child, name) {
 }
 
 exports.start = start;
+exports.Faults = Faults;
 exports.binary = join(__dirname, "bin", "klamm");

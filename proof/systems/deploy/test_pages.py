@@ -15,7 +15,7 @@ from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import ExportM
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from programs import ROOT, run, until
 
-NODE = f"klamm start --config '{ROOT}/deploy/testing/broker.properties'"
+NODE = f"klamm start --config '{ROOT}/proof/systems/deploy/broker.properties'"
 
 
 def console_page(path):

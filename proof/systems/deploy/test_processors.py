@@ -114,7 +114,7 @@ def test_the_image_has_only_programs_of_its_processor(processor, binary, tmp_pat
 
 @contextlib.contextmanager
 def node(program, data):
-    settings = ["--config", ROOT / "deploy/testing/broker.properties", "--data", data]
+    settings = ["--config", ROOT / "proof/systems/deploy/broker.properties", "--data", data]
     with subprocess.Popen([*program, "start", *settings]) as process:
         try:
             until("the node", lambda: process.poll() is not None or is_listening())

@@ -3,12 +3,12 @@
     with klamm.start({"num.partitions": 3}) as broker:
         producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
 
-With pytest, ask for the fixture `klamm_broker` instead.
+With pytest, ask for the fixture `klamm_broker` or `klamm_cluster` instead.
 """
 
 import contextlib
+import json
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -17,7 +17,9 @@ import threading
 from collections.abc import Mapping
 from pathlib import Path
 
-__all__ = ["BINARY", "Broker", "Settings", "StartError", "start"]
+from .faults import Fault, FaultError, Faults
+
+__all__ = ["BINARY", "Broker", "Fault", "FaultError", "Faults", "Settings", "StartError", "start"]
 
 BINARY = Path(__file__).resolve().parent / "bin" / "klamm"
 """The program `klamm` that this package carries."""
@@ -25,7 +27,8 @@ BINARY = Path(__file__).resolve().parent / "bin" / "klamm"
 Settings = Mapping[str, str | int | float | bool]
 """A broker's settings, under Kafka's names."""
 
-_READY = re.compile(r" is ready on .*?PLAINTEXT://127\.0\.0\.1:(\d+)")
+# The start of the line with which `klamm cluster test` says that it is ready.
+_READY = '{"bootstrap_servers":'
 _STOP_SECONDS = 10
 
 
@@ -34,12 +37,13 @@ class StartError(RuntimeError):
 
 
 class Broker:
-    """A broker with a port on 127.0.0.1 and a temporary folder of its own. `start` makes one."""
+    """A broker, or a cluster of them, with ports on 127.0.0.1 and a temporary folder. `start` makes one."""
 
-    def __init__(self, settings: Settings, timeout: float) -> None:
+    def __init__(self, settings: Settings, timeout: float, nodes: int = 1, faults: bool = False) -> None:
         flags = [f"--set={name}={_text(value)}" for name, value in settings.items()]
+        flags += [f"--nodes={nodes}", *(["--faults"] if faults else [])]
         self._lines: list[str] = []
-        self._port = 0
+        self._addresses: dict[str, str] = {}
         self._decided = threading.Event()
         self._folder = tempfile.mkdtemp(prefix="klamm-")
         self._process = subprocess.Popen(
@@ -59,20 +63,32 @@ class Broker:
         except BaseException:
             self.stop()
             raise
-        if not self._port:
+        if not self._addresses:
             self.stop()
-            reason = "did not start" if has_decided else f"was not ready on a PLAINTEXT listener after {timeout} s"
+            reason = "did not start" if has_decided else f"was not ready after {timeout} s"
             raise StartError(f"the broker {reason}:\n{self.log}")
 
     @property
     def port(self) -> int:
-        """The port for clients, on 127.0.0.1."""
-        return self._port
+        """The first node's port for clients, on 127.0.0.1."""
+        return int(self.bootstrap_servers.split(",")[0].rpartition(":")[2])
 
     @property
     def bootstrap_servers(self) -> str:
         """The value for a client's `bootstrap.servers`."""
-        return f"127.0.0.1:{self._port}"
+        return self._addresses["bootstrap_servers"]
+
+    @property
+    def registry_url(self) -> str:
+        """The URL of its schema registry, which starts with its first request."""
+        return self._addresses["registry_url"]
+
+    @property
+    def faults(self) -> Faults:
+        """Its faults on demand. Raises `FaultError` unless it was started with them."""
+        if not self._addresses["faults_url"]:
+            raise FaultError("faults are off; call start(faults=True), or ask for the fixture klamm_faults")
+        return Faults(self._addresses["faults_url"])
 
     @property
     def log(self) -> str:
@@ -105,19 +121,19 @@ class Broker:
         with self._process.stderr as log:
             for line in log:
                 self._lines.append(line)
-                if not self._port and (ready := _READY.search(line)):
-                    self._port = int(ready[1])
+                if not self._addresses and line.startswith(_READY):
+                    self._addresses = json.loads(line)
                     self._decided.set()
         self._decided.set()
 
 
-def start(settings: Settings | None = None, *, timeout: float = 30) -> Broker:
-    """Starts a new broker, and returns when it serves clients.
+def start(settings: Settings | None = None, *, timeout: float = 30, nodes: int = 1, faults: bool = False) -> Broker:
+    """Starts a new broker, or a cluster of `nodes`, and returns when it serves clients.
 
     It runs until `stop`, the end of a `with` block, or the end of this process. Raises `StartError` if a setting
     is refused, or after `timeout` seconds.
     """
-    return Broker(settings or {}, timeout)
+    return Broker(settings or {}, timeout, nodes, faults)
 
 
 def _text(value: str | float | bool) -> str:

@@ -1,6 +1,8 @@
 """A user's tests with the wheel. test_for_tests.py runs them where the wheel is installed, and checks their types."""
 
+import json
 import time
+import urllib.request
 
 import klamm
 import pytest
@@ -52,3 +54,29 @@ def test_brokers_run_side_by_side() -> None:
     assert len({broker.port for broker in brokers}) == 10
     for broker in brokers * 2:
         broker.stop()
+
+
+def test_the_registry_stores_a_schema(klamm_broker: klamm.Broker) -> None:
+    body, headers = json.dumps({"schema": '"int"'}).encode(), {"Content-Type": "application/json"}
+    request = urllib.request.Request(f"{klamm_broker.registry_url}/subjects/numbers-value/versions", body, headers)
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as answer:
+        assert json.load(answer)["id"] == 1
+
+
+def test_faults_are_off_unless_they_are_asked_for(klamm_broker: klamm.Broker) -> None:
+    with pytest.raises(klamm.FaultError, match="faults are off"):
+        klamm_broker.faults.clear()
+
+
+def test_a_cluster_outlasts_errors_and_a_node(klamm_cluster: klamm.Broker, klamm_faults: klamm.Faults) -> None:
+    klamm_faults.stop_node(3)
+    klamm_faults.start_node(3)
+    fault = klamm_faults.error("NOT_ENOUGH_REPLICAS", request="Produce", times=2)
+    with pytest.raises(klamm.FaultError, match="hit 0 of 2 times"):
+        fault.wait(0)
+
+    producer = Producer({"bootstrap.servers": klamm_cluster.bootstrap_servers})
+    producer.produce("orders", b"tea")
+    assert producer.flush(30) == 0
+    assert fault.remove() == 2
+    assert len(producer.list_topics(timeout=30).topics["orders"].partitions[0].replicas) == 3
