@@ -61,9 +61,8 @@ pub(crate) const MONGODB_UNWANTED_BYTES_MAX: usize = 1 << 20;
 pub(crate) const KEYED_TABLES_MAX: usize = 10_000;
 /// The time for which MongoDB's stream rests while chunks of a snapshot are read.
 pub(crate) const MONGODB_CHUNKS_TIME: Duration = Duration::from_secs(1);
-/// A copy reads a table without a key in one query, and holds its rows until the stream has passed that.
-pub(crate) const KEYLESS_ROWS_MAX: usize = 100_000;
-pub(crate) const KEYLESS_BYTES_MAX: usize = 16 << 20;
+/// The rows in one chunk of a copy's table without a key. A larger table waits in a temporary file.
+pub(crate) const SPOOL_PAGE_ROWS: usize = 10_000;
 /// The gaps of a copy, which has one for a table at most.
 pub(crate) const COPY_GAPS_MAX: usize = 2000;
 /// How often a copy lists MongoDB's collections, to find new and dropped ones.

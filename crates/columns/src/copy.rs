@@ -3,8 +3,8 @@
 //! A table has one topic with one partition, so its records are in the order of the table's history. A sink gives
 //! its table the [`Definition`] of each record before it writes that record:
 //!
-//! - It adds and drops columns, and widens integers in place.
-//! - It may empty a column whose [signature] changes, or that comes back after a drop.
+//! - It adds, renames and drops columns by their [ids](crate::ids), and widens integers in place.
+//! - It may empty a column whose [signature] changes, that comes back after a drop, or that is renamed without an id.
 //! - It may empty the table when the signature of the key changes, and ignores the deletes of other keys.
 //!
 //! In the last two cases the source reads the table again. So that a table without changes of rows follows its

@@ -7,6 +7,7 @@
 pub mod adjustment;
 pub mod change;
 pub mod copy;
+pub mod ids;
 pub mod logical;
 pub mod merges;
 pub mod names;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use klamm_http::exposition::Kind;
 use parking_lot::Mutex;
+use serde_json::Value;
 
 use crate::job::Job;
 use crate::time::now_ms;
@@ -48,6 +49,8 @@ pub(crate) struct Counters {
     /// The metrics that the task keeps itself.
     pub(crate) own: Mutex<Option<Arc<dyn MetricSource>>>,
     pub(crate) source: SourceGauges,
+    /// `None` for a task that reports no tables.
+    waiting_tables: Mutex<Option<usize>>,
 }
 
 impl Counters {
@@ -61,6 +64,14 @@ impl Counters {
 
     pub(crate) fn get(&self, counter: Counter) -> usize {
         self.values[counter as usize].load(Ordering::Relaxed)
+    }
+
+    /// Counts the tables that wait in the facts of a copy's source, or of a sink that writes tables.
+    pub(crate) fn note_facts(&self, facts: Option<&Value>) {
+        let tables =
+            facts.and_then(|facts| facts.get("copy").unwrap_or(facts)["tables"].as_array());
+        let is_waiting = |table: &&Value| table["state"] == "waiting" || table["error"].is_string();
+        *self.waiting_tables.lock() = tables.map(|tables| tables.iter().filter(is_waiting).count());
     }
 
     /// Adds the families, which a worker without tasks has too.
@@ -85,6 +96,17 @@ impl Counters {
                 help,
                 labels,
                 lag_ms as f64 / 1000.0,
+            );
+        }
+
+        if let Some(count) = *self.waiting_tables.lock() {
+            let help =
+                "Tables that cannot be read or written, while the task goes on with the others.";
+            samples.gauge(
+                "kafka_connect_task_waiting_tables",
+                help,
+                labels,
+                count as f64,
             );
         }
 

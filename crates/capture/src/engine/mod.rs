@@ -29,6 +29,8 @@ mod secrets;
 mod settings;
 mod signal;
 mod signal_topic;
+#[cfg(any(feature = "postgres", feature = "mysql"))]
+mod spool;
 pub(crate) mod stall;
 mod start;
 mod table;
@@ -38,9 +40,7 @@ mod window;
 pub(crate) use klamm_connect_api::unstable::chosen;
 
 pub(crate) use self::backlog::{Backlog, Job};
-pub(crate) use self::coverage::{
-    ALL_TABLES, Coverage, NO_TOMBSTONES, Output, Seen, keyless_excess,
-};
+pub(crate) use self::coverage::{ALL_TABLES, Coverage, NO_TOMBSTONES, Output, Seen};
 pub(crate) use self::filter::{Filter, Patterns};
 pub(crate) use self::metadata::{
     Phase, TRANSACTION_BLOCK, TransactionCounts, source_schema, source_values, source_values_of,
@@ -56,8 +56,10 @@ pub(crate) use self::secrets::Secrets;
 pub(crate) use self::settings::{Common, choice, context_headers};
 pub(crate) use self::signal::Signal;
 pub(crate) use self::signal_topic::{CHANNELS_RULE, CONSUMER_RULE, TopicSignal, TopicSignals};
+#[cfg(any(feature = "postgres", feature = "mysql"))]
+pub(crate) use self::spool::Spools;
 pub(crate) use self::start::store_first_position;
-pub(crate) use self::table::{Change, Column, Op, Table};
+pub(crate) use self::table::{Change, Column, Ids, Op, Table};
 pub(crate) use self::topics::{Taken, Topics};
 pub(crate) use self::window::Window;
 

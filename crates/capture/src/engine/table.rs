@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Once};
 
 use klamm_columns::copy::{Definition, ROW_NUMBER};
-use klamm_connect_api::data::{Schema, SchemaAndValue, Struct, Value};
+use klamm_columns::ids::{self, Series};
+use klamm_connect_api::data::{Schema, SchemaAndValue, Struct, Value, json};
 use klamm_connect_api::{Error, Header, SourceRecord};
 
 use super::masks::Mask;
@@ -29,6 +30,13 @@ pub(crate) struct Column {
     pub(crate) type_name: String,
     pub(crate) length: Option<i32>,
     pub(crate) scale: Option<i32>,
+}
+
+/// The ids of a table's columns, for the schema of its rows.
+pub(crate) struct Ids {
+    pub(crate) series: Series,
+    /// For each [`Column`], its id if that is known, and its type as the database writes it.
+    pub(crate) columns: Vec<(Option<u32>, String)>,
 }
 
 /// A row has one value for each [`Column`]. It may have null for those that the table does not [want](Table::wants).
@@ -84,6 +92,7 @@ impl Table {
         (namespace, table): &Name,
         columns: &[Column],
         primary_key: &[usize],
+        ids: Option<&Ids>,
         source: &Schema,
     ) -> Result<Self, Error> {
         let topic = common.topic(namespace, table);
@@ -130,6 +139,19 @@ impl Table {
             value = value.with(common, index, &column.name, schema)?;
         }
 
+        if let Some(Ids {
+            series,
+            columns: described,
+        }) = ids
+        {
+            let mut row = series.add_to(value.schema.clone());
+            for (field, index) in value.schema.fields().iter().zip(&value.columns) {
+                let (id, source_type) = &described[*index];
+                row = ids::describe(row, &field.name, *id, source_type);
+            }
+            value.schema = row;
+        }
+
         // Masks apply only to the value, so a masked column must not be in the key.
         for column in key
             .columns
@@ -171,7 +193,7 @@ impl Table {
         })
     }
 
-    /// Whether it is a copy's table without a key, which one chunk must read whole.
+    /// Whether it is a copy's table without a key, which one query must read whole.
     pub(crate) fn is_numbered(&self) -> bool {
         self.next_number.is_some()
     }
@@ -183,10 +205,25 @@ impl Table {
             .filter(|_| !self.is_numbered() || job.is_description())
     }
 
-    /// Has the next rows numbered from 1, if the table [needs that](Self::is_numbered).
-    pub(crate) fn begin_chunk(&self) {
+    /// Sets the number of the next row, if the table [needs that](Self::is_numbered).
+    pub(crate) fn number_from(&self, first: i64) {
         if let Some(next) = &self.next_number {
-            next.store(1, Ordering::Relaxed);
+            next.store(first, Ordering::Relaxed);
+        }
+    }
+
+    /// Adds a row's key to the error about one of its values. `row` has the columns before that one.
+    #[cold]
+    pub(crate) fn with_key(&self, error: Error, row: &[Value]) -> Error {
+        let parts = self.key.columns.iter().map(|index| {
+            let value = row.get(*index).filter(|value| !value.is_null())?;
+            Some(format!("{:.50}", json::to_unquoted(value)))
+        });
+        match parts.collect::<Option<Vec<_>>>() {
+            Some(parts) if error.is_data() && !parts.is_empty() => {
+                Error::data(format!("{error} (key {})", parts.join(", ")))
+            }
+            _ => error,
         }
     }
 
@@ -239,11 +276,9 @@ impl Table {
     ) {
         if op != Op::Truncate {
             self.key_noted.call_once(|| {
-                if common.coverage.is_copy() {
-                    common
-                        .coverage
-                        .note_definition(&self.name, self.definition());
-                }
+                common
+                    .coverage
+                    .note_definition(&self.name, self.definition());
                 let fields = Vec::from_iter(
                     self.key
                         .schema

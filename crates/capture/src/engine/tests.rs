@@ -43,7 +43,7 @@ fn update(settings: &[(&str, &str)], new_id: i32) -> Result<Vec<SourceRecord>, E
         source: Struct::new(&source),
     };
     let mut records = Vec::new();
-    Table::new(&common, &name("t"), &columns, &[0], &source)?.records(
+    Table::new(&common, &name("t"), &columns, &[0], None, &source)?.records(
         &common,
         change,
         || Value::Null,

@@ -141,10 +141,14 @@ impl Catalog {
                     .as_ref()
                     .zip(changes.as_ref())
                     .and_then(|(old, changes)| old.altered(changes, charset));
-                if let Some((old, new)) = old.as_ref().zip(new.as_mut())
-                    && capture.forms.keeps_nulls
-                {
-                    new.follow(old);
+                if let Some((old, new)) = old.as_ref().zip(new.as_mut()) {
+                    if capture.forms.keeps_nulls {
+                        new.follow(old);
+                    }
+                    new.numbering = None;
+                    if capture.common.coverage.has_ids() {
+                        new.number_after(old, changes.as_deref().unwrap_or_default());
+                    }
                 }
                 self.put(capture, renamed(name, changes.as_deref()).clone(), new)?;
             }

@@ -234,6 +234,27 @@ impl<'c> Database<'c> {
         Ok(is_empty)
     }
 
+    /// Gives a copy's status the server's estimate of a table's rows, unless it has that.
+    pub(super) async fn estimate(&mut self, name: &Name) -> Result<(), Error> {
+        let coverage = &self.capture.common.coverage;
+        if !coverage.lacks_estimate(name) {
+            return Ok(());
+        }
+
+        // Unlike information_schema, the optimizer has no cache that is a day old.
+        let query = format!(
+            "EXPLAIN FORMAT=TRADITIONAL SELECT * FROM {}",
+            qualified(name)
+        );
+        let rows = match self.connection.first::<10>(&query).await {
+            Err(_) if self.connection.error_code != 0 => String::new(),
+            // MariaDB has no column for the partitions.
+            plan => plan?[if self.is_mariadb() { 8 } else { 9 }].clone(),
+        };
+        coverage.note_estimate(name, rows.parse().unwrap_or(0));
+        Ok(())
+    }
+
     /// Returns the default character set of each database.
     pub(super) async fn databases(&mut self) -> Result<BTreeMap<String, String>, Error> {
         let query =

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::binlog::{MappedColumn, Storage, TableMap};
 use super::cell::code;
 use super::charset::Charsets;
+use super::ids::Numbering;
 use super::lineage::Past;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -17,6 +18,9 @@ pub(crate) struct Definition {
     /// The name of that key's index.
     pub(super) key_index: String,
     pub(super) charset: Option<String>,
+    /// `None` while the columns are numbered by their places.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) numbering: Option<Numbering>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -237,7 +241,18 @@ impl Definition {
             }
         }
         proven.adopt_past(self);
+        proven.adopt_ids(self);
         proven
+    }
+
+    /// Returns it as the server shows it, without its past and its ids.
+    pub(super) fn as_shown(&self) -> Self {
+        let mut shown = self.clone();
+        shown.numbering = None;
+        for column in &mut shown.columns {
+            column.past = Past::Same;
+        }
+        shown
     }
 
     /// Whether everything that the table map says agrees with this definition.

@@ -22,6 +22,7 @@ mod ddl;
 mod definition;
 mod hidden;
 mod identity;
+mod ids;
 mod lineage;
 mod lookup;
 mod position;

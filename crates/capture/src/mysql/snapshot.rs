@@ -118,15 +118,15 @@ impl Snapshot {
         Ok(catalog)
     }
 
-    /// Gives the columns the past that they have in the `earlier` definitions, so that the snapshot's
+    /// Gives the columns the ids and the past that they have in the `earlier` definitions, so that the snapshot's
     /// schemas can read the events before it.
     pub(super) fn follow(&mut self, capture: &Capture, earlier: &Catalog) {
-        if !capture.forms.keeps_nulls {
-            return;
-        }
         for (name, shown) in &mut self.tables {
             if let Some((now, old)) = shown.definition.as_mut().zip(earlier.definition(name)) {
-                now.follow(old);
+                now.adopt_ids(old);
+                if capture.forms.keeps_nulls {
+                    now.follow(old);
+                }
             }
         }
     }
@@ -250,11 +250,12 @@ impl Sender<'_> {
         if database
             .show(name)
             .await?
-            .is_none_or(|now| now.definition != shown.definition)
+            .is_none_or(|now| now.definition != Some(definition.as_shown()))
         {
             return Err(Error::new("it was changed after the snapshot began"));
         }
 
+        database.estimate(name).await?;
         let own_query = self.capture.common.snapshot_statement(name);
         let rows = Rows::select(
             &mut database.connection,

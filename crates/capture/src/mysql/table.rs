@@ -92,7 +92,16 @@ impl Table {
                 .iter()
                 .filter_map(|name| definition.index_of(name)),
         );
-        let events = engine::Table::new(&capture.common, name, &described, &key, &capture.source)?;
+        let common = &capture.common;
+        let ids = common.coverage.has_ids().then(|| definition.ids());
+        let events = engine::Table::new(
+            common,
+            name,
+            &described,
+            &key,
+            ids.as_ref(),
+            &capture.source,
+        )?;
 
         let is_signal = capture.common.is_signal_table(&name.0, &name.1);
         let column = |(index, mut converter): (usize, Converter)| {
@@ -136,7 +145,8 @@ impl Table {
                 storage.read(rows, is_unsigned)?
             };
             if column.is_some() {
-                row.push(self.value(capture, index, cell)?);
+                let value = self.value(capture, index, cell);
+                row.push(value.map_err(|error| self.events.with_key(error, &row))?);
             }
         }
         Ok(row)
@@ -207,7 +217,8 @@ impl Table {
         let mut row = vec![Value::Null; self.columns.len()];
         for (cell, place) in rows.cells(packet).zip(places) {
             if let (cell, Some(index)) = (cell?, *place) {
-                row[index] = self.value(capture, index, cell)?;
+                let value = self.value(capture, index, cell);
+                row[index] = value.map_err(|error| self.events.with_key(error, &row))?;
             }
         }
         Ok(row)

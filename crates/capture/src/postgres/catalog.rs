@@ -26,13 +26,16 @@ pub(super) struct Description {
     pub(super) identity: Vec<String>,
     pub(super) unique: Vec<String>,
     pub(super) types: Types,
-    /// For a copy, the base type of each domain with its modifier.
-    pub(super) bases: BTreeMap<u32, (u32, i32)>,
+    /// The highest number of any column, the dropped ones included.
+    pub(super) last_number: u32,
+    /// For events with ids, the text of each column's type by its id and its modifier.
+    pub(super) type_names: BTreeMap<(u32, i32), String>,
 }
 
 #[derive(PartialEq)]
 pub(super) struct Attribute {
     pub(super) column: Column,
+    pub(super) number: u32,
     pub(super) is_required: bool,
     pub(super) is_generated: bool,
     /// An expression in SQL.
@@ -181,6 +184,29 @@ pub(super) async fn table_id(
         .and_then(|row| row.text(0).parse().ok()))
 }
 
+/// Gives a copy's status the server's estimate of a table's rows, unless it has that.
+pub(super) async fn estimate(
+    connection: &mut Connection,
+    capture: &Capture,
+    relation: &Relation,
+) -> Result<(), Error> {
+    let coverage = &capture.common.coverage;
+    if !coverage.lacks_estimate(&relation.name) {
+        return Ok(());
+    }
+
+    // A table that was never analyzed has only the counter of the statistics.
+    let query = format!(
+        "SELECT sum(greatest(reltuples::int8, pg_stat_get_live_tuples(oid))) FROM pg_class
+         WHERE relkind = 'r' AND oid IN (SELECT {0}::oid UNION SELECT relid FROM pg_partition_tree({0}::oid))",
+        relation.id
+    );
+    let row = connection.query(&query).await?.pop();
+    let rows = row.and_then(|row| row.text(0).parse().ok());
+    coverage.note_estimate(&relation.name, rows.unwrap_or(0));
+    Ok(())
+}
+
 /// Returns the open transactions that have written to a table or to a partition of it.
 pub(super) async fn writers(connection: &mut Connection, id: u32) -> Result<Vec<String>, Error> {
     let query = format!(
@@ -308,7 +334,8 @@ pub(super) async fn describe(
 ) -> Result<Description, Error> {
     let mut description = Description::default();
     let query = format!(
-        "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, attgenerated <> '', pg_get_expr(adbin, adrelid)
+        "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, attgenerated <> '', pg_get_expr(adbin, adrelid),
+             attnum, (SELECT relnatts FROM pg_class WHERE oid = attrelid)
          FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
          WHERE attrelid = {id} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
     );
@@ -316,7 +343,9 @@ pub(super) async fn describe(
         let type_id = row.text(1).parse().map_err(malformed)?;
         let modifier = row.text(2).parse().map_err(malformed)?;
         let is_generated = row.text(4) == "t";
+        description.last_number = row.text(7).parse().map_err(malformed)?;
         description.attributes.push(Attribute {
+            number: row.text(6).parse().map_err(malformed)?,
             column: Column {
                 is_key: false,
                 name: row.text(0).to_owned(),
@@ -346,47 +375,40 @@ pub(super) async fn describe(
         *index_columns = names;
     }
 
-    if capture.is_debezium() || capture.common.coverage.is_copy() {
-        let ids: Vec<u32> = match relation {
-            Some(relation) => relation
-                .columns
-                .iter()
-                .map(|column| column.type_id)
-                .collect(),
-            None => description
-                .attributes
-                .iter()
-                .map(|attribute| attribute.column.type_id)
-                .collect(),
-        };
-        if capture.is_debezium() {
-            description.types = Types::read(connection, ids).await?;
-        } else {
-            description.bases = base_types(connection, &ids).await?;
-        }
+    let today = description
+        .attributes
+        .iter()
+        .map(|attribute| &attribute.column);
+    let columns: Vec<&Column> = match relation {
+        Some(relation) => relation.columns.iter().collect(),
+        None => today.collect(),
+    };
+    let has_ids = capture.common.coverage.has_ids();
+    if capture.is_debezium() || has_ids {
+        let ids = columns.iter().map(|column| column.type_id).collect();
+        description.types = Types::read(connection, ids).await?;
+    }
+    if has_ids && !columns.is_empty() {
+        description.type_names = type_names(connection, &columns).await?;
     }
     Ok(description)
 }
 
-/// Returns the base types of the domains among these types, through domains over domains too.
-async fn base_types(
+async fn type_names(
     connection: &mut Connection,
-    ids: &[u32],
-) -> Result<BTreeMap<u32, (u32, i32)>, Error> {
-    let ids = Vec::from_iter(ids.iter().map(u32::to_string)).join(",");
-    let query = format!(
-        "WITH RECURSIVE d(id, base, modifier) AS (
-             SELECT oid, typbasetype, typtypmod FROM pg_type WHERE typtype = 'd' AND oid = ANY ('{{{ids}}}'::oid[])
-             UNION ALL
-             SELECT id, typbasetype, typtypmod FROM d JOIN pg_type t ON t.oid = base AND typtype = 'd')
-         SELECT id, base, modifier FROM d JOIN pg_type t ON t.oid = base AND typtype <> 'd'"
+    columns: &[&Column],
+) -> Result<BTreeMap<(u32, i32), String>, Error> {
+    let types = Vec::from_iter(
+        columns
+            .iter()
+            .map(|column| (column.type_id, column.modifier)),
     );
+    let calls = types
+        .iter()
+        .map(|(id, modifier)| format!("format_type({id}::oid, {modifier})"));
+    let query = format!("SELECT unnest(ARRAY[{}])", Vec::from_iter(calls).join(", "));
 
-    let mut bases = BTreeMap::new();
-    for row in connection.query(&query).await? {
-        let base = row.text(1).parse().map_err(malformed)?;
-        let modifier = row.text(2).parse().map_err(malformed)?;
-        bases.insert(row.text(0).parse().map_err(malformed)?, (base, modifier));
-    }
-    Ok(bases)
+    let rows = connection.query(&query).await?;
+    let names = rows.iter().map(|row| row.text(0).to_owned());
+    Ok(types.into_iter().zip(names).collect())
 }

@@ -19,8 +19,6 @@ use crate::engine::{Op, Phase, TransactionCounts};
 
 /// A message outside of transactions comes before a transaction that commits at its position.
 const BEFORE_TRANSACTION: i64 = -1;
-/// The types with lower ids are built in, and none of them is a domain.
-const FIRST_DOMAIN_ID: u32 = 10_000;
 
 pub(super) struct Changes<'c> {
     pub(super) capture: &'c Capture,
@@ -172,12 +170,8 @@ impl<'c> Changes<'c> {
         self.check_hidden(&relation).await?;
 
         let mut description = Default::default();
-        let may_have_domains = self.capture.common.coverage.is_copy()
-            && relation
-                .columns
-                .iter()
-                .any(|column| column.type_id >= FIRST_DOMAIN_ID);
-        if self.capture.is_debezium() || relation.has_full_identity() || may_have_domains {
+        let has_ids = self.capture.common.coverage.has_ids();
+        if self.capture.is_debezium() || relation.has_full_identity() || has_ids {
             if let Some(transaction) = self.transaction {
                 self.lookup.wait_for(transaction.id).await?;
             }

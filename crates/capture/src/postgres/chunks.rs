@@ -11,15 +11,16 @@ use klamm_connect_api::{Error, SourceRecord};
 
 use super::batch::Batch;
 use super::catalog::{self, LOG_END, Published, qualified};
+use super::connection::Connection;
 use super::hidden;
 use super::lookup::Lookup;
-use super::pgoutput::{Row, malformed};
+use super::pgoutput::{Column, Row, malformed};
 use super::settings::Capture;
 use super::source::Origin;
 use super::table::Table;
 use super::watch::SharedWatch;
-use crate::engine::{Backlog, Job, Name, Op, Phase, TopicSignals, Window, keyless_excess};
-use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES, KEYLESS_ROWS_MAX};
+use crate::engine::{Backlog, Job, Name, Op, Phase, Spools, TopicSignals, Window};
+use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
 
 const PROGRESS: &str = "snapshots";
 const WAIT: Duration = Duration::from_millis(200);
@@ -28,6 +29,8 @@ const VISIBILITY_POLLS: u32 = 50;
 
 /// The texts of a row's key.
 type Key = Vec<String>;
+/// The id and the columns that a table had when its rows were spooled.
+type Layout = (u32, Vec<Column>);
 
 pub(super) struct Chunks<'c> {
     capture: &'c Capture,
@@ -37,6 +40,7 @@ pub(super) struct Chunks<'c> {
     /// The state of the current job in this task.
     reading: Option<Reading<'c>>,
     open: Option<Open>,
+    spools: Spools<Layout>,
 }
 
 struct Reading<'c> {
@@ -55,11 +59,31 @@ struct Open {
     window: Window<Key, SourceRecord>,
     key_names: Vec<String>,
     end_lsn: i64,
-    /// `None` if it is the job's last.
-    last_key: Option<Key>,
+    /// Where the job continues. `None` if it is the job's last.
+    after: Option<Vec<(String, String)>>,
+    /// It has the first rows of a table without a key.
+    begins_numbers: bool,
     is_given_up: bool,
     /// The record with which a copy's job ends.
     definition: Option<SourceRecord>,
+}
+
+impl Open {
+    fn new(
+        rows: Vec<(Key, SourceRecord)>,
+        key_names: Vec<String>,
+        after: Option<Vec<(String, String)>>,
+    ) -> Self {
+        Self {
+            window: Window::new(rows),
+            key_names,
+            end_lsn: 0,
+            after,
+            begins_numbers: false,
+            is_given_up: false,
+            definition: None,
+        }
+    }
 }
 
 impl<'c> Chunks<'c> {
@@ -72,6 +96,7 @@ impl<'c> Chunks<'c> {
             due: Instant::now(),
             reading: None,
             open: None,
+            spools: Spools::default(),
         };
         chunks.show_progress();
         chunks
@@ -183,11 +208,14 @@ impl<'c> Chunks<'c> {
         if let Some(job) = self.backlog.current().filter(|_| !open.is_given_up) {
             let common = &self.capture.common;
             let coverage = &self.capture.common.coverage;
-            // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
-            if coverage.begin_closing(job, common.output(&job.table)) {
+            if open.begins_numbers {
+                coverage.begin_numbering(job, common.output(&job.table));
+                batch.push_gaps(self.capture);
+            } else if coverage.begin_closing(job, common.output(&job.table)) {
+                // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
                 return batch.push_gaps(self.capture);
             }
-            if open.last_key.is_none() {
+            if open.after.is_none() {
                 coverage.end_closing(job, &common.output(&job.table));
             }
         }
@@ -195,14 +223,12 @@ impl<'c> Chunks<'c> {
         for record in open.definition.into_iter().chain(open.window.close()) {
             batch.push(record);
         }
-        if open.last_key.is_none() {
+        if open.after.is_none() {
             self.reading = None;
         }
 
-        self.backlog.advance(
-            open.last_key
-                .map(|key| open.key_names.into_iter().zip(key).collect()),
-        );
+        self.backlog.advance(open.after);
+        self.spools.prune(&self.backlog);
         self.show_progress();
         batch.push_gaps(self.capture);
         batch.push(self.record());
@@ -243,7 +269,7 @@ impl<'c> Chunks<'c> {
                 .query(&format!("SET lock_timeout = {timeout_ms}"))
                 .await?;
             let open = reading
-                .next(capture, lookup, shared, &job, &subject)
+                .next(capture, lookup, shared, &mut self.spools, &job, &subject)
                 .await?;
             lookup
                 .connection()
@@ -305,16 +331,13 @@ impl<'c> Reading<'c> {
         capture: &'c Capture,
         lookup: &mut Lookup<'_>,
         shared: &SharedWatch,
+        spools: &mut Spools<Layout>,
         job: &Job,
         subject: &str,
     ) -> Result<Option<Open>, Error> {
         let nothing = || Open {
-            window: Window::new([]),
-            key_names: Vec::new(),
-            end_lsn: 0,
-            last_key: None,
             is_given_up: true,
-            definition: None,
+            ..Open::new(Vec::new(), Vec::new(), None)
         };
 
         let connection = lookup.connection().await?;
@@ -389,30 +412,23 @@ impl<'c> Reading<'c> {
         }
 
         let select = published.select(table, table.events.condition(job), Some(&after));
-        connection.query("BEGIN READ ONLY").await?;
-        let limit = if is_numbered {
-            KEYLESS_ROWS_MAX + 1
-        } else {
-            self.rows
-        };
-        connection.start(&format!("{select} LIMIT {limit}")).await?;
-        table.events.begin_chunk();
-
-        let origin = Origin::of_snapshot(0, None, Phase::Incremental);
-        let mut rows = Vec::new();
-        let mut records = Vec::new();
-        let mut bytes = 0;
-        let mut count = 0;
-        while let Some(mut row) = connection.next_row().await? {
-            count += 1;
-            // Rows beyond this size are only counted. The next chunk reads them again.
-            if bytes < 4 * EVENT_BATCH_BYTES {
-                bytes += row.size();
-                let key = row.split_texts(published.relation.columns.len());
-                table.change(Op::Read, None, Some(row), origin, None, &mut records)?;
-                rows.extend(records.pop().map(|record| (key, record)));
-            }
+        if job.filter.is_none() {
+            catalog::estimate(connection, capture, &published.relation).await?;
         }
+        connection.query("BEGIN READ ONLY").await?;
+        let mut open = if is_numbered && !job.is_description() {
+            read_page(connection, capture, table, &select, spools, job).await?
+        } else {
+            read_rows(
+                connection,
+                capture,
+                table,
+                &select,
+                key_names,
+                &mut self.rows,
+            )
+            .await?
+        };
 
         // The query's lock keeps the columns as they were read.
         if shared.lock().hidden.is_needed(capture) {
@@ -426,43 +442,14 @@ impl<'c> Reading<'c> {
             .query(&format!("COMMIT; SELECT {LOG_END}"))
             .await?
             .pop();
-        let end_lsn = end
+        open.end_lsn = end
             .and_then(|row| row.text(0).parse().ok())
             .ok_or_else(|| malformed(()))?;
 
-        // A chunk that was cut short has reached the limit of bytes.
-        let all_bytes = if count > rows.len() {
-            usize::MAX
-        } else {
-            bytes
-        };
-        if let Some(reason) = keyless_excess(count, all_bytes).filter(|_| is_numbered) {
-            capture
-                .common
-                .coverage
-                .note_keyless_excess(&self.name, count - rows.len(), &reason);
-            return Ok(Some(nothing()));
+        if open.after.is_none() {
+            open.definition = table.events.definition_record(&capture.common, job);
         }
-
-        // After a chunk that was cut short, the next one asks for as many rows as did fit. The size
-        // then doubles back up to the setting.
-        let is_last = count < limit && count == rows.len();
-        self.rows = if count > rows.len() {
-            rows.len()
-        } else {
-            (2 * self.rows).min(capture.common.requests.chunk_rows)
-        };
-        let last_key = rows.last().filter(|_| !is_last).map(|(key, _)| key.clone());
-        Ok(Some(Open {
-            window: Window::new(rows),
-            key_names,
-            end_lsn,
-            last_key,
-            is_given_up: false,
-            definition: is_last
-                .then(|| table.events.definition_record(&capture.common, job))
-                .flatten(),
-        }))
+        Ok(Some(open))
     }
 
     /// Whether a query sees every change of the table that the stream has brought, or will never bring.
@@ -492,4 +479,84 @@ impl<'c> Reading<'c> {
         }
         Ok(false)
     }
+}
+
+/// Reads a query's first rows, up to `limit`, and sets the limit of the next chunk.
+async fn read_rows(
+    connection: &mut Connection,
+    capture: &Capture,
+    table: &mut Table<'_>,
+    select: &str,
+    key_names: Vec<String>,
+    limit: &mut usize,
+) -> Result<Open, Error> {
+    connection.start(&format!("{select} LIMIT {limit}")).await?;
+
+    let origin = Origin::of_snapshot(0, None, Phase::Incremental);
+    let mut rows = Vec::new();
+    let mut records = Vec::new();
+    let mut bytes = 0;
+    let mut count = 0;
+    while let Some(mut row) = connection.next_row().await? {
+        count += 1;
+        // Rows beyond this size are only counted. The next chunk reads them again.
+        if bytes < 4 * EVENT_BATCH_BYTES {
+            bytes += row.size();
+            let key = row.split_texts(table.relation.columns.len());
+            table.change(Op::Read, None, Some(row), origin, None, &mut records)?;
+            rows.extend(records.pop().map(|record| (key, record)));
+        }
+    }
+
+    // After a chunk that was cut short, the next one asks for as many rows as did fit. The size
+    // then doubles back up to the setting.
+    let is_last = count < *limit && count == rows.len();
+    *limit = if count > rows.len() {
+        rows.len()
+    } else {
+        (2 * *limit).min(capture.common.requests.chunk_rows)
+    };
+
+    let last = rows.last().filter(|_| !is_last);
+    let after = last.map(|(key, _)| key_names.iter().cloned().zip(key.clone()).collect());
+    Ok(Open::new(rows, key_names, after))
+}
+
+/// Reads the next page of a table without a key. Its first one runs the query.
+async fn read_page(
+    connection: &mut Connection,
+    capture: &Capture,
+    table: &mut Table<'_>,
+    select: &str,
+    spools: &mut Spools<Layout>,
+    job: &Job,
+) -> Result<Open, Error> {
+    let layout = (table.relation.id, table.relation.columns.clone());
+    if let Some(spool) = spools.begin(job, layout) {
+        connection.start(select).await?;
+        while let Some(row) = connection.next_data().await? {
+            spool.push(&row).await?;
+        }
+    }
+
+    let page = spools.page(job).await?;
+    capture
+        .common
+        .coverage
+        .note_estimate(&job.table, page.table_rows);
+    table.events.number_from(page.first_number);
+
+    let origin = Origin::of_snapshot(0, None, Phase::Incremental);
+    let mut records = Vec::new();
+    for row in page.rows {
+        let row = Row::from_query(row)?;
+        table.change(Op::Read, None, Some(row), origin, None, &mut records)?;
+    }
+
+    // No change of the stream names a row without a key.
+    let rows = records.into_iter().map(|record| (Key::new(), record));
+    Ok(Open {
+        begins_numbers: page.first_number == 1,
+        ..Open::new(rows.collect(), Vec::new(), page.after)
+    })
 }

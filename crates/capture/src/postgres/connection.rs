@@ -240,9 +240,14 @@ impl Connection {
 
     /// `None` once the server is ready for a query or has begun to stream.
     pub(super) async fn next_row(&mut self) -> Result<Option<Row>, Error> {
+        self.next_data().await?.map(Row::from_query).transpose()
+    }
+
+    /// Like [`Self::next_row`], but returns the row's message.
+    pub(super) async fn next_data(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             match self.receive().await? {
-                (b'D', body) => return Row::from_query(body).map(Some),
+                (b'D', body) => return Ok(Some(body)),
                 (b'Z' | b'W', _) => return Ok(None),
                 _ => {}
             }

@@ -24,6 +24,7 @@ mod forms;
 mod generated;
 mod hidden;
 mod identity;
+mod ids;
 mod literals;
 mod lookup;
 mod membership;

@@ -42,7 +42,7 @@ pub(super) struct Storage {
 
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 struct Table {
-    /// By their numbers, and without generated columns.
+    /// By their numbers.
     columns: BTreeMap<u32, Column>,
     /// By the id of the table, or by those of its partitions.
     files: BTreeMap<u32, File>,
@@ -61,6 +61,8 @@ struct Column {
     has_missing: bool,
     /// It has a default, or is `NOT NULL`.
     is_filled: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_generated: bool,
     /// The command of `writer` that has changed it. Only today's is needed, so it is not stored.
     #[serde(default, skip_serializing)]
     command: u32,
@@ -113,9 +115,9 @@ pub(super) async fn read(
         "SELECT 'column', attrelid, attnum::oid, json_build_array(attname, atttypid::int8, atttypmod,
              coalesce(nullif(typelem, 0), nullif(typbasetype, 0), t.oid)::int8, a.xmin::text::int8,
              atthasmissing OR relkind = 'p' AND (atthasdef OR attnotnull), atthasdef OR attnotnull,
-             a.cmin::text::int8)
+             attgenerated <> '', a.cmin::text::int8)
          FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid JOIN pg_class c ON c.oid = attrelid
-         WHERE attrelid = ANY ('{{{ids}}}'::oid[]) AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
+         WHERE attrelid = ANY ('{{{ids}}}'::oid[]) AND attnum > 0 AND NOT attisdropped
          UNION ALL
          SELECT 'file', t.id, c.oid, json_build_array(c.relfilenode::int8, coalesce(x.xmin, c.xmin)::text::int8,
              coalesce(x.cmin, c.cmin)::text::int8)
@@ -321,13 +323,19 @@ fn compare(
     let mut changed = Vec::new();
     let mut rewritten = Vec::new();
     let mut new_names = Vec::new();
-    for (number, column) in &new.columns {
+    for (number, column) in new
+        .columns
+        .iter()
+        .filter(|(_, column)| !column.is_generated)
+    {
         // Earlier records have another column's values under this name.
         let has_taken_name = old
             .columns
             .iter()
             .any(|(other, old)| other != number && old.name == column.name);
-        let is_changed = has_taken_name || renamed.contains(&column.base_type_id);
+        // No event has the values that it got while it was generated.
+        let was_generated = old.columns.get(number).is_some_and(|old| old.is_generated);
+        let is_changed = has_taken_name || was_generated || renamed.contains(&column.base_type_id);
         let values = if is_changed {
             Values::Changed
         } else {

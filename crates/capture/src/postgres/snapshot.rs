@@ -172,6 +172,7 @@ pub(super) async fn take(
         let select = source.select(table, None, is_by_key.then_some(&after));
 
         let failed = format!("could not read {name}");
+        catalog::estimate(connection, capture, &source.relation).await?;
         connection.start(&select).await?;
         while let Some(row) = connection
             .next_row()

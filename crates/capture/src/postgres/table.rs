@@ -5,12 +5,12 @@ use klamm_connect_api::{Error, SourceRecord};
 
 use super::catalog::Description;
 use super::columns::ColumnType;
-use super::defaults;
 use super::forms::Form;
 use super::pgoutput::{self, Cell, Relation, Row, malformed};
 use super::settings::Capture;
 use super::source::{self, Origin};
-use crate::engine::{self, Change, Column, Op, TransactionCounts};
+use super::{defaults, ids};
+use crate::engine::{self, Change, Column, Ids, Op, TransactionCounts};
 
 pub(super) struct Table<'c> {
     capture: &'c Capture,
@@ -19,6 +19,7 @@ pub(super) struct Table<'c> {
     pub(super) name: String,
     columns: Vec<Column>,
     primary_key: Vec<usize>,
+    ids: Option<Ids>,
     /// `None` for a column that no event has.
     parsers: Vec<Option<Parser>>,
     pub(super) events: engine::Table,
@@ -61,11 +62,16 @@ impl<'c> Table<'c> {
             parsers.push(parser);
         }
 
+        let ids = common
+            .coverage
+            .has_ids()
+            .then(|| ids::of(&relation, description));
         let events = engine::Table::new(
             common,
             &relation.name,
             &columns,
             &primary_key,
+            ids.as_ref(),
             source::schema(capture),
         )?;
         for (index, parser) in parsers.iter_mut().enumerate() {
@@ -93,6 +99,7 @@ impl<'c> Table<'c> {
             name,
             columns,
             primary_key,
+            ids,
             parsers,
             events,
         })
@@ -213,7 +220,7 @@ impl<'c> Table<'c> {
         }
         let mut values = Vec::with_capacity(row.0.len());
         for (index, (cell, parser)) in row.0.into_iter().zip(&self.parsers).enumerate() {
-            values.push(match (cell, parser) {
+            let value = match (cell, parser) {
                 (Cell::Null, _) | (_, None) => Value::Null,
                 (Cell::Unchanged, Some(parser)) => self.placeholder(parser),
                 (Cell::Text(text), Some(parser)) if parser.is_text() => Value::String(text),
@@ -224,10 +231,13 @@ impl<'c> Table<'c> {
                             form.parse(&text, self.capture).ok_or_else(|| form.remedy())
                         }
                     };
-                    parsed
-                        .or_else(|setting| self.inexpressible(index, &text, setting, is_tolerant))?
+                    parsed.or_else(|setting| {
+                        self.inexpressible(index, &text, setting, is_tolerant)
+                            .map_err(|error| self.events.with_key(error, &values))
+                    })?
                 }
-            });
+            };
+            values.push(value);
         }
         Ok(values)
     }
@@ -282,6 +292,7 @@ impl<'c> Table<'c> {
                 &self.relation.name,
                 &self.columns,
                 &self.primary_key,
+                self.ids.as_ref(),
                 source,
             )?;
         }
@@ -343,8 +354,8 @@ fn describe(
     is_key: bool,
 ) -> (Column, Option<Parser>) {
     if !capture.is_debezium() {
-        let base = description.bases.get(&column.type_id);
-        let (type_id, modifier) = base.copied().unwrap_or((column.type_id, column.modifier));
+        // Only events with ids have types here, so a domain is text in the others.
+        let (type_id, modifier) = description.types.root(column.type_id, column.modifier);
         let kind = ColumnType::new(
             &pgoutput::Column {
                 type_id,

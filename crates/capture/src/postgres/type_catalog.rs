@@ -110,7 +110,7 @@ impl Types {
     }
 
     /// Follows domains to their type.
-    fn root(&self, mut id: u32, mut modifier: i32) -> (u32, i32) {
+    pub(super) fn root(&self, mut id: u32, mut modifier: i32) -> (u32, i32) {
         for _ in 0..self.by_id.len() {
             let Some((base, own)) = self.by_id.get(&id).and_then(|entry| entry.base) else {
                 break;

@@ -338,6 +338,7 @@ impl Run {
             return;
         }
 
+        self.counters.note_facts(self.facts.as_ref());
         let version = self.version.clone();
         let facts = self.facts.clone();
         let status = Status {

@@ -83,6 +83,13 @@ impl Format {
         !matches!(self.encoding, Encoding::Lines { .. })
     }
 
+    pub(super) fn is_parquet(&self) -> bool {
+        #[cfg(feature = "parquet")]
+        return matches!(self.encoding, Encoding::Parquet(_));
+        #[cfg(not(feature = "parquet"))]
+        false
+    }
+
     pub(super) fn prepare(&self, value: &SchemaAndValue) -> Result<(Shape, Value), Error> {
         let whole = Typed::from(value);
         let line = match (&self.encoding, &value.value) {

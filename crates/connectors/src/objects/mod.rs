@@ -8,7 +8,9 @@
 #[cfg(feature = "avro")]
 mod avro;
 mod aws;
+mod columns;
 mod confluent;
+mod fitting;
 mod folders;
 mod format;
 mod journal;

@@ -10,6 +10,8 @@ use klamm_connect_api::{Context, Error, SinkTaskContext};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 
+use super::fitting;
+use super::format::Draft;
 use super::shape::Shape;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -17,28 +19,35 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 pub(super) struct Schemas {
     store: Arc<dyn ObjectStore>,
     context: SinkTaskContext,
+    /// Whether values are [fitted](fitting) into the columns of earlier files.
+    keeps_types: bool,
     /// The newest version that was read of each topic, with its number.
     known: HashMap<String, (u64, Shape)>,
 }
 
 impl Schemas {
-    pub(super) fn new(store: &Arc<dyn ObjectStore>, context: &SinkTaskContext) -> Self {
+    pub(super) fn new(
+        store: &Arc<dyn ObjectStore>,
+        context: &SinkTaskContext,
+        keeps_types: bool,
+    ) -> Self {
         Self {
             store: Arc::clone(store),
             context: context.clone(),
+            keeps_types,
             known: HashMap::new(),
         }
     }
 
     /// Widens a file's shape to that of its topic, and the topic's to it. If they contradict each other, the
     /// file keeps its own and the status says so.
-    pub(super) async fn conform(&mut self, topic: &str, shape: &mut Shape) -> Result<(), Error> {
-        self.merge(topic, shape).await.context(format!(
+    pub(super) async fn conform(&mut self, topic: &str, draft: &mut Draft) -> Result<(), Error> {
+        self.merge(topic, draft).await.context(format!(
             "could not keep the schema of {topic} in the object store"
         ))
     }
 
-    async fn merge(&mut self, topic: &str, shape: &mut Shape) -> Result<(), Failure> {
+    async fn merge(&mut self, topic: &str, draft: &mut Draft) -> Result<(), Failure> {
         let folder = Path::from_iter([
             "_journal",
             self.context.connector(),
@@ -74,7 +83,21 @@ impl Schemas {
                 Err(error) => return Err(error.into()),
             }
 
-            if !known.admits(shape) {
+            let mut merged = known.clone();
+            if self.keeps_types {
+                for column in fitting::fit(&mut merged, draft) {
+                    let message = format!(
+                        "{topic}{column} has the values that do not fit the type which their field has in earlier \
+                         files; a reader finds that column if it merges the schemas of all files"
+                    );
+                    self.context
+                        .warnings()
+                        .set(&format!("{topic}{column}"), &message);
+                }
+            }
+
+            let shape = &mut draft.shape;
+            if !merged.admits(shape) {
                 let message = format!(
                     "a file of {topic} has other types than the earlier ones, so they are no longer one table"
                 );
@@ -82,7 +105,6 @@ impl Schemas {
                 return Ok(());
             }
 
-            let mut merged = known.clone();
             merged.merge(shape.clone());
             if merged == *known {
                 *shape = merged;

@@ -13,6 +13,7 @@ use klamm_connect_api::{
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 
+use super::columns::Columns;
 use super::format::{Draft, Format};
 use super::journal::Journal;
 use super::schemas::Schemas;
@@ -29,6 +30,7 @@ pub(crate) struct Task<L> {
     wait_max: Duration,
     bytes_max: usize,
     schemas: Schemas,
+    columns: Columns,
     journals: BTreeMap<TopicPartition, Journal>,
     buffers: BTreeMap<TopicPartition, Buffer>,
 }
@@ -57,7 +59,8 @@ impl<L: Layout> SinkTask for Task<L> {
         ) = L::new(&config)?;
         let store = location.open().await?;
         Ok(Self {
-            schemas: Schemas::new(&store, &context),
+            schemas: Schemas::new(&store, &context, format.is_parquet()),
+            columns: Columns::new(&store, context.connector()),
             context,
             store,
             format,
@@ -117,11 +120,15 @@ impl<L: Layout> SinkTask for Task<L> {
 impl<L: Layout> Task<L> {
     async fn add(&mut self, record: SinkRecord) -> Result<(), Error> {
         let partition = record.origin();
-        let prepared = self.layout.place(&record).and_then(|place| {
+        let mut prepared = self.layout.place(&record).and_then(|place| {
             place
                 .map(|place| Ok((place, self.format.prepare(&record.value)?)))
                 .transpose()
         });
+
+        if let Ok(Some((_, (shape @ Shape::Struct(_), value)))) = &mut prepared {
+            self.columns.name(&record, shape, value).await?;
+        }
 
         let first = self
             .buffers
@@ -187,10 +194,7 @@ impl<L: Layout> Task<L> {
             for mut draft in drafts {
                 if self.format.has_schema() {
                     self.schemas
-                        .conform(
-                            folder.split('/').next().unwrap_or(&folder),
-                            &mut draft.shape,
-                        )
+                        .conform(folder.split('/').next().unwrap_or(&folder), &mut draft)
                         .await?;
                 }
 

@@ -212,7 +212,7 @@ impl Dialect {
     }
 
     /// Returns the query for a table's columns: name, type, 1 for `NOT NULL`, 1 for a column that counts up by
-    /// itself, and PostgreSQL's kind of identity. It finds none if the table is missing.
+    /// itself, PostgreSQL's kind of identity, the comment, and MySQL's collation. It finds none if the table is missing.
     pub(super) fn columns_query(self, table: &TableName) -> String {
         match self {
             Self::Postgres => format!(
@@ -221,7 +221,8 @@ impl Dialect {
                          WHEN typname = 'money' THEN 'numeric(19,' || scale(0::money::numeric) || ')'
                          ELSE format_type(atttypid, atttypmod) END,
                      attnotnull::int::text,
-                     (attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%')::int::text, attidentity::text
+                     (attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%')::int::text, attidentity::text,
+                     col_description(attrelid, attnum)
                  FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
                      LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
                  WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
@@ -229,7 +230,8 @@ impl Dialect {
             ),
             Self::MySql => {
                 format!(
-                    "SELECT column_name, column_type, is_nullable = 'NO', extra LIKE '%auto_increment%'
+                    "SELECT column_name, column_type, is_nullable = 'NO', extra LIKE '%auto_increment%', '',
+                         column_comment, collation_name
                      FROM information_schema.columns WHERE {}",
                     self.is_table(table)
                 )
@@ -238,6 +240,30 @@ impl Dialect {
                 format!("SELECT name, type, `notnull` OR pk > 0, pk = 1 AND upper(type) = 'INTEGER' FROM pragma_table_info({})", self.string(&table.1))
             }
         }
+    }
+
+    /// Returns the statement that gives a column another type. MySQL's would forget the rest of it.
+    pub(super) fn modification(
+        self,
+        table: &TableName,
+        column: &str,
+        column_type: &str,
+        is_required: bool,
+        comment: &str,
+    ) -> String {
+        let [table, column] = [self.table(table), self.name(column)];
+        if self == Self::Postgres {
+            return format!("ALTER TABLE {table} ALTER {column} TYPE {column_type}");
+        }
+
+        let mut statement = format!("ALTER TABLE {table} MODIFY {column} {column_type}");
+        if is_required {
+            statement += " NOT NULL";
+        }
+        if !comment.is_empty() {
+            statement += &format!(" COMMENT '{}'", comment.replace(['\'', '\\'], "''"));
+        }
+        statement
     }
 
     /// Returns the query for a table's comment. `None` for SQLite, which has none.

@@ -6,6 +6,7 @@ mod copy;
 mod database;
 mod dialect;
 mod feed;
+mod following;
 mod identity;
 mod jdbc;
 mod probe;

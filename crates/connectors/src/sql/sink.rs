@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 
+use klamm_columns::ids::Series;
 use klamm_columns::merges::Merges;
+use klamm_columns::plan::{DROPS, Fields, Place, Plan, Policy};
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::Value;
 use klamm_connect_api::unstable::{choice, chosen, given};
@@ -11,12 +13,13 @@ use klamm_connect_api::{Context, Error, Problem, SinkRecord, SinkTaskContext, Wr
 use super::check;
 use super::database::Database;
 use super::dialect::{Dialect, TableName};
+use super::following::Following;
 use super::jdbc::Manner;
 use super::row::{Cell, JdbcLayout, KeyMode, Layout};
 use super::script::Script;
 use super::table::Table;
 use super::widening::{self, Widening};
-use crate::change::{Change, key_text};
+use crate::change::{Change, Typed, key_text};
 use crate::names::expand;
 
 /// The characters of a record's key in an error.
@@ -40,10 +43,11 @@ pub(crate) struct SqlSink {
     deletes: bool,
     creates: bool,
     evolves: bool,
+    drops: bool,
     rounds: bool,
     /// The existing tables. Any error clears it.
     tables: HashMap<TableName, Table>,
-    /// Names the last column of this write that was too narrow, and that the sink may not widen.
+    /// Names the last column of this write that has refused a value, or that the sink may not widen.
     advice: Option<String>,
     context: SinkTaskContext,
 }
@@ -84,8 +88,13 @@ impl Writer for SqlSink {
             )
             .define(
                 Setting::boolean("auto.evolve").default("false").doc(
-                    "Adds missing columns, and widens those of the tables that it has created.",
+                    "Adds missing columns, and widens and renames those of the tables that it has created.",
                 ),
+            )
+            .define(
+                Setting::boolean(DROPS)
+                    .default("false")
+                    .doc("With auto.evolve, its own tables lose the columns that their source drops."),
             )
             .define(
                 Setting::boolean("rounding.enabled")
@@ -169,7 +178,14 @@ impl Writer for SqlSink {
                 .await
         };
 
-        let outcome = outcome.await.inspect_err(|_| self.tables.clear());
+        let outcome = outcome.await;
+        if let (Err(error), [record], None) = (&outcome, records, &self.advice)
+            && error.is_data()
+        {
+            self.advice = self.find_refusal(record).await;
+        }
+
+        let outcome = outcome.inspect_err(|_| self.tables.clear());
         // A batch with a bad record is halved until that one is alone.
         outcome.map_err(|error| match records {
             [record] if error.is_data() => self.explain(record, error),
@@ -218,6 +234,7 @@ impl SqlSink {
             deletes,
             creates: config.get("auto.create")?,
             evolves: config.get("auto.evolve")?,
+            drops: config.get::<Option<bool>>(DROPS)? == Some(true),
             rounds: config.get("rounding.enabled")?,
             tables: HashMap::new(),
             advice: None,
@@ -286,8 +303,7 @@ impl SqlSink {
             Change::Put(row) if self.updates => {
                 let mut cells = self.layout.cells(record, Some(row))?;
                 cells.retain(|cell| !cell.is_unchanged);
-                self.fit(&table, &mut cells).await?;
-                self.widen(&table, &cells).await?;
+                self.prepare(&table, record, row, &mut cells, script).await?;
                 self.update(&table, &mut cells, script)?;
             }
             Change::Put(row) => {
@@ -296,8 +312,7 @@ impl SqlSink {
                 let is_required =
                     |cell: &Cell| self.tables.get(&table).is_some_and(|known| known.requires(&cell.name));
                 cells.retain(|cell| !(self.upserts && cell.is_unchanged) || is_required(cell));
-                self.fit(&table, &mut cells).await?;
-                self.widen(&table, &cells).await?;
+                self.prepare(&table, record, row, &mut cells, script).await?;
                 self.insert(&table, &mut cells, script)?;
             }
             Change::Truncate if truncates == Some(false) => self.context.warnings().set(
@@ -412,6 +427,130 @@ impl SqlSink {
         Ok(true)
     }
 
+    /// Gives the table the columns that a row's cells need, and the cells the names of their columns.
+    async fn prepare(
+        &mut self,
+        table: &TableName,
+        record: &SinkRecord,
+        row: Typed<'_>,
+        cells: &mut Vec<Cell>,
+        script: &mut Script,
+    ) -> Result<(), Error> {
+        let followed = self
+            .tables
+            .get(table)
+            .and_then(|known| known.followed.as_ref());
+        let is_new = self.evolves
+            && self.database.dialect != Dialect::Sqlite
+            && row.schema != followed
+            && row.schema.and_then(Series::of).is_some();
+        let Some(mut fields) = is_new.then(|| Fields::of_record(record)).flatten() else {
+            self.fit(table, cells).await?;
+            return self.widen(table, cells).await;
+        };
+
+        for field in &mut fields.list {
+            field.name = self.layout.name(&field.name);
+            let is_key = cells
+                .iter()
+                .any(|cell| cell.is_key && cell.name == field.name);
+            field.id = field.id.filter(|_| !is_key);
+        }
+        let following = Following {
+            topic: &record.original_topic,
+            fields,
+            policy: Policy::Follow { drops: self.drops },
+        };
+
+        // A record that is older than the columns' names has its fields under earlier ones.
+        if let Some(plan) = self.follow(table, &following, script).await? {
+            let fields = &following.fields.list;
+            cells.retain_mut(|cell| {
+                let at = fields.iter().position(|field| field.name == cell.name);
+                match at.map(|at| &plan.places[at]) {
+                    Some(Place::Column { name, .. }) => cell.name.clone_from(name),
+                    Some(Place::Taken) => return false,
+                    Some(Place::New) | None => {}
+                }
+                true
+            });
+        }
+        self.fit(table, cells).await?;
+        self.widen(table, cells).await?;
+
+        // This marks the new columns.
+        let plan = self.follow(table, &following, script).await?;
+        if let Some(known) = self.tables.get_mut(table)
+            && plan.is_none_or(|plan| !plan.keeps_names)
+        {
+            known.followed = row.schema.cloned();
+        }
+        Ok(())
+    }
+
+    /// Renames, drops and marks a table's columns, and returns the plan for the table afterwards.
+    /// `None` if the table does not follow these fields.
+    async fn follow(
+        &mut self,
+        name: &TableName,
+        following: &Following<'_>,
+        script: &mut Script,
+    ) -> Result<Option<Plan>, Error> {
+        let dialect = self.database.dialect;
+        if !self.tables.contains_key(name) || !self.is_own(name).await? {
+            return Ok(None);
+        }
+        let table = &self.tables[name];
+        let Some(plan) = following.plan(dialect, table) else {
+            return Ok(None);
+        };
+        if following.statements(dialect, name, table, &plan).is_empty() {
+            return Ok(Some(plan));
+        }
+
+        // The rows so far have the columns' present names.
+        if plan.moves_columns() && !script.text.is_empty() {
+            let statements = std::mem::take(script).finish();
+            self.database.transact(&statements, &self.context).await?;
+        }
+        let changing = following.apply(&mut self.database, name, &self.context);
+        let failed = format!("could not change the columns of {}", dialect.table(name));
+        let table = changing.await.retriable(failed)?;
+
+        let plan = following.plan(dialect, &table);
+        self.tables.insert(name.clone(), table);
+        Ok(plan)
+    }
+
+    /// Names the column whose type does not take its value, which PostgreSQL's own error leaves out.
+    async fn find_refusal(&mut self, record: &SinkRecord) -> Option<String> {
+        let (Dialect::Postgres, Change::Put(row)) = (self.database.dialect, Change::of(record))
+        else {
+            return None;
+        };
+        let name = self.table(&record.topic, &record.value.value).ok()??;
+        let table = self.tables.get(&name)?;
+        let mut cells = self.layout.cells(record, Some(row)).ok()?;
+        table.adapt(&mut cells);
+
+        for cell in cells.iter().filter(|cell| !cell.is_unchanged) {
+            let Some(of) = table.column_type(&cell.name) else {
+                continue;
+            };
+            // A cast would cut a text that is too long, and a record takes any text for JSON.
+            let value = &cell.literal;
+            let query = format!(
+                "SELECT (({value})::text::{of}) IS NULL AND c IS NULL
+                 FROM json_to_record(json_build_object('c', ({value})::text)) AS t(c {of})"
+            );
+            if let Err(error) = self.database.query(query).await {
+                let advice = format!("The column {} of type {of} refuses its value", cell.name);
+                return error.is_data().then_some(advice);
+            }
+        }
+        None
+    }
+
     /// Creates the table or the columns that the cells need. A null of unknown type needs none and is
     /// dropped.
     async fn fit(&mut self, table: &TableName, cells: &mut Vec<Cell>) -> Result<(), Error> {
@@ -519,7 +658,7 @@ impl SqlSink {
         Ok(is_own)
     }
 
-    /// Adds a bad record's table and key to its error, and the column that is too narrow for it.
+    /// Adds a bad record's table and key to its error, and the column that does not take it.
     fn explain(&self, record: &SinkRecord, error: Error) -> Error {
         let Ok(Some(table)) = self.table(&record.topic, &record.value.value) else {
             return error;

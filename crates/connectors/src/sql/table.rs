@@ -1,8 +1,9 @@
 //! An existing table as the connectors have to know it, and the checks of a row against it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use klamm_connect_api::Error;
+use klamm_connect_api::data::Schema;
 
 use super::capacity::Capacity;
 use super::database::{Database, cell_text as text};
@@ -15,7 +16,7 @@ use crate::types::Kind;
 pub(super) struct Table {
     dialect: Dialect,
     /// By folded name.
-    columns: HashMap<String, Column>,
+    columns: BTreeMap<String, Column>,
     /// The folded names of the columns that are `NOT NULL`.
     required: BTreeSet<String>,
     /// It has a column that is `GENERATED ALWAYS AS IDENTITY`.
@@ -24,14 +25,20 @@ pub(super) struct Table {
     pub(super) counter: Option<String>,
     /// Whether the sink has created it. `None` until a column is too narrow.
     pub(super) is_own: Option<bool>,
+    /// The last schema of rows whose renames and drops it is known to have.
+    pub(super) followed: Option<Schema>,
     /// MySQL's unique keys by name. The other databases check an upsert's key themselves.
     unique_keys: HashMap<String, BTreeSet<String>>,
 }
 
 #[derive(PartialEq)]
-struct Column {
+pub(super) struct Column {
+    pub(super) name: String,
     /// As the database prints it.
-    column_type: String,
+    pub(super) column_type: String,
+    pub(super) comment: String,
+    /// Empty except for MySQL's texts.
+    pub(super) collation: String,
     capacity: Capacity,
     /// `None` for a type that is never widened.
     kind: Option<Kind>,
@@ -46,11 +53,12 @@ impl Table {
         let dialect = database.dialect;
         let mut table = Self {
             dialect,
-            columns: HashMap::new(),
+            columns: BTreeMap::new(),
             required: BTreeSet::new(),
             has_identity: false,
             counter: None,
             is_own: None,
+            followed: None,
             unique_keys: HashMap::new(),
         };
 
@@ -58,6 +66,9 @@ impl Table {
             let column = text(&row, 0);
             let column_type = text(&row, 1);
             let known = Column {
+                name: column.clone(),
+                comment: text(&row, 5),
+                collation: text(&row, 6),
                 capacity: Capacity::new(dialect, &column_type),
                 kind: widening::kind_of(dialect, &column_type),
                 column_type,
@@ -89,9 +100,14 @@ impl Table {
         self.column(cell).is_some()
     }
 
-    /// Returns the names of the columns, as the database compares them.
-    pub(super) fn folded_names(&self) -> impl Iterator<Item = &String> {
-        self.columns.keys()
+    pub(super) fn columns(&self) -> impl Iterator<Item = &Column> {
+        self.columns.values()
+    }
+
+    /// Returns a column's comment, which is empty if it has none.
+    pub(super) fn comment(&self, column: &str) -> &str {
+        let known = self.columns.get(&self.dialect.folded(column));
+        known.map_or("", |known| &known.comment)
     }
 
     pub(super) fn requires(&self, column: &str) -> bool {

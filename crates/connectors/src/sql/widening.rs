@@ -27,6 +27,7 @@ pub(super) struct Widening {
     to: Kind,
     is_key: bool,
     is_required: bool,
+    comment: String,
 }
 
 /// Returns the text after `CREATE TABLE name (..)` that marks the table as the sink's own.
@@ -95,6 +96,7 @@ impl Widening {
                 to,
                 is_key: cell.is_key,
                 is_required: table.requires(&cell.name),
+                comment: table.comment(&cell.name).to_owned(),
             })
         };
         cells.iter().filter_map(of_cell).collect()
@@ -112,15 +114,10 @@ impl Widening {
     }
 
     fn statement(&self, dialect: Dialect, table: &TableName, column_type: &str) -> String {
-        let table = dialect.table(table);
-        let column = dialect.name(&self.column);
-        match dialect {
-            Dialect::Postgres => format!("ALTER TABLE {table} ALTER {column} TYPE {column_type}"),
-            _ if self.is_required => {
-                format!("ALTER TABLE {table} MODIFY {column} {column_type} NOT NULL")
-            }
-            _ => format!("ALTER TABLE {table} MODIFY {column} {column_type}"),
-        }
+        let Self {
+            column, comment, ..
+        } = self;
+        dialect.modification(table, column, column_type, self.is_required, comment)
     }
 }
 

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use klamm_connect_api::TopicPartition;
 use klamm_connect_api::config::Report;
+#[cfg(feature = "parquet")]
+use klamm_connect_api::data::SchemaAndValue;
 use serde_json::json as j;
 
 use super::*;
@@ -274,4 +276,78 @@ async fn files_keep_the_fields_and_types_of_earlier_tasks_or_the_status_says_oth
             "{warnings}"
         );
     }
+}
+
+/// Writes each value into a Parquet file with a task of its own, and returns the files' rows.
+#[cfg(feature = "parquet")]
+async fn parquet_rows(values: Vec<SchemaAndValue>) -> Vec<String> {
+    let folder = tempfile::tempdir().unwrap();
+    for (value, offset) in values.into_iter().zip(0..) {
+        let (mut task, _) = open(folder.path(), "flush.size=1 & format=parquet").await;
+        let record = SinkRecord::new("t", 0, offset, value);
+        task.put(vec![record]).await.unwrap();
+    }
+
+    let row = |file: Vec<u8>| {
+        let file = parquet::file::reader::SerializedFileReader::new(bytes::Bytes::from(file));
+        let mut rows = parquet::record::reader::RowIter::from_file_into(Box::new(file.unwrap()));
+        rows.next().unwrap().unwrap().to_string()
+    };
+    contents(&folder.path().join("t"))
+        .into_iter()
+        .map(row)
+        .collect()
+}
+
+#[cfg(feature = "parquet")]
+#[tokio::test]
+async fn a_column_of_parquet_files_keeps_its_type_and_other_values_go_beside_it() {
+    let values = j!([
+        { "n": 1, "o": [{ "x": 1 }] },
+        { "n": 1.5, "o": [{ "x": 2.0 }, { "x": 2.5 }] },
+        { "n": 3.0 },
+        { "n": "four" },
+    ]);
+    let values = records(0, values)
+        .into_iter()
+        .map(|record| record.value.clone());
+    assert_eq!(
+        parquet_rows(values.collect()).await,
+        [
+            "{n: 1, o: [{x: 1}]}",
+            "{n: null, o: [{x: 2, x__double: null}, {x: null, x__double: 2.5}], n__double: 1.5}",
+            "{n: 3, o: null, n__double: null}",
+            "{n: null, o: null, n__double: null, n__text: \"four\"}",
+        ]
+    );
+}
+
+#[cfg(feature = "parquet")]
+#[tokio::test]
+async fn a_renamed_column_stays_one_column_of_the_files() {
+    use klamm_columns::ids::{Series, describe};
+    use klamm_connect_api::data::{Schema, Struct};
+
+    let row = |fields: &[(&str, u32)]| {
+        let mut schema = Series::default().add_to(Schema::structure());
+        for (name, id) in fields {
+            schema = describe(
+                schema.field(*name, Schema::int64()),
+                name,
+                Some(*id),
+                "bigint",
+            );
+        }
+        let values = fields.iter().map(|(_, id)| i64::from(*id).into());
+        SchemaAndValue::from(Struct::from_values(&schema, values.collect()))
+    };
+    let values = vec![
+        row(&[("a", 1)]),
+        row(&[("b", 1)]),
+        row(&[("b", 1), ("a", 2)]),
+    ];
+    assert_eq!(
+        parquet_rows(values).await,
+        ["{a: 1}", "{a: 1}", "{a: 1, a__2: 2}"]
+    );
 }

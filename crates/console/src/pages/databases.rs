@@ -102,6 +102,7 @@ async fn tables(visit: &Visit, status: &Status) -> Result<Markup> {
         Long("Table"),
         Short("State"),
         Number("Rows read"),
+        Number("Of about"),
         Number("Lag"),
         Long("Note"),
     ];
@@ -111,6 +112,7 @@ async fn tables(visit: &Visit, status: &Status) -> Result<Markup> {
             table.name(),
             state(table.state.word()),
             known(table.rows_read, count),
+            known(table.rows_estimated, count),
             known(table.lag, count),
             reason(table)
         ]

@@ -1,9 +1,11 @@
 //! Changes a table's schema so that it takes new records, in the ways that keep all of its rows.
 //!
 //! Columns are added as optional ones, and widened. A column that records no longer have stays, and becomes optional.
+//! Only fields with ids rename and drop columns (`following.rs`).
 
 use klamm_columns::change::Typed;
 use klamm_columns::copy::Definition;
+use klamm_columns::plan::{self, Fields, Retyping};
 use klamm_connect_api::Error;
 use klamm_connect_api::data::Value;
 
@@ -26,6 +28,8 @@ pub(crate) struct Wanted {
     pub(crate) needs_rescue: bool,
     /// Whether the record is a change event, which a new table remembers.
     pub(crate) is_event: bool,
+    /// The fields with their ids, if the table is to follow those.
+    pub(crate) fields: Option<Fields>,
 }
 
 impl Wanted {
@@ -45,6 +49,7 @@ impl Wanted {
             found,
             is_from_schema: true,
             is_event: true,
+            fields: Some(Fields::of_definition(definition)),
             ..Self::default()
         })
     }
@@ -52,15 +57,23 @@ impl Wanted {
     /// Returns the shape with exactly the wanted columns. One that cannot take its new type gives way to an empty one.
     pub(crate) fn replacing(&self, shape: &Shape) -> Result<Shape, Error> {
         let mut kept = shape.clone();
+        self.follow(&mut kept);
         kept.schema
             .fields
             .retain(|column| self.found.iter().any(|field| takes(column, field)));
         self.applied_to(&kept)
     }
 
+    fn follow(&self, shape: &mut Shape) {
+        if let Some(fields) = &self.fields {
+            shape.follow(fields);
+        }
+    }
+
     /// Returns the shape with the wanted columns.
     pub(crate) fn applied_to(&self, shape: &Shape) -> Result<Shape, Error> {
         let mut changed = shape.clone();
+        self.follow(&mut changed);
         let is_new = shape.schema.fields.is_empty();
         let Shape {
             schema,
@@ -124,6 +137,8 @@ impl Wanted {
                 .map(|field| field.id)
                 .collect();
         }
+        // This marks the new columns, which have their ids by now.
+        self.follow(&mut changed);
         changed.find_declared();
 
         match changed.schema.all_fields().len() {
@@ -147,9 +162,13 @@ impl Wanted {
 /// Whether a column is that of a field, and holds its values as it is or after a promotion.
 fn takes(column: &Field, field: &Field) -> bool {
     let has_type = match (&column.of, &field.of) {
-        (Type::Primitive(Primitive::Long), Type::Primitive(Primitive::Int)) => true,
         (Type::Primitive(of), Type::Primitive(wanted)) => {
-            of == wanted || is_promotion(*of, *wanted)
+            let kinds = infer::kind(*of).zip(infer::kind(*wanted));
+            match kinds.map(|(column, field)| plan::retyping(column, field)) {
+                Some(Retyping::None) => true,
+                Some(Retyping::Widen) => is_promotion(*of, *wanted),
+                Some(Retyping::Convert) | None => of == wanted,
+            }
         }
         (of, wanted) => {
             let mut pairs = of.parts().iter().zip(wanted.parts());

@@ -146,6 +146,22 @@ pub(crate) fn primitive(kind: Kind) -> Primitive {
     }
 }
 
+/// Returns the kind of a type that the planner may widen.
+pub(crate) fn kind(of: Primitive) -> Option<Kind> {
+    Some(match of {
+        Primitive::Int => Kind::Int32,
+        Primitive::Long => Kind::Int64,
+        Primitive::Float => Kind::Float32,
+        Primitive::Double => Kind::Float64,
+        Primitive::Decimal { precision, scale } => {
+            Kind::decimal(Some(precision as i32), scale as i32)
+        }
+        Primitive::String => Kind::Text,
+        Primitive::Uuid => Kind::Uuid,
+        _ => return None,
+    })
+}
+
 fn of_value(input: Input<'_>, depth: usize, trust: Trust) -> Result<Option<Type>, Error> {
     let mut fields = Vec::new();
     let mut add = |name: &str, value| {

@@ -7,6 +7,7 @@ pub(crate) mod declared;
 mod encode;
 pub(crate) mod envelope;
 pub(crate) mod evolve;
+pub(crate) mod following;
 pub(crate) mod infer;
 mod input;
 mod misfit;
@@ -15,6 +16,8 @@ mod scalar;
 pub(crate) mod shape;
 
 use klamm_columns::change::Typed;
+use klamm_columns::ids::Series;
+use klamm_columns::plan::Fields;
 use klamm_connect_api::data::{self, SchemaAndValue};
 use klamm_connect_api::{Error, SinkRecord};
 use klamm_formats::json::Tape;
@@ -165,6 +168,15 @@ impl<'r> Change<'r> {
     /// Returns the schemas of the key and the value, which decide the columns that the record needs.
     pub(crate) fn schemas(&self) -> [Option<&'r data::Schema>; 2] {
         [self.key.schema(), self.value.schema()]
+    }
+
+    /// Returns the row's fields, if they have ids.
+    pub(crate) fn fields(&self) -> Option<Fields> {
+        let row = self
+            .value
+            .schema()
+            .filter(|row| Series::of(row).is_some())?;
+        self.has_value().then(|| Fields::of_row(row, self.record))
     }
 
     /// Whether the row is a document of MongoDB. Each has a schema of its own, which says as little as plain JSON.

@@ -144,6 +144,27 @@ impl Names {
         self.others.clear();
     }
 
+    /// Frees an earlier name of a column of the row.
+    pub(super) fn forget(&mut self, name: &str) {
+        if let Some(level) = self.others.get_mut(&ROOT) {
+            level.remove(name);
+        }
+        self.others.retain(|_, level| !level.is_empty());
+    }
+
+    /// Makes the row's column at this index that of another field.
+    pub(super) fn rename(&mut self, columns: &mut [Field], at: usize, name: &str) {
+        self.forget(name);
+        let column = &mut columns[at];
+        column.doc.take_if(|doc| doc.starts_with(FIELD_COMMENT));
+        name.clone_into(&mut column.name);
+
+        // Without its id it counts as new, and so gets a name that engines accept.
+        let id = std::mem::take(&mut column.id);
+        self.make_acceptable(columns);
+        columns[at].id = id;
+    }
+
     /// Finds a field among the columns of the struct `parent`. The search begins at `first`.
     #[inline]
     pub(crate) fn find(

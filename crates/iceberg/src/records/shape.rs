@@ -7,6 +7,7 @@ use std::sync::Arc;
 use klamm_connect_api::Error;
 
 use super::envelope;
+use super::following::Marks;
 use super::names::{ColumnMatch, Names, ROOT};
 use crate::format::metadata::Metadata;
 use crate::format::schema::{Field, Schema};
@@ -20,12 +21,18 @@ pub(crate) struct Declared {
     pub(crate) rescue: Option<String>,
     /// The table has exactly the columns of its source, so the name of a dropped column is free again.
     pub(crate) is_copy: bool,
+    /// The table loses the columns that its source has dropped.
+    pub(crate) drops: bool,
 }
 
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Shape {
     pub(crate) schema: Schema,
     pub(crate) names: Names,
+    /// `None` if the table does not follow the ids of its topic's fields.
+    pub(crate) marks: Option<Marks>,
+    /// The columns that its partitions are made of.
+    pub(super) partition_ids: Vec<i32>,
     pub(crate) last_id: i32,
     /// Whether the topic has change events. `None` if the table does not say.
     pub(crate) has_events: Option<bool>,
@@ -50,11 +57,19 @@ impl Shape {
         topic: &str,
         declared: &Arc<Declared>,
     ) -> Result<Self, Error> {
+        // Only a table that the sink has created for the topic has this property.
+        let has_events: Option<bool> = metadata.property(&envelope::property(topic))?;
+        let specs = metadata.partition_specs.iter();
         let mut shape = Self {
+            marks: Marks::of(metadata, topic, has_events.is_some())?,
+            partition_ids: specs
+                .flat_map(|spec| &spec.fields)
+                .map(|field| field.source_id)
+                .collect(),
             schema: metadata.schema().clone(),
             names: Names::of(metadata)?,
             last_id: metadata.last_column_id,
-            has_events: metadata.property(&envelope::property(topic))?,
+            has_events,
             ..Self::empty(declared)
         };
         if declared.is_copy {

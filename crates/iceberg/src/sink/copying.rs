@@ -12,8 +12,9 @@ use klamm_connect_api::{Error, SinkRecord};
 use super::feed::Feed;
 use super::rows::{self, Rows};
 use super::settings::Settings;
-use crate::limits::{ROOM_WAIT, SCHEMA_ATTEMPTS};
+use crate::limits::SCHEMA_ATTEMPTS;
 use crate::records::evolve::Wanted;
+use crate::records::shape::Shape;
 use crate::table::Target;
 use crate::table::writer::{COPY_MARK, Columns};
 use crate::upkeep::removal;
@@ -89,12 +90,12 @@ impl Feed {
         let present = rows.columns.clone();
         let replaces = self.table_key(copy)?.is_some_and(|present| present != key);
         let is_fit = match present.filter(|_| !replaces) {
-            Some(columns) => wanted.replacing(&columns.shape)?.schema == columns.shape.schema,
+            Some(columns) => is_same(&wanted.replacing(&columns.shape)?, &columns.shape),
             None => false,
         };
 
         if !is_fit {
-            self.commit_before(offset).await?;
+            self.commit_before(&[(0, offset)].into()).await?;
             if self.rows.is_none() {
                 return Ok(());
             }
@@ -125,18 +126,6 @@ impl Feed {
         }
         Ok(())
     }
-
-    /// Commits the rows that wait, all of which are before this offset. If that fails, the feed rewinds.
-    async fn commit_before(&mut self, offset: i64) -> Result<(), Error> {
-        while self.is_busy() || self.memory() > 0 {
-            if !self.is_busy() {
-                self.span.to.insert(0, offset);
-                self.write();
-            }
-            self.collect(ROOM_WAIT).await?;
-        }
-        Ok(())
-    }
 }
 
 /// Drops a table from before a rebuild, or of an earlier copy. Returns whether it did, and fails if
@@ -160,6 +149,10 @@ fn key_of(copy: &Destination, target: &Target, mark: Option<&str>) -> Result<Opt
     )
 }
 
+fn is_same(one: &Shape, other: &Shape) -> bool {
+    one.schema == other.schema && one.marks == other.marks
+}
+
 /// Creates or changes the table until it has exactly the wanted columns, and returns them.
 fn change(
     settings: &Settings,
@@ -180,10 +173,10 @@ fn change(
             break;
         }
         let changed = wanted.replacing(&present.shape)?;
-        if changed.schema == present.shape.schema {
+        if is_same(&changed, &present.shape) {
             return Ok(present);
         }
-        table.set_schema(changed.schema, &changed.names)?;
+        table.set_shape(changed)?;
     }
     Err(Error::retriable(format!(
         "the table {} could not be created or changed",

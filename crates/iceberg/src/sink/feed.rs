@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use klamm_columns::change::key_text;
+use klamm_columns::copy::is_alike;
+use klamm_columns::ids::Series;
 use klamm_connect_api::{Error, SinkRecord, SinkTaskContext, TopicPartition};
 use serde_json::{Value, json};
 
@@ -19,7 +21,7 @@ use super::settings::Settings;
 use super::{beginning, copying, unmet};
 use crate::limits::{
     BACKOFF_MAX, CHECK_INTERVAL, CLOCK_SKEW_MAX, FIRST_COMMIT, KEY_SHOWN_CHARS_MAX, REJECTED_MAX,
-    REPORTED_ERROR_BYTES,
+    REPORTED_ERROR_BYTES, ROOM_WAIT,
 };
 use crate::table::Target;
 use crate::table::mark::{self, Mark, Offsets};
@@ -169,10 +171,53 @@ impl Feed {
 
         let settings = Arc::clone(&self.settings);
         let Some(copy) = &settings.copy else {
-            return self.accept_rows(records).await;
+            return if records.iter().any(has_ids) {
+                self.accept_with_ids(records).await
+            } else {
+                self.accept_rows(records).await
+            };
         };
         let accepted = self.accept_of_copy(copy, records).await;
         accepted.or_else(|error| self.recover(error))
+    }
+
+    /// Takes records that may rename or drop columns. The rows that wait are committed before that,
+    /// or a rewind would read their records again when their columns are gone.
+    async fn accept_with_ids(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
+        let mut reached = Offsets::new();
+        let is_in_run = |one: &SinkRecord, other: &SinkRecord| {
+            one.original_partition == other.original_partition && is_alike(one, other)
+        };
+        for run in records.chunk_by(is_in_run) {
+            if self
+                .rows
+                .as_mut()
+                .is_some_and(|rows| rows.moves_columns(run))
+            {
+                self.commit_before(&reached).await?;
+            }
+            self.accept_rows(run).await?;
+            reached.extend(
+                run.last()
+                    .map(|last| (last.original_partition, last.offset + 1)),
+            );
+        }
+        Ok(())
+    }
+
+    /// Commits the rows that wait, which reach to these offsets. If that fails, the feed rewinds.
+    pub(super) async fn commit_before(&mut self, offsets: &Offsets) -> Result<(), Error> {
+        while self.is_busy() || self.memory() > 0 {
+            if !self.is_busy() {
+                for (partition, offset) in offsets {
+                    let to = self.span.to.entry(*partition).or_default();
+                    *to = (*to).max(*offset);
+                }
+                self.write();
+            }
+            self.collect(ROOM_WAIT).await?;
+        }
+        Ok(())
     }
 
     /// Turns records into rows. A record that needs a change of the table is tried again after that
@@ -637,4 +682,12 @@ impl Feed {
             "error": self.error,
         })
     }
+}
+
+/// Whether a record is a row with the ids of its columns, or an event of one.
+fn has_ids(record: &SinkRecord) -> bool {
+    record.value.schema.as_ref().is_some_and(|whole| {
+        let row = whole.field_schema("after").unwrap_or(whole);
+        Series::of(whole).or_else(|| Series::of(row)).is_some()
+    })
 }

@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 
 use klamm_columns::plan;
-use klamm_columns::types::Kind;
 use klamm_connect_api::Error;
 
 use crate::format::metadata::Metadata;
-use crate::format::schema::{Field, Primitive, Type};
+use crate::format::schema::{Field, Type};
 use crate::records::evolve::is_promotion;
 use crate::records::infer;
 use crate::records::names::{ColumnMatch, ROOT};
@@ -35,7 +34,7 @@ pub(super) fn find(shape: &Shape, fields: &[Field]) -> Needs {
             return None;
         };
 
-        let needed = infer::primitive(plan::widened(kind(*column)?, kind(*own)?)?);
+        let needed = infer::primitive(plan::widened(infer::kind(*column)?, infer::kind(*own)?)?);
         let is_new = needed != *column && !is_promotion(*column, needed);
         is_new.then(|| (field.name.clone(), needed.to_string()))
     };
@@ -79,19 +78,4 @@ pub(crate) fn stored(metadata: &Metadata) -> Needs {
 pub(crate) fn declarations(needs: &Needs) -> String {
     let items = needs.iter().map(|(name, of)| format!("`{name}` {of}"));
     Vec::from_iter(items).join(", ")
-}
-
-fn kind(of: Primitive) -> Option<Kind> {
-    Some(match of {
-        Primitive::Int => Kind::Int32,
-        Primitive::Long => Kind::Int64,
-        Primitive::Float => Kind::Float32,
-        Primitive::Double => Kind::Float64,
-        Primitive::Decimal { precision, scale } => {
-            Kind::decimal(Some(precision as i32), scale as i32)
-        }
-        Primitive::String => Kind::Text,
-        Primitive::Uuid => Kind::Uuid,
-        _ => return None,
-    })
 }

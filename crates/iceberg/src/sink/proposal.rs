@@ -72,6 +72,11 @@ impl Proposal<'_> {
             is_from_schema: self.change.schemas()[1].is_some(),
             needs_rescue: false,
             is_event: self.change.is_event,
+            // A copy's table has its definition before it gets a record.
+            fields: self
+                .change
+                .fields()
+                .filter(|_| self.settings.copy.is_none()),
         })
     }
 

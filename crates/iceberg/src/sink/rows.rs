@@ -11,6 +11,7 @@ use super::settings::Settings;
 use crate::format::metadata::NewTable;
 use crate::limits::SCHEMA_ATTEMPTS;
 use crate::records::evolve::Wanted;
+use crate::records::following::Marks;
 use crate::records::shape::Shape;
 use crate::records::{declared, envelope};
 use crate::table::Target;
@@ -122,6 +123,10 @@ impl Rows {
                 Ok(Some(wanted)) if written.is_ok() && wanted.needs_rescue => {}
                 other => {
                     bytes.truncate(start);
+                    // A rename may be undone, and a known schema then needs a change again.
+                    if change.fields().is_some() {
+                        self.known_schemas.clear();
+                    }
                     return other.map(|wanted| Added::Needs(wanted.unwrap_or_default()));
                 }
             }
@@ -168,6 +173,20 @@ impl Rows {
         self.memory +=
             end as usize - start + ROW_OVERHEAD * if settings.shaping.is_upsert { 3 } else { 1 };
         Ok(added)
+    }
+
+    /// Whether the table renames or drops a column for the first of these records that has a row.
+    pub(super) fn moves_columns(&mut self, records: &[SinkRecord]) -> bool {
+        let Some(Columns { shape, .. }) = self.columns.as_deref() else {
+            return false;
+        };
+        let shaping = &self.settings.shaping;
+        let fields = records.iter().find_map(|record| {
+            let change = shaping.change(record, shape.has_events, &mut self.tapes);
+            change.ok()??.fields()
+        });
+        let plan = fields.and_then(|fields| shape.plan(&fields));
+        self.settings.evolves && plan.is_some_and(|plan| plan.moves_columns())
     }
 
     /// Returns the types that a new table would need for the schema of a record that does not fit.
@@ -221,8 +240,7 @@ impl Rows {
                     return Ok(present);
                 }
 
-                let Shape { schema, names, .. } = wanted.applied_to(&present.shape)?;
-                if table.set_schema(schema, &names)? {
+                if table.set_shape(wanted.applied_to(&present.shape)?)? {
                     let changed = Columns::of(table, &settings.declared)?;
                     // The record would otherwise ask for the same change without end.
                     if changed.shape != present.shape {
@@ -249,6 +267,9 @@ pub(super) fn create(
     let schema = wanted.applied_to(&Shape::empty(&settings.declared))?.schema;
     let mut properties = settings.table_properties();
     properties.extend(copy_mark.map(|mark| (COPY_MARK.to_owned(), mark.to_owned())));
+    if wanted.fields.is_some() {
+        properties.extend([Marks::new(&target.topic).property()]);
+    }
     if settings.shaping.is_upsert {
         properties.insert(
             envelope::property(&target.topic),
@@ -272,7 +293,6 @@ pub(super) fn create(
     let Some(mut table) = target.open_unchecked()? else {
         return Ok(());
     };
-    let Shape { schema, names, .. } =
-        Shape::of(&table.metadata, &target.topic, &settings.declared)?;
-    table.set_schema(schema, &names).map(drop)
+    let shape = Shape::of(&table.metadata, &target.topic, &settings.declared)?;
+    table.set_shape(shape).map(drop)
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_columns::copy::Destination;
+use klamm_columns::plan::DROPS;
 use klamm_config::RemoteConfig;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{self, Config, ConfigDef, Harm, NameRule, Setting};
@@ -153,7 +154,8 @@ pub(super) fn definition() -> ConfigDef {
         Setting::list("kafka.columns")
             .default("")
             .doc("Any of topic, partition, offset, timestamp, key and headers."),
-        Setting::boolean("schema.evolve").default("true").doc("Whether columns are added and widened."),
+        Setting::boolean("schema.evolve").default("true").doc("Whether columns are added, widened and renamed."),
+        Setting::boolean(DROPS).default("false").doc("Whether a table loses the columns that its source drops."),
         text("partition.by", "The partitions of a new table, such as: day(placed), bucket(16, id)."),
         number("commit.interval.ms", "60000", 1000, "The time between a task's commits."),
         number("buffer.bytes", "33554432", 1024, "Memory for the waiting rows of a task."),
@@ -210,6 +212,7 @@ impl Settings {
                 columns: declared::columns(&text("columns")?)?,
                 rescue: filled("rescue.column")?,
                 is_copy: copy.is_some(),
+                drops: config.get(DROPS)?,
             }),
             evolves: config.get("schema.evolve")?,
             partitioning: declared::partitioning(&text("partition.by")?)?,

@@ -27,6 +27,7 @@ use crate::format::manifest_list::{self, Manifest};
 use crate::format::metadata::{Metadata, Requirement, Snapshot, Update};
 use crate::format::schema::Schema;
 use crate::records::names::{MAPPING, Names};
+use crate::records::shape::Shape;
 use crate::waiter::Waiter;
 
 /// A topic, its table, and the means to reach the table.
@@ -126,12 +127,23 @@ impl Table {
         Ok(true)
     }
 
-    /// Sets the schema and its name mapping. Returns false if another writer has changed the schema first.
-    pub(crate) fn set_schema(&mut self, schema: Schema, names: &Names) -> Result<bool, Error> {
+    /// Sets the schema, its name mapping and its marks. Returns false if another writer has changed the schema first.
+    pub(crate) fn set_shape(&mut self, shape: Shape) -> Result<bool, Error> {
+        let Shape {
+            schema,
+            names,
+            marks,
+            ..
+        } = shape;
         let current_schema_id = self.metadata.schema().schema_id;
         let last_id = self.metadata.last_column_id;
 
-        let mut updates = vec![set_mapping(&schema, names)];
+        let mut updates = vec![set_mapping(&schema, &names)];
+        if let Some(marks) = marks.filter(|marks| !marks.is_empty()) {
+            updates.push(Update::SetProperties {
+                updates: [marks.property()].into(),
+            });
+        }
         if schema != *self.metadata.schema() {
             let last_column_id = schema
                 .all_fields()

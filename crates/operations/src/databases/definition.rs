@@ -9,7 +9,8 @@ use super::{CONDITIONS, DatabaseCopy, ID, NAME, RELEASE, Role, STARTS, Settings}
 const NAME_BYTES_MAX: usize = 52;
 /// The largest row, as JSON.
 const RECORD_BYTES_MAX: &str = "67108864";
-const WEEK_MS: &str = "604800000";
+/// A sink that is behind for longer than tombstones are kept would miss deletes, so they stay.
+const CENTURY_MS: &str = "3153600000000";
 const ICEBERG: &str = "iceberg:";
 const HOME: &str = "database.copy.home";
 /// The settings that `klamm database` changes while a copy runs. They are no part of its definition.
@@ -23,7 +24,7 @@ const MANAGED: [&str; 7] = [
     "gaps.accept.list",
 ];
 /// Families of settings that would let a copy skip, hide or mix up rows without a word.
-const FORBIDDEN: [&str; 10] = [
+const FORBIDDEN: [&str; 13] = [
     "transforms",
     "errors.",
     "skipped.operations",
@@ -34,6 +35,9 @@ const FORBIDDEN: [&str; 10] = [
     "topics",
     "topic.prefix",
     "topic.delimiter",
+    "topic.creation.default.cleanup.policy",
+    "topic.creation.default.delete.retention.ms",
+    "topic.creation.default.partitions",
 ];
 
 /// A copy of a database.
@@ -273,7 +277,7 @@ fn source(name: &str, from: &Address) -> Result<Settings, InvalidCopy> {
         ("topic.creation.default.partitions", "1"),
         ("topic.creation.default.replication.factor", "-1"),
         ("topic.creation.default.cleanup.policy", "compact"),
-        ("topic.creation.default.delete.retention.ms", WEEK_MS),
+        ("topic.creation.default.delete.retention.ms", CENTURY_MS),
         ("topic.creation.default.segment.ms", "86400000"),
         ("topic.creation.default.max.message.bytes", RECORD_BYTES_MAX),
         ("producer.override.compression.type", "zstd"),
@@ -494,6 +498,7 @@ mod tests {
         for setting in [
             "source.errors.tolerance",
             "source.transforms",
+            "source.topic.creation.default.delete.retention.ms",
             "sql.batch.size",
         ] {
             let mut given = definition("postgresql://ann@db/shop", &["topics"]);

@@ -73,6 +73,8 @@ pub struct Table {
     pub reason: Option<String>,
     /// The rows that its running snapshot has read.
     pub rows_read: Option<u64>,
+    /// The rows that this snapshot has to read, by the source's estimate.
+    pub rows_estimated: Option<u64>,
     /// The records of its topic that the slowest sink has not written.
     pub lag: Option<i64>,
     /// The schema and the name of its copy in the SQL target. Without a schema it is in the default one.
@@ -91,6 +93,7 @@ struct SourceReport {
     state: TableState,
     reason: Option<String>,
     rows: Option<u64>,
+    rows_estimated: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -298,6 +301,7 @@ fn table(report: SourceReport, is_fresh: bool) -> Table {
         },
         reason: report.reason,
         rows_read: report.rows,
+        rows_estimated: report.rows_estimated,
         lag: None,
         sql_table: None,
         iceberg_table: None,

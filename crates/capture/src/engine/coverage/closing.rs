@@ -67,6 +67,16 @@ impl Coverage {
         true
     }
 
+    /// Orders a new mark before the first row of a table without a key. The rows of an attempt that
+    /// was given up may have higher numbers than the table has now, and must be swept too.
+    #[cfg(any(feature = "postgres", feature = "mysql"))]
+    pub(crate) fn begin_numbering(&self, job: &Job, output: Output<'_>) {
+        if job.is_requested && job.filter.is_none() {
+            self.state().give_up_closing(&dotted(job));
+            self.begin_closing(&Job::whole(job.table.clone()), output);
+        }
+    }
+
     /// Orders the sweep after a job's last chunk. It must not be called for a job that was given up.
     pub(crate) fn end_closing(&self, job: &Job, output: &Output<'_>) {
         let table = dotted(job);
@@ -104,6 +114,10 @@ impl Coverage {
             };
             for gap in state.gaps.extract_if(.., is_closed) {
                 tracing::info!(target: "klamm_connectors::capture::coverage::closing", "a snapshot has closed gap {} in {table}", gap.id);
+            }
+
+            if let Some(sent) = state.sent.get_mut(&table).filter(|_| problem.is_none()) {
+                sent.lacks_ids = false;
             }
 
             match problem {

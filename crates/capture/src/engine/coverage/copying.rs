@@ -3,7 +3,7 @@
 //!
 //! A connector tells which tables exist ([`Coverage::note_tables`]), and adds the jobs of [`Coverage::plan`] to its
 //! backlog. `klamm_columns::copy` says what the sinks do with a changed definition; each change after which they
-//! may lack values is a gap here.
+//! may lack values is a gap (`definitions.rs`).
 //!
 //! No event can name a row of a table without a key, since two rows may be equal. So its changes are not sent.
 //! They make a snapshot due, which numbers the rows. That is not stored, since each task reads such tables anyway.
@@ -11,17 +11,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use klamm_columns::copy::{self, Definition, signature};
+use klamm_columns::copy;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::unstable::SweepStep;
-use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
 use super::budget::Budget;
 use super::{ALL_TABLES, Coverage, FURTHER_TABLES, GapLedger};
 use crate::engine::{Backlog, Job, Name};
-use crate::limits::{DROPPED_TABLES_MAX, KEYLESS_BYTES_MAX, KEYLESS_ROWS_MAX};
+use crate::limits::DROPPED_TABLES_MAX;
 
 const BUDGET: &str = "database.copy.rows.per.hour";
 const RELEASE: &str = "database.copy.release";
@@ -33,8 +32,6 @@ const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// A table without a key rests this long for each row that its last snapshot has read.
 const PAUSE_PER_ROW: Duration = Duration::from_millis(1);
-/// The type of a column that the table no longer has. No signature is 0.
-const DROPPED: u32 = 0;
 
 /// The settings of a source that is part of a copy.
 #[derive(Clone, Copy)]
@@ -55,17 +52,6 @@ pub(crate) struct Seen {
     pub(crate) is_left_out: bool,
     /// The reason why its changes are not sent.
     pub(crate) stop: Option<String>,
-}
-
-/// The last definition that was sent of a table. This is a stored format.
-#[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Sent {
-    key: u32,
-    /// The signatures of the columns by the hashes of their names.
-    columns: BTreeMap<u32, u32>,
-    /// No table has had this name since.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_gone: bool,
 }
 
 /// The part of a copy's state that a task finds again by itself.
@@ -94,6 +80,8 @@ pub(super) struct Known {
     pub(super) described: Option<u64>,
     /// The rows that its running or its last snapshot has read.
     pub(super) rows_read: u64,
+    /// The rows that the database expects that snapshot to read.
+    pub(super) rows_estimated: Option<u64>,
     /// An earlier task has done its part of the first snapshot.
     pub(super) was_read: bool,
     /// The snapshots that were begun since it was last whole.
@@ -136,16 +124,6 @@ impl CopySettings {
             is_new: config.get(NEW)?,
         }))
     }
-}
-
-/// Returns why a table without a key is not read if a snapshot has found this much in it.
-pub(crate) fn keyless_excess(rows: usize, bytes: usize) -> Option<String> {
-    (rows > KEYLESS_ROWS_MAX || bytes > KEYLESS_BYTES_MAX).then(|| {
-        format!(
-            "it has no key, and more than {KEYLESS_ROWS_MAX} rows or {} MiB; add a primary key, or leave it out",
-            KEYLESS_BYTES_MAX >> 20
-        )
-    })
 }
 
 impl Coverage {
@@ -280,60 +258,27 @@ impl Coverage {
         }
     }
 
-    /// Notes the definition with which a table's records are sent, and opens a gap if the sinks may lose values by it.
-    pub(crate) fn note_definition(&self, table: &str, definition: Definition<'_>) {
-        let mut reason = None;
-        let mut sent = self.state().sent.get(table).cloned().unwrap_or_default();
-        let is_known = sent.key != 0;
-        let has_records = self
-            .state()
-            .keys
-            .contains_key(&XxHash3_64::oneshot(table.as_bytes()));
-        if !is_known && has_records {
-            reason = Some("its topic has records of an earlier table".to_owned());
-        }
-
-        let mut columns = BTreeMap::from_iter(sent.columns.keys().map(|name| (*name, DROPPED)));
-        for field in definition.row.fields() {
-            let name = copy::hash(&field.name);
-            let of = signature(&field.schema);
-            if sent
-                .columns
-                .get(&name)
-                .is_some_and(|earlier| *earlier != of)
-            {
-                reason = Some(format!(
-                    "its column {} has another type, or is back after a drop",
-                    field.name
-                ));
-            }
-            columns.insert(name, of);
-        }
-
-        let key = signature(definition.key);
-        if is_known && sent.key != key {
-            reason = Some("its key has changed".to_owned());
-        }
-        if sent.key == key && sent.columns == columns {
-            return;
-        }
-
-        if let Some(reason) = reason {
-            self.open_gap_now(table, &reason);
-        }
-        sent.key = key;
-        sent.columns = columns;
-        let state = &mut *self.state();
-        state.sent.insert(table.to_owned(), sent);
-        state.is_unstored = true;
-    }
-
     /// Notes that a table without a key has to be read again.
     pub(crate) fn note_keyless_change(&self, table: &str) {
         let changed = &mut self.state().work.changed;
         match changed.get_mut(table) {
             Some(time) => *time = Instant::now(),
             None => drop(changed.insert(table.to_owned(), Instant::now())),
+        }
+    }
+
+    /// Whether the status lacks the size of a table that a snapshot is about to read.
+    pub(crate) fn lacks_estimate(&self, name: &Name) -> bool {
+        let tables = &self.state().work.tables;
+        tables
+            .get(&dotted(name))
+            .is_some_and(|known| known.rows_estimated.is_none())
+    }
+
+    /// Notes how many rows the database expects a table to have.
+    pub(crate) fn note_estimate(&self, name: &Name, rows: u64) {
+        if let Some(known) = self.state().work.tables.get_mut(&dotted(name)) {
+            known.rows_estimated = Some(rows);
         }
     }
 
@@ -363,13 +308,6 @@ impl Coverage {
             Some(reason) => drop(failures.insert(dotted(name), format!("{reason:.400}"))),
             None => drop(failures.remove(&dotted(name))),
         }
-    }
-
-    /// Notes that the snapshot of a table without a key was given up after this many rows, and is still due.
-    pub(crate) fn note_keyless_excess(&self, name: &Name, rows: usize, reason: &str) {
-        self.note_failure(name, Some(reason));
-        self.note_keyless_change(&dotted(name));
-        self.state().work.budget.spend(rows as u64);
     }
 
     /// Whether the budget lets a job read its next chunk.
@@ -429,7 +367,7 @@ impl Coverage {
                 known.attempts = 0;
             }
             if work.jobs.contains(table) && !earlier_jobs.contains(table) {
-                known.rows_read = 0;
+                known.begin_snapshot();
             }
 
             if known.described != Some(known.seen.version) && known.seen.stop.is_none() {
@@ -450,7 +388,7 @@ impl Coverage {
                 }
                 known.attempts += 1;
                 known.begun_at = Some(now);
-                known.rows_read = 0;
+                known.begin_snapshot();
                 known.seen.stop = None;
                 work.jobs.insert(table.clone());
                 jobs.push(Job::whole(known.name.clone()));
@@ -463,11 +401,16 @@ impl Coverage {
 }
 
 impl Known {
+    fn begin_snapshot(&mut self) {
+        self.rows_read = 0;
+        self.rows_estimated = None;
+    }
+
     fn has_rested(&self, is_damaged: bool, now: Instant) -> bool {
         let mut pause =
             PAUSE_MIN.saturating_mul(2_u32.saturating_pow(self.attempts.saturating_sub(1)));
         if !is_damaged {
-            pause = pause.max(PAUSE_PER_ROW * self.rows_read.min(KEYLESS_ROWS_MAX as u64) as u32);
+            pause = pause.max(PAUSE_PER_ROW * u32::try_from(self.rows_read).unwrap_or(u32::MAX));
         }
         self.begun_at
             .is_none_or(|at| now.saturating_duration_since(at) >= pause.min(PAUSE_MAX))
@@ -480,6 +423,7 @@ pub(super) fn dotted((namespace, table): &Name) -> String {
 
 #[cfg(test)]
 mod tests {
+    use klamm_columns::copy::Definition;
     use klamm_connect_api::data::Schema;
 
     use super::super::tests::start;
@@ -499,51 +443,36 @@ mod tests {
         jobs.into_iter().map(|job| job.table.1).collect()
     }
 
-    fn define(coverage: &Coverage, key: Schema, columns: &[(&str, Schema)]) {
-        let add = |row: Schema, (name, of): &(&str, Schema)| row.field(*name, of.clone());
-        let row = columns.iter().fold(Schema::structure(), add);
+    fn define(coverage: &Coverage, key: Schema) {
         let key = Schema::structure().field("id", key);
         coverage.note_definition(
             "d.t",
             Definition {
                 key: &key,
-                row: &row,
+                row: &key,
             },
         );
     }
 
     #[tokio::test]
-    async fn a_change_that_may_empty_a_column_is_a_gap_also_after_a_restart() {
-        let int = Schema::int32;
-        for (key, steps, gaps) in [
-            (
-                Schema::int64(),
-                vec![vec![("a", Schema::int64()), ("b", int())]],
-                0,
-            ),
-            (int(), vec![vec![]], 0),
-            (int(), vec![vec![("a", Schema::string())]], 1),
-            (int(), vec![vec![], vec![("a", int())]], 1),
-            (Schema::string(), vec![vec![("a", int())]], 1),
-        ] {
-            let (first, _) = start(COPY, None).await;
-            define(&first, int(), &[("a", int())]);
-
-            let (second, context) = start(COPY, first.take_record()).await;
-            for columns in &steps {
-                define(&second, key.clone(), columns);
-            }
-            assert_eq!(context.gauges().gaps(), Some(gaps), "{steps:?}");
+    async fn a_key_of_another_kind_has_the_table_read_again() {
+        for (key, expected) in [(Schema::int64(), &[][..]), (Schema::string(), &["t"])] {
+            let (coverage, _) = start(COPY, None).await;
+            exist(&coverage, &["t"]);
+            define(&coverage, Schema::int32());
+            define(&coverage, key);
+            assert_eq!(read(&coverage, Instant::now()), expected);
         }
     }
 
     #[tokio::test]
     async fn a_dropped_table_is_no_gap_until_its_name_comes_back() {
         let (first, context) = start(COPY, None).await;
-        define(&first, Schema::int32(), &[]);
+        define(&first, Schema::int32());
         first.open_gap("d.t", "7", "it was truncated");
+        assert_eq!(context.gauges().gaps(), Some(0), "it needs no person");
         exist(&first, &["u"]);
-        assert_eq!(context.gauges().gaps(), Some(0));
+        assert!(first.state().gaps.is_empty());
 
         let (second, _) = start(COPY, first.take_record()).await;
         exist(&second, &["t", "u"]);

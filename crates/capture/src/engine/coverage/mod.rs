@@ -9,7 +9,8 @@
 //! reaches them. So the key of each table is stored with the gaps.
 //!
 //! `topics.rs` finds the gaps of deleted topics and of reset offsets. The source of a database's copy closes its gaps
-//! by itself (`copying.rs`), and shows them as the states of its tables (`states.rs`).
+//! by itself (`copying.rs`), and shows them as the states of its tables (`states.rs`). `definitions.rs`
+//! finds the changes of columns that its sinks cannot follow.
 //!
 //! The gaps are an offset of their own. A connector sends [`Coverage::take_record`] before the position that has
 //! passed the gap.
@@ -17,6 +18,7 @@
 mod budget;
 mod closing;
 mod copying;
+mod definitions;
 mod states;
 mod topics;
 
@@ -33,13 +35,15 @@ use klamm_connect_api::{Error, SourceRecord, SourceTaskContext, Warnings};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::closing::{NO_TOMBSTONES, Output};
-use self::copying::{CopySettings, Sent, Work};
-pub(crate) use self::copying::{Seen, keyless_excess};
+pub(crate) use self::copying::Seen;
+use self::copying::{CopySettings, Work};
+use self::definitions::Sent;
 use super::Patterns;
 use crate::limits::{COPY_GAPS_MAX, GAPS_MAX, GAPS_SHOWN_MAX, KEYED_TABLES_MAX};
 
 const ACCEPTED_TABLES: &str = "gaps.accept.tables";
 const ACCEPTED_RENAMES: &str = "gaps.accept.renames";
+const COLUMN_IDS: &str = "column.ids.enabled";
 /// Stands for the table of a gap in all of them.
 pub(crate) const ALL_TABLES: &str = "all tables";
 /// Stands for the tables of the gaps beyond [`GAPS_MAX`].
@@ -50,8 +54,8 @@ pub(crate) struct Coverage {
     partition: Map,
     accepted_ids: Vec<String>,
     accepted_tables: Patterns,
-    #[cfg(any(feature = "postgres", feature = "mysql"))]
     accepts_renames: bool,
+    has_ids: bool,
     copy: Option<CopySettings>,
     warnings: Warnings,
     gauges: SourceGauges,
@@ -74,7 +78,7 @@ struct GapLedger {
     closing: BTreeMap<String, SweepOrder>,
     /// The orders that the worker has not got yet.
     orders: Vec<SweepOrder>,
-    /// The definitions of a copy's tables, by `SCHEMA.TABLE`. This is a stored format.
+    /// The definitions of the tables whose readers follow them, by `SCHEMA.TABLE`. This is a stored format.
     sent: BTreeMap<String, Sent>,
     work: Work,
     /// A stored member has changed since the last `take_record`.
@@ -133,6 +137,11 @@ impl Coverage {
                     "A table's renamed column is no gap, since the topics' readers follow it.",
                 ),
             )
+            .define(
+                Setting::boolean(COLUMN_IDS)
+                    .default("false")
+                    .doc("The schema of a table's rows has each column's id and source type."),
+            )
     }
 
     pub(crate) fn new(config: &Config) -> Result<Self, Error> {
@@ -145,8 +154,8 @@ impl Coverage {
             prefix,
             accepted_ids: config.get(ACCEPTED_IDS)?,
             accepted_tables: Patterns::of_setting(config, ACCEPTED_TABLES)?,
-            #[cfg(any(feature = "postgres", feature = "mysql"))]
             accepts_renames: config.get(ACCEPTED_RENAMES)?,
+            has_ids: config.get(COLUMN_IDS)?,
             copy: CopySettings::new(config)?,
             warnings: Warnings::default(),
             gauges: SourceGauges::default(),
@@ -154,6 +163,11 @@ impl Coverage {
             topics: WrittenTopics::default(),
             state: Mutex::default(),
         })
+    }
+
+    /// Whether the schemas of rows have the [ids](klamm_columns::ids) of their columns.
+    pub(crate) fn has_ids(&self) -> bool {
+        self.has_ids || self.is_copy()
     }
 
     /// Shows the stored gaps, and drops those that the settings accept.
@@ -345,9 +359,10 @@ impl Coverage {
     }
 
     /// Notes that columns have got these names. The earlier records have their values under the old ones.
+    /// The sinks of a copy follow that.
     #[cfg(any(feature = "postgres", feature = "mysql"))]
     pub(crate) fn note_renames(&self, table: &str, place: &str, columns: &[String]) {
-        if !columns.is_empty() && !self.accepts_renames {
+        if !columns.is_empty() && !self.accepts_renames && !self.is_copy() {
             let reason = format!(
                 "its earlier rows have no value under the new name of {}",
                 columns.join(", ")
@@ -360,7 +375,7 @@ impl Coverage {
     pub(crate) fn set_stopped_tables(&self, count: usize) {
         let state = &mut *self.state();
         state.is_unstored |= std::mem::replace(&mut state.stopped_tables, count) != count;
-        self.gauges.set_gaps(state.gaps.len() + count);
+        self.show(state);
     }
 
     /// Notes that all changes before this time were read.
@@ -421,15 +436,15 @@ impl Coverage {
 
     /// Publishes the gaps in the task's metrics and status.
     fn show(&self, state: &GapLedger) {
-        self.gauges
-            .set_gaps(state.gaps.len() + state.stopped_tables);
-        // The states of a copy's tables show the gaps that need no person.
+        // The states of a copy's tables show the gaps that need no person, and no alert is due for them.
         let shown = Vec::from_iter(
             state
                 .gaps
                 .iter()
                 .filter(|gap| gap.is_lasting || !self.is_copy()),
         );
+        self.gauges.set_gaps(shown.len() + state.stopped_tables);
+
         for index in 0..GAPS_SHOWN_MAX {
             // Subjects are shown in their order, and the blank puts these first.
             let subject = format!(" gap {index:02}");

@@ -121,6 +121,10 @@ impl Coverage {
         }
         if has_job || is_swept || !(work.is_streaming || known.was_read) {
             facts["rows"] = known.rows_read.into();
+            // The catalog's estimate may be old.
+            if let Some(rows) = known.rows_estimated {
+                facts["rows_estimated"] = rows.max(known.rows_read).into();
+            }
         }
         facts
     }

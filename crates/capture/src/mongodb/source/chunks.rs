@@ -196,6 +196,7 @@ impl Task<'_> {
             self.send(Vec::new()).await?;
         }
 
+        self.estimate(primary, &job.table).await?;
         let time = self
             .position
             .reached()

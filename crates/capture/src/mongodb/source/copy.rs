@@ -14,6 +14,7 @@ use super::events::Change;
 use super::position::malformed;
 use super::selection::Collections;
 use super::{Source, Task};
+use crate::engine::Name;
 use crate::limits::{BATCH_RECORDS, MONGODB_LIST_INTERVAL, MONGODB_LIST_PAUSE_FACTOR};
 use crate::mongodb::connection::{Connection, documents};
 use crate::mongodb::failure::Failure;
@@ -149,6 +150,8 @@ impl Task<'_> {
                 self.warnings.set(&name, &collection.not_captured());
             } else if self.source.takes_copy && !is_old && !is_done {
                 tracing::info!(target: "klamm_connectors::mongodb::source::copy", "copying the documents of {name}");
+                let table = (collection.database.clone(), collection.name.clone());
+                self.estimate(primary, &table).await?;
                 self.copy_collection(primary, &collection, time).await?;
             }
         }
@@ -177,6 +180,22 @@ impl Task<'_> {
                 .set(&collection.full_name(), &collection.not_captured());
         }
         Ok(began + MONGODB_LIST_INTERVAL.max(began.elapsed() * MONGODB_LIST_PAUSE_FACTOR))
+    }
+
+    /// Gives a copy's status the server's estimate of a collection's documents, unless it has that.
+    pub(super) async fn estimate(&self, primary: &mut Primary, name: &Name) -> Result<(), Failure> {
+        let coverage = &self.source.coverage;
+        if coverage.lacks_estimate(name) {
+            let reply = primary
+                .connection
+                .run(&name.0, rawdoc! { "count": name.1.as_str() })
+                .await?;
+            let count = reply
+                .get_i64("n")
+                .or_else(|_| reply.get_i32("n").map(i64::from));
+            coverage.note_estimate(name, count.unwrap_or(0).unsigned_abs());
+        }
+        Ok(())
     }
 
     async fn copy_collection(

@@ -9,13 +9,11 @@ use tokio::time::Instant;
 use super::Stream;
 use super::visibility::Range;
 use crate::engine::{
-    Backlog, Change, Job, Name, Op, Phase, Seen, Signal, TopicSignal, TopicSignals, Window,
-    keyless_excess,
+    Backlog, Change, Job, Name, Op, Phase, Seen, Signal, Spools, TopicSignal, TopicSignals, Window,
 };
-use crate::limits::{
-    CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES, KEYLESS_BYTES_MAX, KEYLESS_ROWS_MAX,
-};
+use crate::limits::{CHUNK_LOCK_TIMEOUT, CHUNK_RETRY_PAUSE, EVENT_BATCH_BYTES};
 use crate::mysql::binlog::{FilePosition, Gtid};
+use crate::mysql::definition::Definition;
 use crate::mysql::settings::{Capture, Origin, stop_subject};
 use crate::mysql::table::{KeyText, Table, dotted};
 use crate::mysql::wire::Rows;
@@ -27,6 +25,7 @@ pub(super) struct Chunks {
     pub(super) backlog: Backlog,
     signals: TopicSignals,
     open: Option<Chunk>,
+    spools: Spools<Definition>,
     /// The end and the GTID of the last transaction that was streamed.
     pub(super) committed: (FilePosition, Option<Gtid>),
     /// The earliest time for the next chunk, after one has failed.
@@ -42,6 +41,8 @@ struct Chunk {
     window: Window<String, Vec<Value>>,
     /// The key of its last row in SQL; `None` if the table has no further rows.
     after: Option<KeyText>,
+    /// The number of its first row in a table without a key, and otherwise 0.
+    first_number: i64,
     /// The end of the binlog after it was read.
     end: FilePosition,
 }
@@ -53,6 +54,7 @@ impl Chunks {
             backlog,
             signals,
             open: None,
+            spools: Spools::default(),
             committed: Default::default(),
             retry_at: None,
             has_resumed: false,
@@ -278,11 +280,16 @@ impl Stream<'_> {
         let is_stopped = self.position.stopped.contains_key(&chunk.table.dotted);
         if let Some(job) = self.chunks.backlog.current().filter(|_| !is_stopped) {
             let common = &self.capture.common;
-            // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
-            if common
+            if chunk.first_number == 1 {
+                common
+                    .coverage
+                    .begin_numbering(job, common.output(&job.table));
+                self.batch.records.extend(common.coverage.take_record());
+            } else if common
                 .coverage
                 .begin_closing(job, common.output(&job.table))
             {
+                // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
                 return self.flush().await;
             }
             if chunk.after.is_none() {
@@ -303,7 +310,7 @@ impl Stream<'_> {
             self.batch.records.extend(definition);
         }
 
-        chunk.table.events.begin_chunk();
+        chunk.table.events.number_from(chunk.first_number);
         for row in chunk.window.close().filter(|_| !is_stopped) {
             let source = self
                 .capture
@@ -326,6 +333,7 @@ impl Stream<'_> {
             tracing::info!(target: "klamm_connectors::mysql::stream::chunks", "the snapshot of {} is complete", chunk.table.dotted);
         }
         self.chunks.backlog.advance(chunk.after);
+        self.chunks.spools.prune(&self.chunks.backlog);
         self.batch.has_new_backlog = true;
         self.flush().await
     }
@@ -422,12 +430,15 @@ impl Stream<'_> {
             ));
         }
 
+        if job.filter.is_none() && !is_numbered {
+            self.database.estimate(&job.table).await?;
+        }
         let Range { query, last_key } = self.see_stream(&table, job).await?;
-        let (limit, bytes_max) = if is_numbered {
-            (KEYLESS_ROWS_MAX + 1, KEYLESS_BYTES_MAX + 1)
-        } else {
-            (self.capture.common.requests.chunk_rows, EVENT_BATCH_BYTES)
-        };
+        if is_numbered && !job.is_description() {
+            return self.read_page(job, table, definition, &query).await;
+        }
+
+        let limit = self.capture.common.requests.chunk_rows;
         let connection = &mut self.database.connection;
         let rows = Rows::select(connection, &format!("{query} LIMIT {limit}")).await?;
         let mut places = table.places(&rows);
@@ -437,13 +448,11 @@ impl Stream<'_> {
         while let Some(packet) = rows.next(connection).await? {
             // After an error or beyond the size limit, the remaining rows are only received.
             let Ok(known) = &places else { continue };
-            if bytes >= bytes_max {
+            if bytes >= EVENT_BATCH_BYTES {
                 continue;
             }
 
             match table.row(self.capture, &rows, known, &packet) {
-                // No change of the stream names a row without a key.
-                Ok(row) if is_numbered => found.push((found.len().to_string(), row)),
                 Ok(row) => found.push((window_key(&table, &row), row)),
                 Err(error) => places = Err(error),
             }
@@ -453,16 +462,9 @@ impl Stream<'_> {
 
         // The server's table may be newer than the stream's, or the user may yet fix the value.
         let places = places.map_err(|error| Error::retriable(error.to_string()))?;
-        if let Some(reason) = keyless_excess(found.len(), bytes).filter(|_| is_numbered) {
-            self.capture
-                .common
-                .coverage
-                .note_keyless_excess(&job.table, found.len(), &reason);
-            return Err(Error::data(reason));
-        }
 
         let mut after = last_key;
-        if let Some(last) = last.filter(|_| found.len() == limit || bytes >= bytes_max) {
+        if let Some(last) = last.filter(|_| found.len() == limit || bytes >= EVENT_BATCH_BYTES) {
             let key = table.key_text(&rows, &places, &last);
             after = Some(key.ok_or_else(|| {
                 Error::retriable("a value of its key does not fit its definition")
@@ -473,6 +475,51 @@ impl Stream<'_> {
             table,
             window: Window::new(found),
             after,
+            first_number: 0,
+            end: self.database.end().await?,
+        })
+    }
+
+    /// Reads the next page of a table without a key. Its first one runs the query.
+    async fn read_page(
+        &mut self,
+        job: &Job,
+        table: Table,
+        definition: Definition,
+        query: &str,
+    ) -> Result<Chunk, Error> {
+        let postponed = |error: Error| Error::retriable(error.to_string());
+        let connection = &mut self.database.connection;
+        let mut spool = self.chunks.spools.begin(job, definition);
+
+        // A later page needs only the types of the query's columns.
+        let limit = if spool.is_some() { "" } else { " LIMIT 0" };
+        let rows = Rows::select(connection, &format!("{query}{limit}")).await?;
+        let mut spooled = Ok(());
+        while let Some(packet) = rows.next(connection).await? {
+            // After an error the remaining rows are only received.
+            if let Some(spool) = spool.as_mut().filter(|_| spooled.is_ok()) {
+                spooled = spool.push(&packet).await;
+            }
+        }
+        spooled.map_err(postponed)?;
+
+        let places = table.places(&rows).map_err(postponed)?;
+        let page = self.chunks.spools.page(job).await.map_err(postponed)?;
+        let coverage = &self.capture.common.coverage;
+        coverage.note_estimate(&job.table, page.table_rows);
+
+        // No change of the stream names a row without a key.
+        let mut found = Vec::new();
+        for (index, packet) in page.rows.iter().enumerate() {
+            let row = table.row(self.capture, &rows, &places, packet);
+            found.push((index.to_string(), row.map_err(postponed)?));
+        }
+        Ok(Chunk {
+            table,
+            window: Window::new(found),
+            after: page.after,
+            first_number: page.first_number,
             end: self.database.end().await?,
         })
     }

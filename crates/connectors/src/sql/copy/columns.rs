@@ -1,33 +1,23 @@
 //! Creates the tables of a copy, and gives them the columns of a definition.
 
 use klamm_columns::copy::Definition;
+use klamm_columns::plan::{self, Fields, Policy, Retyping};
 use klamm_connect_api::data::Value;
 use klamm_connect_api::{Error, SinkTaskContext};
 
 use crate::change::Typed;
 use crate::sql::database::{Database, cell_text};
 use crate::sql::dialect::{Dialect, TableName};
+use crate::sql::following::{Following, alter};
 use crate::sql::sink::SqlSink;
 use crate::sql::table::Table;
-
-/// Each holds all values of those before it.
-const INTEGERS: [&str; 3] = ["smallint", "integer", "bigint"];
+use crate::sql::widening::kind_of;
 
 struct Column {
     name: String,
     /// As `CREATE TABLE` has it.
     of: String,
     is_key: bool,
-}
-
-/// The change that gives an existing column another type.
-#[derive(Debug, PartialEq)]
-enum Retyping {
-    None,
-    /// It must keep the values, since no snapshot follows.
-    Widen,
-    /// It may lose them.
-    Convert,
 }
 
 /// Returns a table's comment. `None` if there is no such table.
@@ -106,60 +96,55 @@ pub(super) async fn create(
     database.transact(&statements, context).await
 }
 
-/// Drops, adds and converts columns until the table has those of the definition. Each step can be repeated.
+/// Drops, renames, adds and converts columns until the table has those of the definition. Each step
+/// can be repeated.
 pub(super) async fn change(
     sink: &mut SqlSink,
     table: &TableName,
+    topic: &str,
     definition: Definition<'_>,
     context: &SinkTaskContext,
 ) -> Result<(), Error> {
     let wanted = columns(sink, definition).await?;
     let database = &mut sink.database;
     let dialect = database.dialect;
-    let name = dialect.table(table);
-    let present = Table::read(database, table).await?;
-    let present = present.ok_or_else(|| Error::retriable(format!("{name} was dropped")))?;
-
-    // A rewrite of a large table outlasts the limits of a write's transaction.
-    let mut alter = async |action: String| {
-        context.confirm_assignment().await?;
-        let statement = format!("ALTER TABLE {name} {action}");
-        tracing::info!("running {statement:?}");
-        database.query(statement).await.map(drop)
+    let following = Following {
+        topic,
+        fields: Fields::of_definition(definition),
+        policy: Policy::Mirror,
     };
+    let present = following.apply(database, table, context).await?;
 
-    for surplus in present.folded_names() {
-        if wanted
-            .iter()
-            .all(|column| dialect.folded(&column.name) != *surplus)
-        {
-            alter(format!("DROP COLUMN {}", dialect.name(surplus))).await?;
-        }
-    }
-
+    let altering = format!("ALTER TABLE {}", dialect.table(table));
+    let mut has_new_columns = false;
     for Column { name, of, is_key } in &wanted {
         let quoted = dialect.name(name);
-        let Some(present_type) = present.column_type(name) else {
-            alter(format!("ADD COLUMN {quoted} {of}")).await?;
-            continue;
-        };
-
-        let conversion = match dialect {
-            Dialect::Postgres => format!("ALTER {quoted} TYPE {of} USING {quoted}::text::{of}"),
-            _ if *is_key => format!("MODIFY {quoted} {of} NOT NULL"),
-            _ => format!("MODIFY {quoted} {of}"),
-        };
-        match retyping(dialect, present_type, of) {
-            Retyping::None => {}
-            Retyping::Widen => alter(conversion).await?,
+        let addition = match present.column_type(name) {
+            None => format!("{altering} ADD COLUMN {quoted} {of}"),
+            Some(present_type) if retyping(dialect, present_type, of) == Retyping::None => continue,
             // Converted values serve readers better than nulls until the snapshot has come.
-            Retyping::Convert => match alter(conversion).await {
-                Err(error) if error.is_data() && !is_key => {
-                    alter(format!("DROP COLUMN {quoted}, ADD COLUMN {quoted} {of}")).await?;
+            Some(_) => {
+                let comment = present.comment(name);
+                let mut conversion = dialect.modification(table, name, of, *is_key, comment);
+                if dialect == Dialect::Postgres {
+                    conversion += &format!(" USING {quoted}::text::{of}");
                 }
-                converted => converted?,
-            },
-        }
+                match alter(database, conversion, context).await {
+                    Ok(()) => continue,
+                    Err(error) if error.is_data() && !is_key => {
+                        format!("{altering} DROP COLUMN {quoted}, ADD COLUMN {quoted} {of}")
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        };
+        alter(database, addition, context).await?;
+        has_new_columns = true;
+    }
+
+    // The new columns get their marks before they get values.
+    if has_new_columns {
+        following.apply(database, table, context).await?;
     }
     Ok(())
 }
@@ -197,15 +182,13 @@ async fn columns(sink: &mut SqlSink, definition: Definition<'_>) -> Result<Vec<C
 fn retyping(dialect: Dialect, present: &str, wanted: &str) -> Retyping {
     let (present, was_array) = plain_type(present);
     let (wanted, is_array) = plain_type(wanted);
-    let rank = |name: &str| INTEGERS.iter().position(|integer| *integer == name);
     // MariaDB's JSON is a LONGTEXT.
     let is_alias = dialect == Dialect::MySql && present == "longtext" && wanted == "json";
 
-    match rank(&present).zip(rank(&wanted)) {
+    match kind_of(dialect, &present).zip(kind_of(dialect, &wanted)) {
         _ if was_array != is_array => Retyping::Convert,
-        Some((present, wanted)) if present < wanted => Retyping::Widen,
-        Some(_) => Retyping::None,
-        None if present == wanted || is_alias => Retyping::None,
+        _ if present == wanted || is_alias => Retyping::None,
+        Some((present, wanted)) => plan::retyping(present, wanted),
         None => Retyping::Convert,
     }
 }
@@ -253,7 +236,8 @@ mod tests {
                 "timestamp",
                 Retyping::Convert,
             ),
-            (Postgres, "numeric(6,2)", "numeric(12,4)", Retyping::Convert),
+            (Postgres, "numeric(6,2)", "numeric(12,4)", Retyping::Widen),
+            (Postgres, "numeric(12,4)", "numeric(6,2)", Retyping::Convert),
             (Postgres, "integer[]", "bigint[]", Retyping::Widen),
             (Postgres, "bigint", "integer", Retyping::None),
             (Postgres, "bigint", "bigint[]", Retyping::Convert),

@@ -220,15 +220,14 @@ impl Feed {
             ..
         } = target;
         sink.forget_tables();
-        if self.state == State::Made(key) {
-            return columns::change(sink, &self.table, definition, context).await;
+        let topic = &self.partition.topic;
+        if self.state != State::Made(key) {
+            let mark = destination.mark(topic, key);
+            let replaces = self.state != State::Missing;
+            columns::create(sink, &self.table, definition, &mark, replaces, context).await?;
+            self.state = State::Made(key);
         }
-
-        let mark = destination.mark(&self.partition.topic, key);
-        let replaces = self.state != State::Missing;
-        columns::create(sink, &self.table, definition, &mark, replaces, context).await?;
-        self.state = State::Made(key);
-        Ok(())
+        columns::change(sink, &self.table, topic, definition, context).await
     }
 
     /// Returns how many of the leading records fit the table as it is, and one write.

@@ -93,10 +93,10 @@ fn print_tables(output: &mut Output, status: &Status) -> Result<(), Failure> {
         lines.row([
             table.name(),
             table.state.word().to_owned(),
-            table
-                .rows_read
-                .map(|rows| rows.to_string())
-                .unwrap_or_default(),
+            match (table.rows_read, table.rows_estimated) {
+                (Some(rows), Some(all)) => format!("{rows} of about {all}"),
+                (rows, _) => rows.map(|rows| rows.to_string()).unwrap_or_default(),
+            },
             table
                 .lag
                 .map(|records| records.to_string())

@@ -1,7 +1,6 @@
 //! Plans the type that a column needs when the type of its field has changed.
 //!
 //! A column only grows: its new type holds each of its values exactly, and each value of the field.
-//! The SQL sink alters its own tables by this plan, and `klamm table rebuild` makes an Iceberg table by it.
 
 use klamm_connect_api::data::{Decimal, Digits};
 
@@ -14,6 +13,27 @@ const UUID_GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
 struct Places {
     whole: i32,
     fraction: i32,
+}
+
+/// The change that gives a column the type of its field.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum Retyping {
+    /// It has that type, or is a larger integer.
+    None,
+    /// The field's type holds all of its values.
+    Widen,
+    /// It may lose values.
+    Convert,
+}
+
+/// Returns what a column needs to have the type of its field. An integer never shrinks.
+pub fn retyping(column: Kind, field: Kind) -> Retyping {
+    let is_integer = |kind| matches!(kind, Kind::Int16 | Kind::Int32 | Kind::Int64);
+    match widened(column, field) {
+        None if column == field || (is_integer(column) && is_integer(field)) => Retyping::None,
+        Some(wider) if wider == field => Retyping::Widen,
+        _ => Retyping::Convert,
+    }
 }
 
 /// Returns the type that a column needs to take all values of a field. `None` if it has that type,
