@@ -1,8 +1,7 @@
 //! The headers with which Connect, Kafka Streams, share groups and Spring say where a dead letter comes from.
 
 use klamm_client::{Header, Record};
-
-use crate::text::binary_integer;
+use klamm_reader::binary_integer;
 
 /// One program's headers.
 struct Convention {

@@ -132,6 +132,9 @@ pub(crate) const SUBJECTS_OF_SCHEMA_MAX: usize = 100;
 /// Lines of a schema on its page, and pairs of lines that a diff compares.
 pub(crate) const SCHEMA_LINES_MAX: usize = 5000;
 pub(crate) const DIFF_PAIRS_MAX: usize = 2_000_000;
+/// The values in the example of a schema, and their depth.
+pub(crate) const EXAMPLE_VALUES_MAX: usize = 2000;
+pub(crate) const EXAMPLE_DEPTH_MAX: usize = 24;
 /// Calls to the registry that one page makes at a time.
 pub(crate) const REGISTRY_CALLS_MAX: usize = 8;
 pub(crate) const FETCH_BYTES_MAX: i32 = 4 << 20;

@@ -145,14 +145,6 @@ pub(crate) fn without_controls(html: &str) -> String {
     out
 }
 
-/// Returns the number that Kafka's serializers for integers and longs write as these bytes.
-pub(crate) fn binary_integer(bytes: &[u8]) -> Option<i64> {
-    let short = bytes
-        .try_into()
-        .map(|bytes| i32::from_be_bytes(bytes).into());
-    bytes.try_into().map(i64::from_be_bytes).or(short).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

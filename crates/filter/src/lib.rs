@@ -12,6 +12,7 @@
 //! - A number is never converted. It is kept as its digits, and compared by them.
 //! - Regular expressions are Java's, without those that need backtracking for every text.
 
+mod census;
 mod condition;
 mod limits;
 mod moment;
@@ -23,6 +24,7 @@ mod token;
 
 pub use klamm_formats::json::Json;
 
+pub use self::census::Census;
 pub use self::condition::Filter;
 pub use self::number::significant_digits;
 pub use self::path::{Part, Path};

@@ -45,6 +45,21 @@ impl Path {
         }
     }
 
+    /// Returns the path `@value`.
+    pub fn whole_value() -> Self {
+        Self {
+            part: Part::Value,
+            steps: Vec::new(),
+        }
+    }
+
+    /// Returns the path of a member of this field.
+    pub(crate) fn with_member(&self, name: &str) -> Self {
+        let mut path = self.clone();
+        path.steps.push(Step::Member(name.to_owned()));
+        path
+    }
+
     /// Returns the part of the record.
     pub fn part(&self) -> &Part {
         &self.part

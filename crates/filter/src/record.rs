@@ -11,6 +11,8 @@ use crate::{Json, Part, Path};
 pub struct Record<'r> {
     key: Lazy<'r>,
     value: Lazy<'r>,
+    key_envelope: Lazy<'r>,
+    value_envelope: Lazy<'r>,
     headers: Vec<(&'r [u8], Option<&'r [u8]>)>,
     partition: i32,
     offset: i64,
@@ -26,13 +28,9 @@ struct Lazy<'r> {
 impl<'r> Record<'r> {
     /// Returns a record without headers.
     pub fn new(key: Option<&'r [u8]>, value: Option<&'r [u8]>) -> Self {
-        let lazy = |bytes| Lazy {
-            bytes,
-            json: OnceCell::new(),
-        };
         Self {
-            key: lazy(key),
-            value: lazy(value),
+            key: Lazy::new(key),
+            value: Lazy::new(value),
             ..Self::default()
         }
     }
@@ -54,6 +52,17 @@ impl<'r> Record<'r> {
         Self { headers, ..self }
     }
 
+    /// Sets the envelopes that the key and the value were taken out of. A field that they lack is
+    /// looked for there, so that `payload.id` finds what `id` does.
+    #[must_use]
+    pub fn with_envelopes(self, key: Option<&'r [u8]>, value: Option<&'r [u8]>) -> Self {
+        Self {
+            key_envelope: Lazy::new(key),
+            value_envelope: Lazy::new(value),
+            ..self
+        }
+    }
+
     /// Returns the value; as a string if it is not JSON.
     pub fn value(&self) -> &Json<'r> {
         self.value.get()
@@ -62,9 +71,9 @@ impl<'r> Record<'r> {
     /// Returns every value of a field. There are several if the way leads through a list.
     pub fn select(&self, path: &Path) -> Vec<Cow<'_, Json<'r>>> {
         let number = |number: i64| vec![Cow::Owned(Json::Number(number.to_string().into()))];
-        let start = match &path.part {
-            Part::Value => &self.value,
-            Part::Key => &self.key,
+        let (start, envelope) = match &path.part {
+            Part::Value => (&self.value, &self.value_envelope),
+            Part::Key => (&self.key, &self.key_envelope),
             Part::Header(wanted) => {
                 let named = self
                     .headers
@@ -81,6 +90,9 @@ impl<'r> Record<'r> {
 
         let mut found = Vec::new();
         follow(start.get(), &path.steps, &mut found);
+        if found.is_empty() && matches!(path.names().next(), Some("payload" | "schema")) {
+            follow(envelope.get(), &path.steps, &mut found);
+        }
         found.into_iter().map(Cow::Borrowed).collect()
     }
 
@@ -93,10 +105,18 @@ impl<'r> Record<'r> {
         };
         !path.steps.is_empty()
             && !matches!(start.get(), Json::Object(_) | Json::List(_) | Json::Null)
+            && self.select(path).is_empty()
     }
 }
 
 impl<'r> Lazy<'r> {
+    fn new(bytes: Option<&'r [u8]>) -> Self {
+        Self {
+            bytes,
+            json: OnceCell::new(),
+        }
+    }
+
     fn get(&self) -> &Json<'r> {
         let read = |bytes| {
             str::from_utf8(bytes)

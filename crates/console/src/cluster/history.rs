@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::ops::Range;
 
 use klamm_operations::time::now_ms;
 
@@ -46,6 +47,20 @@ impl History {
     pub(crate) fn of_group(&mut self, name: &str) -> Series {
         self.note_shown(name);
         self.groups.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Returns the time that all charts cover, so that they can be compared: from the first figure
+    /// of any of them until now.
+    pub(crate) fn span(&self) -> Range<i64> {
+        let named = [&self.topics, &self.groups, &self.delays];
+        let all = [&self.records, &self.bytes, &self.lag]
+            .into_iter()
+            .chain(named.into_iter().flat_map(HashMap::values))
+            .chain(self.brokers.values().flatten());
+
+        let now_ms = now_ms();
+        let start_ms = all.filter_map(Series::start_ms).min().unwrap_or(now_ms);
+        start_ms.max(now_ms - HISTORY.as_millis() as i64)..now_ms
     }
 
     pub(super) fn shown(&self) -> HashSet<String> {
@@ -130,6 +145,21 @@ fn extend(all: &mut HashMap<String, Series>, values: &[(&str, f64)], now_ms: i64
 }
 
 impl Series {
+    /// Adds a figure that a page has found itself, so that its chart ends with the same one.
+    pub(crate) fn ending_with(mut self, now_ms: i64, value: f64) -> Self {
+        self.points.retain(|(time_ms, _)| *time_ms < now_ms);
+        self.points.push((now_ms, value));
+        self
+    }
+
+    /// Leaves out the zeros with which the past of a young cluster begins, all but the last. They
+    /// would squeeze a steady load into a spike.
+    fn start_ms(&self) -> Option<i64> {
+        let first_figure = self.past.iter().position(|(_, value)| *value > 0.0);
+        let first = first_figure.map(|at| &self.past[at.saturating_sub(1)]);
+        first.or(self.points.first()).map(|(time_ms, _)| *time_ms)
+    }
+
     pub(super) fn set_past(&mut self, mut past: Vec<(i64, f64)>, note: &'static str) {
         past.retain(|(time_ms, _)| {
             self.points

@@ -3,8 +3,8 @@
 use klamm_filter::Json;
 use klamm_serdes::{KEY_HEADER, VALUE_HEADER};
 
-use super::rules::{Field, plain};
-use super::{Described, MASKED, Mask, opaque};
+use super::rules::{Field, PAYLOAD, plain};
+use super::{Described, MASKED, Mask, Wrapping, opaque};
 use crate::dead_letter;
 use crate::limits::{EMBEDDED_JSON_DEPTH_MAX, WAY_NAMES_MAX};
 
@@ -15,6 +15,8 @@ pub(crate) struct Cover<'m> {
     described: Option<&'m Described>,
     /// The fields to hide: those of the rules, and those that schemas mark.
     fields: Vec<&'m Field>,
+    /// The envelope that this part was taken out of.
+    wrapping: Option<&'m Wrapping>,
 }
 
 impl<'m> Cover<'m> {
@@ -27,7 +29,15 @@ impl<'m> Cover<'m> {
             mask,
             described,
             fields: named.chain(marked).collect(),
+            wrapping: None,
         }
+    }
+
+    /// Takes the part as the payload of an envelope, if it has one.
+    pub(crate) fn within(mut self, wrapping: Option<&'m Wrapping>) -> Self {
+        self.fields
+            .extend(wrapping.into_iter().flat_map(|wrapping| &wrapping.bytes));
+        Self { wrapping, ..self }
     }
 
     /// Also hides the names that are tagged in the schema of the value, since keys and headers repeat its fields.
@@ -50,15 +60,15 @@ impl<'m> Cover<'m> {
         // Without a schema, any field could be one that has the tag elsewhere.
         let lacks_tags =
             self.described.is_none() && self.mask.0.iter().any(|rule| !rule.hidden_tags.is_empty());
-        if lacks_tags || self.hides_names([]) {
+        if lacks_tags || self.hides_way(&self.top()) {
             return None;
         }
 
         let mut json = Json::parse(text).filter(has_fields)?;
         // The lists come second, because they replace members by which an `Any` is known.
-        self.cover(&mut json, &mut Vec::new(), 0);
+        self.cover(&mut json, &mut self.top(), 0);
         for only in self.mask.0.iter().filter_map(|rule| rule.only.as_ref()) {
-            only.restrict(&mut json, self.described);
+            only.restrict(&mut json, self.described, self.wrapping.is_some());
         }
         (!matches!(json, Json::Text(_))).then(|| json.to_string())
     }
@@ -70,8 +80,14 @@ impl<'m> Cover<'m> {
             Some(own) if tagged(self.mask, own).chain(&own.marks.bytes).any(is_whole) => {
                 Some(MASKED.to_owned())
             }
-            _ => self.embedded(text, &mut Vec::new(), 0),
+            _ if self.wrapping.is_some() && self.hides_way(&self.top()) => Some(MASKED.to_owned()),
+            _ => self.embedded(text, &mut self.top(), 0),
         }
+    }
+
+    /// Returns the names above the part, as the record has them.
+    fn top(&self) -> Vec<String> {
+        Vec::from_iter(self.wrapping.map(|_| PAYLOAD.to_owned()))
     }
 
     pub(super) fn hides_names<'n>(&self, names: impl IntoIterator<Item = &'n str>) -> bool {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use klamm_reader::Content;
 use klamm_serdes::Payload;
 use klamm_serdes::unstable::{FieldTags, Holders, Position};
 
@@ -21,6 +22,27 @@ pub(crate) struct Marks {
 pub(crate) struct Described {
     pub(super) marks: Arc<Marks>,
     pub(super) root: Position,
+}
+
+/// What Connect's envelope adds for one key or value: its fields with bytes.
+pub(crate) struct Wrapping {
+    pub(super) bytes: Vec<Field>,
+}
+
+impl Wrapping {
+    /// `None` for content that is in no envelope.
+    pub(crate) fn of(content: &Content<'_>) -> Option<Self> {
+        let Content::Enveloped(envelope) = content else {
+            return None;
+        };
+        let field = |name| match name {
+            "" => Field::default(),
+            name => Field::named(name),
+        };
+        Some(Self {
+            bytes: envelope.holders_of_bytes().map(field).collect(),
+        })
+    }
 }
 
 impl Marks {

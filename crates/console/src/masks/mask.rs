@@ -5,11 +5,8 @@ use std::sync::Arc;
 
 use klamm_filter::{Part, Path};
 
-use super::Cover;
 use super::rules::Rule;
-
-/// Stands in the place of hidden data.
-pub(crate) const MASKED: &str = "[masked]";
+use super::{Cover, MASKED};
 
 /// The default hides nothing.
 #[derive(Clone, Default)]

@@ -17,7 +17,9 @@ mod only;
 mod opaque;
 mod rules;
 
+pub(crate) use klamm_reader::MASKED;
+
 pub(crate) use self::cover::Cover;
-pub(crate) use self::marks::{Described, Marks};
-pub(crate) use self::mask::{MASKED, Mask};
+pub(crate) use self::marks::{Described, Marks, Wrapping};
+pub(crate) use self::mask::Mask;
 pub use self::rules::{Masks, MasksError};

@@ -4,7 +4,7 @@ use klamm_filter::{Json, Path};
 use klamm_serdes::unstable::{FieldTags, Position};
 
 use super::cover::has_fields;
-use super::rules::{ANY_NAME, Only, plain};
+use super::rules::{ANY_NAME, Only, PAYLOAD, plain};
 use super::{Described, MASKED};
 use crate::limits::EMBEDDED_JSON_DEPTH_MAX;
 
@@ -20,13 +20,26 @@ struct Ways<'r> {
 }
 
 impl Only {
-    pub(super) fn restrict(&self, json: &mut Json<'_>, described: Option<&Described>) {
+    pub(super) fn restrict(
+        &self,
+        json: &mut Json<'_>,
+        described: Option<&Described>,
+        is_payload: bool,
+    ) {
+        let paths = self.paths.iter();
+        let paths = paths.map(|path| {
+            if is_payload {
+                within_payload(path)
+            } else {
+                path
+            }
+        });
         let schema = described.map(|described| (&described.marks.schema, described.root.clone()));
         let schema = schema.filter(|(_, root)| root.has_fields());
         self.keep(
             json,
             &Ways {
-                paths: self.paths.iter().map(Vec::as_slice).collect(),
+                paths: paths.collect(),
                 schema,
                 depth: 0,
             },
@@ -40,13 +53,17 @@ impl Only {
             .flat_map(|name| name.split('.'))
             .map(plain)
             .collect();
-        let meets = |listed: &Vec<String>| {
+        let meets = |listed: &[String]| {
             listed
                 .iter()
                 .zip(&names)
                 .all(|(step, name)| fits(step, name))
         };
-        self.tags.is_empty() && !self.paths.iter().any(meets)
+        self.tags.is_empty()
+            && !self
+                .paths
+                .iter()
+                .any(|listed| meets(listed) || meets(within_payload(listed)))
     }
 
     fn keep(&self, json: &mut Json<'_>, ways: &Ways<'_>) {
@@ -129,6 +146,14 @@ impl Ways<'_> {
             schema: schema.filter(|(_, position)| position.has_fields()),
             depth: self.depth,
         }
+    }
+}
+
+/// Returns a path without the name of the envelope's payload, if it begins with that.
+fn within_payload(path: &[String]) -> &[String] {
+    match path {
+        [first, rest @ ..] if first == PAYLOAD => rest,
+        _ => path,
     }
 }
 

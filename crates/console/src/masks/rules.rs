@@ -46,6 +46,8 @@ pub(super) struct Only {
 }
 
 pub(super) const ANY_NAME: &str = "*";
+/// The member of Connect's envelope that holds the data. A rule may name it or leave it out.
+pub(super) const PAYLOAD: &str = "payload";
 
 impl Masks {
     /// Reads a properties file. Each rule has `NAME.topics`, at least one of `NAME.fields` and `NAME.only`, and
@@ -202,6 +204,15 @@ impl Rule {
 
     pub(crate) fn covers(&self, topic: &str) -> bool {
         self.topics.iter().any(|pattern| fits(pattern, topic))
+    }
+
+    /// Returns whether the rule could cover a topic that begins with this text, or the target of
+    /// such an inbox.
+    pub(crate) fn may_cover_below(&self, prefix: &str) -> bool {
+        self.topics.iter().any(|pattern| {
+            let start = pattern.split('*').next().unwrap_or_default();
+            start.starts_with(prefix) || prefix.starts_with(start)
+        })
     }
 
     pub(super) fn shows_header(&self, name: &str) -> bool {

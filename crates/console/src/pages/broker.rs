@@ -146,6 +146,7 @@ fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
         .get(&id)
         .cloned()
         .unwrap_or_default();
+    let span = visit.cluster.history.lock().span();
 
     let columns = [
         Long("Path"),
@@ -158,8 +159,8 @@ fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
         @for trouble in troubles(sample, id) { p.notice.warning { (trouble) } }
         @if sample.nodes.conditions.get(&id).is_some_and(|answer| answer.known().is_some()) {
             div.columns {
-                (chart("Bytes from producers", &into, per_second, COLLECTING))
-                (chart("Bytes to consumers", &out, per_second, COLLECTING))
+                (chart("Bytes from producers", &into, &span, per_second, COLLECTING))
+                (chart("Bytes to consumers", &out, &span, per_second, COLLECTING))
             }
         }
         @if let Some(dirs) = sample.log_dirs.get(&id) {

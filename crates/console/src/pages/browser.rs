@@ -1,67 +1,34 @@
-//! The message browser: its form, its results, and the rows of its live tail.
+//! The message browser: its results, and the rows of its live tail.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{Topic, TopicPartition};
-use klamm_filter::Path;
 use maud::{Markup, html};
 
 use super::hints;
 use crate::address::path;
-use crate::limits::{COLUMNS_MAX, PAGE_ROWS};
+use crate::limits::PAGE_ROWS;
 use crate::masks::Mask;
 use crate::problem::Result;
-use crate::records::{Found, News, Picker, Row, Uncommitted, columns, search};
+use crate::records::{Found, Layout, News, OPERATION, Picker, Row, Uncommitted, search};
 use crate::text::{count, list, plural};
+use crate::view::content::Cell;
 use crate::view::time::stamp;
-use crate::view::{Tone, badge, empty, form};
+use crate::view::{Tone, badge, empty};
 use crate::visit::Visit;
 
-const STARTS: [(&str, &str); 4] = [
-    ("", "Newest"),
-    ("oldest", "Oldest"),
-    ("offset", "Offset"),
-    ("time", "Time"),
-];
-/// The empty choice is [`READ_RECORDS_DEFAULT`](crate::limits::READ_RECORDS_DEFAULT).
-const BOUNDS: [(&str, &str); 4] = [
-    ("10000", "10,000"),
-    ("", "1 million"),
-    ("10000000", "10 million"),
-    ("100000000", "100 million"),
-];
 /// Time, partition, offset and key.
 const FIXED_COLUMNS: usize = 4;
 
 /// The rows that are not committed, by partition and offset.
 type States = BTreeMap<(i32, i64), Uncommitted>;
 
-pub(super) fn form(visit: &Visit) -> Markup {
-    let fields = &visit.fields;
-    html! {
-        form.finder role="search" {
-            div.row {
-                (form::input(fields, "q", "Text", "In key, value or headers"))
-                (form::input(fields, "filter", "Condition on fields", "amount > 100 and country = \"DE\""))
-                button.primary { "Search" }
-            }
-            div.row {
-                (form::input(fields, "key", "Key", "Exact key"))
-                (form::input(fields, "partitions", "Partitions", "All, or 0, 4-7"))
-                (form::select(fields, "from", "Start", STARTS))
-                (form::input(fields, "at", "Offset, UTC time or age", "42, 2025-01-31, 15m"))
-                (form::input(fields, "columns", "Columns", "amount, customer.country"))
-                (form::select(fields, "max", "Read at most", BOUNDS))
-                (form::checkbox(fields, "uncommitted", "Also aborted and open"))
-            }
-        }
-    }
-}
-
-pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<Markup> {
+/// Returns the list, and its rows.
+pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<(Markup, Vec<Row>)> {
     let mut found = search(visit, topic).await?;
     let fields = &visit.fields;
-    let columns = columns(fields)?;
+    let layout = Layout::of(fields, &found.rows)?;
+    let shown = layout.shown();
 
     let is_committed = !fields.has("uncommitted");
     let states = if is_committed {
@@ -70,29 +37,28 @@ pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<Markup> {
         states(visit, &topic.name, &found.rows).await?
     };
     if !fields.has("cursor") {
-        found
-            .warnings
-            .extend(hints::of_search(visit, topic, found.rows.is_empty()).await);
+        let open = hints::open_transactions(visit, topic).await;
+        found.warnings.extend(open);
+        if found.rows.is_empty() {
+            found.warnings.append(&mut found.doubts);
+        }
     }
 
-    let is_filtered = ["q", "key", "filter"]
-        .into_iter()
-        .any(|name| fields.has(name));
+    let is_filtered = found.is_filtered;
     let tail = (is_committed && !fields.has("from") && !fields.has("cursor"))
-        .then(|| visit.link(&[("cursor", &found.ends)]));
+        .then(|| visit.link(&[("cursor", &found.ends), ("shown", &shown)]));
     let onward = match (is_filtered, fields.has("from")) {
         (true, _) => "Search further",
         (false, true) => "Newer records",
         (false, false) => "Older records",
     };
-    let page_at = |cursor| visit.link(&[("cursor", cursor), ("read", "")]);
+    let page_at = |cursor| visit.link(&[("cursor", cursor), ("read", ""), ("shown", "")]);
 
-    Ok(html! {
+    let list = html! {
         (notices(&found))
-        @if is_filtered { (progress(visit, &found)?) }
-        div.tools { (column_choices(visit, &columns, &found.rows)) @if is_committed { (exports(visit, &topic.name)) } }
+        @if is_filtered { (progress(visit, &found, &shown)?) }
         div #records data-tail=[tail] {
-            (table(&topic.name, &columns, &found.rows, &states))
+            (table(&topic.name, &layout, &found.rows, &states))
             @if found.rows.is_empty() { (nothing(&found, &topic.name, is_filtered)) }
         }
         nav.pager aria-label="Pages" {
@@ -100,17 +66,17 @@ pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<Markup> {
             @if fields.has("cursor") { a.button href=(page_at("")) { "First page" } }
             @if !found.cursor.is_empty() { a.button rel="next" href=(page_at(&found.cursor)) { (onward) } }
         }
-    })
+    };
+    Ok((list, found.rows))
 }
 
 pub(crate) fn tail_rows(topic: &str, news: &News) -> Markup {
-    let labels = labels(&news.columns);
     let gap = "Records were skipped here to keep up with the topic.";
     html! {
         @for note in news.oversize_note.as_deref().into_iter().chain(news.has_gap.then_some(gap)) {
-            tr.gap { td colspan=(FIXED_COLUMNS + labels.len()) { (note) } }
+            tr.gap { td colspan=(FIXED_COLUMNS + width(&news.layout)) { (note) } }
         }
-        @for record in &news.rows { (row(topic, &labels, record, None)) }
+        @for record in &news.rows { (row(topic, &news.layout, record, None)) }
     }
 }
 
@@ -157,7 +123,7 @@ pub(super) fn mask_notice(mask: &Mask) -> Markup {
 }
 
 /// The script follows `data-href` while the page has room, so the search goes on without a click.
-fn progress(visit: &Visit, found: &Found) -> Result<Markup> {
+fn progress(visit: &Visit, found: &Found, shown: &str) -> Result<Markup> {
     let total = found.offsets_total;
     let done = (found.offsets_total - found.offsets_left).max(0);
     let read = visit
@@ -166,9 +132,14 @@ fn progress(visit: &Visit, found: &Found) -> Result<Markup> {
         .unwrap_or(0)
         .saturating_add(found.records_read);
 
-    let goes_on = visit.fields.has("filter") && !found.cursor.is_empty() && !found.is_at_bound;
-    let next =
-        goes_on.then(|| visit.link(&[("cursor", &found.cursor), ("read", &read.to_string())]));
+    let goes_on = found.has_condition && !found.cursor.is_empty() && !found.is_at_bound;
+    let next = goes_on.then(|| {
+        visit.link(&[
+            ("cursor", &found.cursor),
+            ("read", &read.to_string()),
+            ("shown", shown),
+        ])
+    });
     Ok(html! {
         div #progress role="status" data-href=[next] data-rows=(PAGE_ROWS) {
             progress max=(total.max(1)) value=(if total == 0 { 1 } else { done }) aria-label="Searched" {}
@@ -186,51 +157,6 @@ fn progress(visit: &Visit, found: &Found) -> Result<Markup> {
     })
 }
 
-/// Offers the members of the shown values as columns. Each link adds or removes one.
-fn column_choices(visit: &Visit, chosen: &[Path], rows: &[Row]) -> Markup {
-    let mut offered: Vec<&Path> = Vec::new();
-    for path in chosen
-        .iter()
-        .chain(rows.iter().flat_map(|row| &row.members))
-    {
-        if offered.len() < COLUMNS_MAX && !offered.contains(&path) {
-            offered.push(path);
-        }
-    }
-
-    let with = |paths: Vec<&Path>| {
-        visit.link(&[(
-            "columns",
-            &Vec::from_iter(paths.iter().map(ToString::to_string)).join(", "),
-        )])
-    };
-    html! {
-        @if !offered.is_empty() {
-            nav.chips aria-label="Columns" {
-                a href=(with(Vec::new())) aria-current=[chosen.is_empty().then_some("true")] { "Whole value" }
-                a href=(with(offered.clone())) { "All fields" }
-                @for &path in &offered {
-                    @let others = chosen.iter().filter(|other| *other != path);
-                    @let is_chosen = chosen.contains(path);
-                    a.field href=(with(others.chain((!is_chosen).then_some(path)).collect()))
-                        aria-current=[is_chosen.then_some("true")] { (path) }
-                }
-            }
-        }
-    }
-}
-
-fn exports(visit: &Visit, topic: &str) -> Markup {
-    let query = visit.fields.query_with(&[("cursor", ""), ("read", "")]);
-    html! {
-        div.actions {
-            @for (file, label) in [("export.jsonl", "Export JSON lines"), ("export.csv", "Export CSV")] {
-                a.button.small href={ (path(&["topics", topic, file])) (query) } { (label) }
-            }
-        }
-    }
-}
-
 async fn states(visit: &Visit, topic: &str, rows: &[Row]) -> Result<States> {
     let mut picker = Picker::new(visit, topic)?;
     let mut states = States::new();
@@ -244,36 +170,42 @@ async fn states(visit: &Visit, topic: &str, rows: &[Row]) -> Result<States> {
     Ok(states)
 }
 
-fn table(topic: &str, columns: &[Path], rows: &[Row], states: &States) -> Markup {
-    let labels = labels(columns);
-    let has_numbers = |index: usize| rows.iter().any(|row| row.cells[index].1);
+fn table(topic: &str, layout: &Layout, rows: &[Row], states: &States) -> Markup {
+    let has_numbers = |name: &str| {
+        rows.iter()
+            .any(|row| row.cell(name).is_some_and(Cell::is_number))
+    };
     html! {
-        div.card.scrolls { table.records.fields[!columns.is_empty()] {
+        div.card.scrolls { table.records {
             thead { tr {
                 th scope="col" { "Time (UTC)" }
                 th.number scope="col" { "Partition" }
                 th.number scope="col" { "Offset" }
                 th scope="col" { "Key" }
-                @for (index, label) in labels.iter().enumerate() {
-                    th.number[has_numbers(index)] scope="col" { (label) }
+                @for name in layout.names() { th.number[has_numbers(name)] scope="col" { (label(name)) } }
+                @match layout {
+                    Layout::Whole => th scope="col" { "Value" },
+                    Layout::Members(_) => th.action scope="col" { "Further fields" },
+                    Layout::Chosen(_) => {}
                 }
             } }
             tbody {
-                @for record in rows { (row(topic, &labels, record, states.get(&(record.partition, record.offset)))) }
+                @for record in rows { (row(topic, layout, record, states.get(&(record.partition, record.offset)))) }
             }
         } }
     }
 }
 
-fn labels(columns: &[Path]) -> Vec<String> {
-    if columns.is_empty() {
-        vec!["Value".to_owned()]
-    } else {
-        columns.iter().map(ToString::to_string).collect()
-    }
+fn label(name: &str) -> &str {
+    if name == OPERATION { "Change" } else { name }
 }
 
-fn row(topic: &str, labels: &[String], row: &Row, state: Option<&Uncommitted>) -> Markup {
+/// Returns the number of the columns for the value.
+fn width(layout: &Layout) -> usize {
+    layout.names().len() + usize::from(!matches!(layout, Layout::Chosen(_)))
+}
+
+fn row(topic: &str, layout: &Layout, row: &Row, state: Option<&Uncommitted>) -> Markup {
     html! {
         tr {
             td.short {
@@ -287,8 +219,28 @@ fn row(topic: &str, labels: &[String], row: &Row, state: Option<&Uncommitted>) -
             td.number.place data-label="Partition" { (row.partition) }
             td.number.place data-label="Offset" { (row.offset) }
             td.key data-label="Key" { div { (row.key) } }
-            @for (label, (cell, is_number)) in labels.iter().zip(&row.cells) {
-                td.value.number[*is_number] data-label=(label) { div { (cell) } }
+            (value(layout, row))
+        }
+    }
+}
+
+/// A value that has none of the columns, such as a tombstone, takes the room of all of them.
+fn value(layout: &Layout, row: &Row) -> Markup {
+    let names = layout.names();
+    let filled = names.iter().filter(|name| row.cell(name).is_some()).count();
+    let further = row.member_count.saturating_sub(filled);
+    html! {
+        @if filled == 0 {
+            td.value.whole colspan=(width(layout)) { div { (row.value) } }
+        } @else {
+            @for name in names {
+                @let cell = row.cell(name);
+                td.value.(cell.map_or("", |cell| cell.kind)) data-label=(label(name)) {
+                    div { @if let Some(cell) = cell { (cell.markup) } }
+                }
+            }
+            @if let Layout::Members(_) = layout {
+                td.further { @if further > 0 { "+" (plural(further, "field")) } }
             }
         }
     }

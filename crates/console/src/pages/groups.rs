@@ -115,6 +115,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         .iter()
         .filter_map(|position| position.lag)
         .reduce(i64::saturating_add);
+    let span = visit.cluster.history.lock().span();
     let history = visit.cluster.history.lock().of_group(id);
     let lost = positions
         .iter()
@@ -136,10 +137,10 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
             ("Assignor", &text::list(Some(&group.assignor).filter(|assignor| !assignor.is_empty()))),
             ("Coordinator", &broker_link(group.coordinator)),
         ]))
-        @if lag.is_some() {
+        @if let Some(lag) = lag {
             div.columns {
-                (chart("Lag in records", &history, compact, COLLECTING))
-                (chart("Age of the oldest unread record", &delays, |ms| duration(ms as i64), "It needs two samples, and READ on the topics."))
+                (chart("Lag in records", &history.ending_with(span.end, lag as f64), &span, compact, COLLECTING))
+                (chart("Age of the oldest unread record", &delays, &span, |ms| duration(ms as i64), "It needs two samples, and READ on the topics."))
             }
         }
         (section("Partitions", partitions(visit, &positions)))

@@ -15,6 +15,7 @@ use crate::limits::{BULK_LETTERS_MAX, BULK_TIME, PAGE_ROWS, PREVIEW_BYTES, SEARC
 use crate::problem::{Problem, Result};
 use crate::records::{Content, CopySearch, Found, Picker, Reader, Row, Seen, record_at, search};
 use crate::text::{self, count, cut, plural};
+use crate::view::content::preview;
 use crate::view::table::Column::{Long, Short};
 use crate::view::table::{cells, table};
 use crate::view::time::{ago, stamp};
@@ -84,7 +85,7 @@ pub(super) async fn list(
                 @if let Some((_, link)) = &details.origin { small { "from " (link) } }
             },
             html! { div.lines-3 { (details.error) } },
-            html! { code.lines-3 { (row.cells[0].0) } },
+            html! { code.lines-3 { (row.value) } },
             html! {
                 div.letter {
                     @if let Some((receipt, (origin, _))) = receipt(row).zip(details.origin.as_ref()) {
@@ -424,7 +425,7 @@ fn error(seen: &Seen<'_>) -> Markup {
                 .unwrap_or_default();
             html! { (cut(&with_root_cause(message, trace), ERROR_BYTES_MAX)) }
         }
-        Some(other) => other.preview(),
+        Some(other) => preview(other),
     }
 }
 

@@ -14,6 +14,7 @@ mod databases;
 mod doctor;
 mod events;
 mod facts;
+mod finder;
 mod groups;
 mod health;
 mod hints;

@@ -41,8 +41,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         (census.verdict(&cluster.brokers, &sample, &connectors))
         (facts(&[
             ("Brokers", &census.replicas.len()),
-            ("Topics", &count(topics.len())),
-            ("Partitions", &count(census.partitions)),
+            ("Topics", &regular_and_internal(&topics, |_| 1)),
+            ("Partitions", &regular_and_internal(&topics, |topic| topic.partitions.len())),
             ("Groups", &known(sample.group_count, count)),
             ("On disk", &known(stored, size)),
             ("Cluster id", &html! { code { (cluster.cluster_id) } }),
@@ -57,8 +57,23 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     Ok(Page::new("Overview", live("overview", content)))
 }
 
+/// Counts as the list of topics does, which shows the internal ones only on request.
+fn regular_and_internal(all: &[Arc<Topic>], figure: fn(&Topic) -> usize) -> Markup {
+    let sum = |is_internal| {
+        let of_kind = all
+            .iter()
+            .filter(|topic| topics::is_internal(topic) == is_internal);
+        of_kind.map(|topic| figure(topic)).sum::<usize>()
+    };
+    html! {
+        (count(sum(false)))
+        @if sum(true) > 0 { " " a.aside href="/topics?show=all" { "+" (count(sum(true))) " internal" } }
+    }
+}
+
 fn charts(visit: &Visit, sample: &Sample) -> Markup {
     let history = visit.cluster.history.lock();
+    let span = history.span();
     let is_denied = sample.group_count.is_some() && sample.log_dirs.is_empty();
     let no_sizes = if is_denied {
         "Sizes need DESCRIBE on the cluster."
@@ -67,9 +82,9 @@ fn charts(visit: &Visit, sample: &Sample) -> Markup {
     };
     html! {
         div.columns {
-            (chart("Records in per second", &history.records, compact, COLLECTING))
-            (chart("Bytes in per second", &history.bytes, |bytes| size(bytes as i64), no_sizes))
-            (chart("Consumer lag", &history.lag, compact, COLLECTING))
+            (chart("Records in per second", &history.records, &span, compact, COLLECTING))
+            (chart("Bytes in per second", &history.bytes, &span, |bytes| size(bytes as i64), no_sizes))
+            (chart("Consumer lag", &history.lag, &span, compact, COLLECTING))
         }
     }
 }

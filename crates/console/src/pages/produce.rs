@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use serde_json::value::RawValue;
 
 use super::done;
+use super::schemas::{self, Template};
 use crate::address::{Fields, path};
 use crate::limits::{CALL_TIMEOUT, DECOMPRESSED_BYTES_MAX};
 use crate::problem::{Problem, Result};
@@ -50,11 +51,24 @@ pub(super) async fn form(visit: &Visit, topic: &str) -> Markup {
         )
     };
 
-    html! {
+    let (key_template, value_template) = tokio::join!(
+        template(visit, topic, "key", key),
+        template(visit, topic, "value", value)
+    );
+    let example = |template: &Option<Template>| template.as_ref()?.example.clone();
+    let key_hint =
+        example(&key_template).map_or("None".to_owned(), |key| format!("None, or {key}"));
+    let value_example = example(&value_template).filter(|_| !fields.contains("value"));
+    let with_example = value_example.map(|value| Fields::of(&[("value", &format!("{value:#}"))]));
+
+    let form = html! {
         form.card.padded.stack.narrow method="post" {
             h2 { "Produce a record" }
-            (form::input(fields, "key", "Key", "None"))
-            (form::area(fields, "value", "Value", "", 8))
+            (form::input(fields, "key", "Key", &key_hint))
+            @match &with_example {
+                Some(example) => (form::area(example, "value", "Value: an example of the schema, to be edited", "", 8)),
+                None => (form::area(fields, "value", "Value", "", 8)),
+            }
             (form::area(fields, "headers", "Headers, one on each line", "name=value", 2))
             div.row {
                 (format("key-format", "Key format", key))
@@ -66,7 +80,21 @@ pub(super) async fn form(visit: &Visit, topic: &str) -> Markup {
             }
             div.actions { button.primary { "Produce" } a.button href=(path(&["topics", topic])) { "Cancel" } }
         }
+    };
+    let templates = Vec::from_iter([value_template, key_template].into_iter().flatten());
+    html! {
+        div.beside-form {
+            (form)
+            @if !templates.is_empty() { section { @for template in templates { (template.schema) } } }
+        }
     }
+}
+
+async fn template(visit: &Visit, topic: &str, part: &str, subject: Subject) -> Option<Template> {
+    if subject != Subject::Registered {
+        return None;
+    }
+    schemas::template(visit, &format!("{topic}-{part}")).await
 }
 
 pub(super) fn formats(visit: &Visit) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {

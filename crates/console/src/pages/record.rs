@@ -3,6 +3,8 @@
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use klamm_client::{Record, Records, TopicPartition};
+use klamm_filter::Json;
+use klamm_reader::Change;
 use klamm_serdes::{Payload, SchemaId};
 use maud::{Markup, html};
 
@@ -14,6 +16,7 @@ use crate::masks::Mask;
 use crate::problem::{Problem, Result, no_such_page};
 use crate::records::{Content, Reader, Seen, Uncommitted, read_at, uncommitted};
 use crate::text::{cut, hex_dump, size};
+use crate::view::content::{self, Cell, preview};
 use crate::view::table::Column::Long;
 use crate::view::table::{Paged, cells};
 use crate::view::time::stamp;
@@ -78,7 +81,7 @@ pub(super) async fn show(
                 }
             }
             @if let Some(notice) = sent { (notice) }
-            (key) (value) (headers(visit, &seen))
+            (change(visit, &seen.value)) (key) (value) (headers(visit, &seen))
             div.again { (send) }
         }
     };
@@ -155,6 +158,31 @@ pub(super) fn uncommitted_notice(state: Option<Uncommitted>) -> Markup {
     }
 }
 
+/// Shows what a change event did to its row.
+fn change(visit: &Visit, value: &Content<'_>) -> Markup {
+    let json = value.text().and_then(Json::parse);
+    let Some(change) = json.as_ref().and_then(Change::of) else {
+        return html! {};
+    };
+
+    let columns = Paged::by("columns-page", visit, &change.columns).table(
+        [Long("Column"), Long("Value")],
+        html! {},
+        |column| {
+            cells![
+                column.name,
+                html! { code { (Cell::of_column(column).markup) } }
+            ]
+        },
+    );
+    html! {
+        section {
+            div.summary { h2 { "Change" } (content::operation(change.operation)) }
+            (columns)
+        }
+    }
+}
+
 /// Shows a key or a value. Of the payload only the size and the schema's id are shown, and not even
 /// the size if it has masked fields.
 async fn part(
@@ -172,15 +200,19 @@ async fn part(
         )
     };
     let Some(payload) = payload else {
-        return section(title, content.preview());
+        return section(title, preview(content));
     };
 
     let (kind, (shown, is_cut)) = match content {
         Content::Null | Content::Masked => {
-            return section(title, html! { div { (content.preview()) } });
+            return section(title, html! { div { (preview(content)) } });
         }
         Content::Text(text) => ("text", as_text(text)),
         Content::Decoded(json) => ("decoded", as_text(json)),
+        Content::Enveloped(envelope) => (
+            "the payload of Connect's envelope",
+            as_text(envelope.payload()),
+        ),
         Content::Bytes(bytes, _) => {
             let dumped = &bytes[..bytes.len().min(DUMPED_BYTES_MAX)];
             (
@@ -234,9 +266,9 @@ fn headers(visit: &Visit, seen: &Seen<'_>) -> Markup {
             // Dead-letter topics carry whole stack traces in headers.
             let value = match value.text().filter(|_| !matches!(value, Content::Masked)) {
                 Some(text) => html! { code.lines { (cut(text, DUMPED_BYTES_MAX)) } },
-                None => value.preview(),
+                None => preview(value),
             };
-            cells![Content::plain(Some(name)).preview(), value]
+            cells![preview(&Content::plain(Some(name))), value]
         },
     );
     html! { @if !seen.headers.is_empty() { (section(title, table)) } }

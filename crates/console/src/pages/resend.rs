@@ -298,7 +298,8 @@ async fn editor(visit: &Visit, target: &str, value: &Content<'_>) -> Result<Mark
             "schema",
             json::indented(text).unwrap_or_else(|| text.clone()),
         ),
-        // A text area would turn a carriage return into a line feed.
+        // A text area would turn a carriage return into a line feed. JSON means the same with either.
+        Content::Enveloped(envelope) => ("", envelope.stored().to_owned()),
         Content::Text(text) if text.contains('\r') => ("hex", hex(text.as_bytes())),
         Content::Text(text) => (if has_schema { "schema" } else { "" }, (*text).to_owned()),
         Content::Bytes(bytes, _) => ("hex", hex(bytes)),

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use super::health::Health;
 use super::topics::replication_factor;
-use super::{browser, copies, done, letters, produce, settings};
+use super::{browser, copies, done, finder, letters, produce, settings};
 use crate::address::path;
 use crate::cluster::{Sample, TopicSample, led_partitions, list_offsets};
 use crate::problem::{Problem, Result, no_such_page, only};
@@ -56,8 +56,12 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         _ => true,
     };
 
+    let mut rows = Vec::new();
     let body = match tab {
-        "" => browser::results(visit, &topic).await,
+        "" => browser::results(visit, &topic).await.map(|(list, shown)| {
+            rows = shown;
+            list
+        }),
         "dead-letters" => letters::list(visit, &topic, None).await,
         "partitions" => partitions(visit, &topic, &sample, may(AclOperation::Alter)).await,
         "readers" => Ok(readers(visit, name, &sample)),
@@ -70,23 +74,25 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
 
     let base = path(&["topics", name]);
     let head = html! {
-        p.summary {
-            (Health::of_topic(&topic, &sample))
-            span { (plural(topic.partitions.len(), "partition")) }
-            span { (plural(replication_factor(&topic), "replica")) }
-            @if let Some(bytes) = sample.topics.get(name).and_then(TopicSample::bytes) {
-                span { (size(bytes)) }
+        div.beside-tabs {
+            nav.tabs aria-label="Topic" {
+                @for (segment, label) in TABS.into_iter().filter(|(segment, _)| has_tab(segment)) {
+                    a href=(format!("{base}/{segment}").trim_end_matches('/'))
+                        aria-current=[(segment == tab).then_some("page")] {
+                        (label)
+                    }
+                }
             }
-        }
-        nav.tabs aria-label="Topic" {
-            @for (segment, label) in TABS.into_iter().filter(|(segment, _)| has_tab(segment)) {
-                a href=(format!("{base}/{segment}").trim_end_matches('/'))
-                    aria-current=[(segment == tab).then_some("page")] {
-                    (label)
+            p.summary {
+                (Health::of_topic(&topic, &sample))
+                span.minor[tab.is_empty()] { (plural(topic.partitions.len(), "partition")) }
+                span.minor[tab.is_empty()] { (plural(replication_factor(&topic), "replica")) }
+                @if let Some(bytes) = sample.topics.get(name).and_then(TopicSample::bytes) {
+                    span.minor[tab.is_empty()] { (size(bytes)) }
                 }
             }
         }
-        @if tab.is_empty() { (browser::form(visit)) }
+        @if tab.is_empty() { (finder::form(visit, name, &rows)) }
     };
 
     let actions = html! {
@@ -176,6 +182,7 @@ async fn partitions(
         .or(html! {});
 
     let rates = visit.cluster.history.lock().of_topic(&topic.name);
+    let span = visit.cluster.history.lock().span();
     let question =
         "Keys will map to other partitions afterwards, and partitions cannot be removed again.";
     let total = form::input(
@@ -185,7 +192,7 @@ async fn partitions(
         &format!("More than {}", all.len()),
     );
     Ok(html! {
-        (live("partitions", html! { (chart("Records in per second", &rates, compact, COLLECTING)) (table) }))
+        (live("partitions", html! { (chart("Records in per second", &rates, &span, compact, COLLECTING)) (table) }))
         @if may_add { div { (form::confirm("add", "Add partitions", question, total)) } }
     })
 }

@@ -4,7 +4,6 @@
 //! export before it begins, and a later failure breaks the connection off. Records come oldest
 //! first within each partition.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use axum::body::Body;
@@ -12,9 +11,10 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::{StreamExt, stream};
-use klamm_client::{Consumer, Event, Records, StartAt, TopicPartition};
+use klamm_client::{Consumer, Records};
 use klamm_filter::{Filter, Json};
 use klamm_http::budget::Share;
+use klamm_reader::Scan;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
@@ -39,8 +39,7 @@ pub(crate) enum Format {
 struct Export {
     query: Query,
     consumer: Consumer,
-    /// The end offsets of the partitions that are not read to their end yet.
-    ends: BTreeMap<TopicPartition, i64>,
+    scan: Scan,
     format: Format,
     deadline: Instant,
     /// The records in the pieces so far.
@@ -58,7 +57,7 @@ pub(crate) async fn export(visit: &Visit, topic: &str, format: Format) -> Result
     line.records = export.written;
 
     let rest = stream::try_unfold((export, line), |(export, mut line)| async move {
-        if export.ends.is_empty() {
+        if export.scan.is_done() {
             line.end(None);
             return Ok(None);
         }
@@ -101,8 +100,7 @@ impl Export {
             )));
         }
 
-        let mut ranges = query.ranges(visit).await?;
-        ranges.retain(|_, range| !range.is_empty());
+        let ranges = query.ranges(visit).await?;
         let total: i64 = ranges.values().map(|range| range.end - range.start).sum();
         if total as usize > query.read_max {
             return Err(Problem::invalid(format!(
@@ -113,19 +111,11 @@ impl Export {
         }
 
         let consumer = consumer(visit, query.isolation, SHORT_WAIT_MS)?;
-        consumer.assign(
-            ranges
-                .iter()
-                .map(|(name, range)| (name.clone(), StartAt::Offset(range.start))),
-        )?;
-        let ends = ranges
-            .into_iter()
-            .map(|(name, range)| (name, range.end))
-            .collect();
+        let scan = Scan::begin(&consumer, &ranges)?;
         Ok(Self {
             query,
             consumer,
-            ends,
+            scan,
             format,
             deadline: Instant::now() + EXPORT_TIME,
             written: 0,
@@ -159,38 +149,19 @@ impl Export {
     async fn piece(&mut self) -> Result<String> {
         let mut lines = String::new();
         let pause = Instant::now() + FILTER_STEP;
-        while !self.ends.is_empty() && lines.len() < EXPORT_PIECE_BYTES && Instant::now() < pause {
-            let event = timeout(STEP_TIMEOUT / 2, self.consumer.next()).await.ok();
+        while !self.scan.is_done() && lines.len() < EXPORT_PIECE_BYTES && Instant::now() < pause {
+            let next = timeout(STEP_TIMEOUT / 2, self.scan.next(&mut self.consumer)).await;
+            let next = next.ok().filter(|_| Instant::now() < self.deadline);
             let late =
                 || Problem::unavailable("The export took too long. Use klamm consume --filter.");
-            let (partition, position) = match event
-                .filter(|_| Instant::now() < self.deadline)
-                .ok_or_else(late)??
-            {
-                Event::Records(records) => {
-                    self.write(&records, &mut lines).await?;
-                    (records.partition().clone(), records.next_offset())
-                }
-                Event::EndOfPartition { partition, offset } => (partition, offset),
-                _ => continue,
-            };
-
-            if self
-                .ends
-                .get(&partition)
-                .is_some_and(|end| position >= *end)
-            {
-                self.ends.remove(&partition);
-                self.consumer.pause(&[partition])?;
+            if let Some((records, end)) = next.ok_or_else(late)?? {
+                self.write(&records, end, &mut lines).await?;
             }
         }
         Ok(lines)
     }
 
-    async fn write(&mut self, records: &Records, lines: &mut String) -> Result<()> {
-        let Some(&end) = self.ends.get(records.partition()) else {
-            return Ok(());
-        };
+    async fn write(&mut self, records: &Records, end: i64, lines: &mut String) -> Result<()> {
         if let Some(note) = oversize_note(records) {
             return Err(Problem::invalid(note));
         }
@@ -336,21 +307,12 @@ fn headers(seen: &Seen<'_>) -> String {
     )
 }
 
-/// A JSON object stays an object. All other text becomes a string, so that `007` keeps its zeros.
+/// An envelope stays whole, since the line could not be produced again without its schema.
 fn member(name: &str, content: &Content<'_>) -> String {
-    let json = match content {
-        Content::Null => "null".to_owned(),
-        Content::Bytes(bytes, _) => {
-            return format!(r#""{name}_base64":"{}""#, BASE64_STANDARD.encode(bytes));
-        }
-        Content::Decoded(json) => json.clone(),
-        Content::Masked => json!(MASKED).to_string(),
-        Content::Text(text) => match Json::parse(text) {
-            Some(json @ (Json::Object(_) | Json::List(_))) => json.to_string(),
-            _ => json!(text).to_string(),
-        },
-    };
-    format!(r#""{name}":{json}"#)
+    match content {
+        Content::Enveloped(envelope) => Content::Text(envelope.stored()).json_member(name),
+        other => other.json_member(name),
+    }
 }
 
 fn csv_part(content: &Content<'_>) -> String {
@@ -360,6 +322,7 @@ fn csv_part(content: &Content<'_>) -> String {
         Content::Decoded(text) => {
             Json::parse(text).map_or_else(|| csv::text(text), |json| csv::cell(&json))
         }
+        Content::Enveloped(envelope) => csv::text(envelope.payload()),
         Content::Masked => csv::text(MASKED),
         Content::Text(text) => csv::text(text),
     }

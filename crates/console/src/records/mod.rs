@@ -1,6 +1,5 @@
 //! Reading records: a search page by page, a live tail, an export, and one record. No consumer joins a group.
 
-mod content;
 mod csv;
 mod export;
 mod inboxes;
@@ -8,22 +7,25 @@ mod phrase;
 mod picker;
 mod query;
 mod reader;
+mod row;
 mod schemas;
 mod search;
 mod sent;
 mod sight;
 mod tail;
+mod terms;
 
 use klamm_client::{
     AutoOffsetReset, Consumer, ConsumerConfig, Event, IsolationLevel, RecordError, Records,
     StartAt, TopicPartition,
 };
+pub(crate) use klamm_reader::Content;
 
-pub(crate) use self::content::Content;
 pub(crate) use self::export::{Format, export};
 pub(crate) use self::picker::{Picker, Uncommitted, record_at, uncommitted};
-pub(crate) use self::query::{Row, columns, partitions};
+pub(crate) use self::query::{columns, partitions};
 pub(crate) use self::reader::{Reader, Seen};
+pub(crate) use self::row::{Layout, OPERATION, Row};
 pub(crate) use self::search::{Found, search};
 pub(crate) use self::sent::CopySearch;
 pub(crate) use self::sight::Sight;

@@ -1,22 +1,19 @@
 //! The fields of the message browser: which partitions to read, which records to show, and which of their fields.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
-
-use klamm_client::{IsolationLevel, OffsetSpec, Record, Topic, TopicPartition};
-use klamm_filter::{Filter, Json, Part, Path};
-use klamm_operations::offsets::look_up;
-use maud::{Markup, html};
+use klamm_client::{IsolationLevel, Record, Topic, TopicPartition};
+use klamm_filter::{Census, Filter, Json, Part, Path};
+use klamm_reader::{Boundary, Ranges};
 
 use super::phrase::Phrase;
 use super::reader::is_masked_at;
-use super::{Content, Reader, Seen};
+use super::terms::Terms;
+use super::{Content, Reader, Row, Seen};
 use crate::address::Fields;
 use crate::cluster::Offsets;
-use crate::limits::{COLUMNS_MAX, PREVIEW_BYTES, READ_RECORDS_DEFAULT, SEARCH_PARTITIONS_MAX};
+use crate::limits::{COLUMNS_MAX, READ_RECORDS_DEFAULT, SEARCH_PARTITIONS_MAX};
 use crate::masks::{MASKED, Mask};
 use crate::problem::{Problem, Result};
-use crate::text::cut;
+use crate::text::hex;
 use crate::view::time;
 use crate::visit::Visit;
 
@@ -37,20 +34,10 @@ pub(super) struct Query {
     has_opaque_records: bool,
     masked_in_some: Option<String>,
     key: Option<String>,
-    text: Option<Phrase>,
-}
-
-/// A record in a list. It holds only previews, so its size does not depend on the record's.
-pub(crate) struct Row {
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
-    pub(crate) timestamp_ms: i64,
-    pub(crate) key: Markup,
-    /// The value or the chosen fields, each with whether it is a number.
-    pub(crate) cells: Vec<(Markup, bool)>,
-    /// The first members of the value, which are offered as columns.
-    pub(crate) members: Vec<Path>,
-    pub(crate) mask: Mask,
+    texts: Vec<Phrase>,
+    census: Option<Census>,
+    /// How the search line was read, if that may surprise.
+    doubt: Option<String>,
 }
 
 impl Query {
@@ -84,6 +71,7 @@ impl Query {
             partitions.truncate(SEARCH_PARTITIONS_MAX);
         }
 
+        let terms = Terms::of(fields)?;
         let query = Self {
             partitions,
             isolation: if fields.has("uncommitted") {
@@ -92,7 +80,8 @@ impl Query {
                 IsolationLevel::ReadCommitted
             },
             columns: columns(fields)?,
-            filter: filter(fields)?,
+            census: terms.filter.as_ref().map(Census::new),
+            filter: terms.filter,
             read_max: fields.number("max")?.unwrap_or(READ_RECORDS_DEFAULT).max(1),
             reader: Reader::new(visit, &topic.name).await?,
             warnings,
@@ -101,7 +90,8 @@ impl Query {
             has_opaque_records: false,
             masked_in_some: None,
             key: fields.has("key").then(|| fields.get("key").to_owned()),
-            text: fields.has("q").then(|| Phrase::new(fields.get("q"))),
+            texts: terms.texts.into_iter().map(Phrase::new).collect(),
+            doubt: terms.doubt,
         };
 
         match query.masked_part(query.reader.mask()) {
@@ -125,75 +115,27 @@ impl Query {
     }
 
     pub(super) fn is_filtered(&self) -> bool {
-        self.key.is_some() || self.text.is_some() || self.filter.is_some()
+        self.key.is_some() || !self.texts.is_empty() || self.filter.is_some()
     }
 
     /// Returns the offsets that the whole search covers, over all its pages.
-    pub(super) async fn ranges(
-        &self,
-        visit: &Visit,
-    ) -> Result<BTreeMap<TopicPartition, Range<i64>>> {
-        let list = |spec| look_up(&visit.cluster.admin, &self.partitions, spec, self.isolation);
-        let starts = list(OffsetSpec::Earliest).await?;
-        let ends = list(OffsetSpec::Latest).await?;
-        let positions = match visit.fields.get("from") {
-            "time" => list(OffsetSpec::Timestamp(time::parse(visit.fields.get("at"))?)).await?,
-            "offset" => {
-                let offset = visit.fields.number("at")?.unwrap_or(0);
-                self.partitions
-                    .iter()
-                    .map(|partition| (partition.clone(), offset))
-                    .collect()
-            }
-            _ => starts.clone(),
+    pub(super) async fn ranges(&self, visit: &Visit) -> Result<Ranges> {
+        let from = match visit.fields.get("from") {
+            "time" => Boundary::Time(time::parse(visit.fields.get("at"))?),
+            "offset" => Boundary::Offset(visit.fields.number("at")?.unwrap_or(0)),
+            _ => Boundary::Beginning,
         };
-
-        let range = |(partition, end): (TopicPartition, i64)| {
-            let start = positions
-                .get(&partition)
-                .map_or(end, |position| *position)
-                .max(*starts.get(&partition)?);
-            Some((partition, start.min(end)..end))
-        };
-        Ok(ends.into_iter().filter_map(range).collect())
+        let admin = &visit.cluster.admin;
+        Ok(
+            klamm_reader::ranges(admin, &self.partitions, self.isolation, from, Boundary::End)
+                .await?,
+        )
     }
 
     /// Returns the record's row if it matches.
     pub(super) async fn row(&mut self, partition: i32, record: &Record<'_>) -> Option<Row> {
         let seen = self.reader.read(partition, record).await;
-        if !self.admits(&seen) {
-            return None;
-        }
-
-        let fields = seen.fields();
-        let members = if let Json::Object(members) = fields.value() {
-            &members[..]
-        } else {
-            &[]
-        };
-        let names = members
-            .iter()
-            .map(|(name, _)| name)
-            .filter(|name| name.len() < PREVIEW_BYTES / 2);
-
-        Some(Row {
-            partition,
-            offset: seen.offset,
-            timestamp_ms: seen.timestamp_ms,
-            key: seen.key.preview(),
-            cells: match &self.columns[..] {
-                [] => vec![(seen.value.preview(), false)],
-                columns => columns
-                    .iter()
-                    .map(|path| preview(selected(&fields, path)))
-                    .collect(),
-            },
-            members: names
-                .take(COLUMNS_MAX)
-                .map(|name| Path::of_member(name))
-                .collect(),
-            mask: seen.mask.clone(),
-        })
+        self.admits(&seen).then(|| Row::new(&seen, &self.columns))
     }
 
     pub(super) fn admits(&mut self, seen: &Seen<'_>) -> bool {
@@ -207,7 +149,8 @@ impl Query {
 
         for content in [&seen.key, &seen.value] {
             if let Some(reason) = content.decoding_failure() {
-                self.decoding_failure.get_or_insert_with(|| reason.clone());
+                self.decoding_failure
+                    .get_or_insert_with(|| reason.to_owned());
             }
         }
 
@@ -215,15 +158,14 @@ impl Query {
             .headers
             .iter()
             .flat_map(|(name, value)| [Some(*name), value.bytes()]);
-        let mut parts = [seen.key.bytes(), seen.value.bytes()]
+        let parts = [seen.key.bytes(), seen.value.bytes()]
             .into_iter()
             .chain(headers)
             .flatten();
-        self.key.as_ref().is_none_or(|wanted| seen.key.is(wanted))
-            && self
-                .text
-                .as_ref()
-                .is_none_or(|text| parts.any(|part| text.is_in(part)))
+        self.key
+            .as_ref()
+            .is_none_or(|wanted| is_key(&seen.key, wanted))
+            && (self.texts.iter()).all(|text| parts.clone().any(|part| text.is_in(part)))
             && self.filter.as_ref().is_none_or(|filter| {
                 let fields = seen.fields();
                 // Tags, and content that cannot be decoded, mask a field in some records and not in others.
@@ -233,6 +175,9 @@ impl Query {
                     return false;
                 }
 
+                if let Some(census) = &mut self.census {
+                    census.observe(&fields);
+                }
                 self.has_opaque_records |= filter.is_blind_to(&fields);
                 match filter.matches(&fields) {
                     Ok(is_match) => is_match,
@@ -251,6 +196,14 @@ impl Query {
             .as_ref()
             .map(|part| format!("the {part} is masked for you"));
         masked.or_else(|| self.given_up.clone())
+    }
+
+    /// Returns the likely mistakes in a search that has found nothing.
+    pub(super) fn doubts(&self) -> Vec<String> {
+        let unknown_fields = self.census.iter().flat_map(Census::findings);
+        let may_be_misread = self.filter.is_none() || self.has_opaque_records;
+        let doubt = self.doubt.clone().filter(|_| may_be_misread);
+        unknown_fields.chain(doubt).collect()
     }
 
     /// Returns all reasons why the result may be incomplete.
@@ -308,12 +261,19 @@ pub(crate) fn columns(fields: &Fields) -> Result<Vec<Path>> {
     }
 }
 
-fn filter(fields: &Fields) -> Result<Option<Filter>> {
-    let text = Some(fields.get("filter")).filter(|text| !text.trim().is_empty());
-    let filter = text
-        .map(|text| Filter::parse(text, &|text| time::parse(text).ok()))
-        .transpose();
-    filter.map_err(|error| Problem::invalid(format!("The condition is not understood {error}.")))
+/// Returns whether a visitor means this key. Binary keys are typed in hex or as their integer.
+fn is_key(key: &Content<'_>, typed: &str) -> bool {
+    let is_json = |json: &str| json == typed || json.trim_matches('"') == typed;
+    match key {
+        Content::Decoded(json) => is_json(json),
+        Content::Enveloped(envelope) => is_json(envelope.payload()) || envelope.stored() == typed,
+        Content::Bytes(bytes, _) => {
+            key.integer()
+                .is_some_and(|number| typed.parse() == Ok(number))
+                || bytes.len() <= typed.len() && hex(bytes).eq_ignore_ascii_case(typed)
+        }
+        _ => key.bytes() == Some(typed.as_bytes()),
+    }
 }
 
 /// Returns a field's value, or a list if it has several. A value that is masked whole has the mark in all fields.
@@ -331,17 +291,6 @@ pub(super) fn selected<'r>(record: &klamm_filter::Record<'r>, path: &Path) -> Op
     } else {
         found.pop()
     }
-}
-
-fn preview(json: Option<Json<'_>>) -> (Markup, bool) {
-    let markup = match &json {
-        None => html! {},
-        Some(Json::Null) => Content::Null.preview(),
-        Some(Json::Text(text)) if text == MASKED => Content::Masked.preview(),
-        Some(Json::Text(text)) => Content::Text(text).preview(),
-        Some(other) => html! { (cut(&other.text(), PREVIEW_BYTES)) },
-    };
-    (markup, matches!(json, Some(Json::Number(_))))
 }
 
 /// Returns the partitions of a list such as `0, 4-7, 12-`; all for an empty text.

@@ -4,15 +4,21 @@ use std::time::Instant;
 
 use klamm_client::Record;
 use klamm_filter::{Json, Part, Path};
+use klamm_reader::{Bounds, Content, Decoder};
 use klamm_serdes::Payload;
 
-use super::content::{Content, Decoder};
 use super::schemas::Schemas;
 use super::sight::{Reach, Sight};
-use crate::limits::{HEADERS_MAX, SCAN_SLICE};
-use crate::masks::{Cover, Described, MASKED, Mask};
+use crate::limits::{
+    CALL_TIMEOUT, DECODED_BYTES_MAX, DECODED_MEMORY_MAX, HEADERS_MAX, SCAN_SLICE,
+    UNKNOWN_SCHEMAS_MAX,
+};
+use crate::masks::{Cover, Described, MASKED, Mask, Wrapping};
 use crate::problem::Result;
 use crate::visit::Visit;
+
+const NO_REGISTRY: &str =
+    "the console knows no schema registry (--registry, klamm.console.registry.url)";
 
 /// Reads the records of one topic for one visitor.
 pub(crate) struct Reader {
@@ -42,10 +48,16 @@ pub(crate) struct Seen<'r> {
 impl Reader {
     pub(crate) async fn new(visit: &Visit, topic: &str) -> Result<Self> {
         let sight = Sight::for_reading(visit, topic).await?;
+        let bounds = Bounds {
+            patience: CALL_TIMEOUT / 2,
+            stored_bytes_max: DECODED_BYTES_MAX,
+            decoded_bytes_max: Some(DECODED_MEMORY_MAX),
+            unknown_schemas_max: UNKNOWN_SCHEMAS_MAX,
+        };
         Ok(Self {
             reach: sight.reach(topic),
             sight,
-            decoder: Decoder::new(visit.registry()),
+            decoder: Decoder::new(visit.registry(), NO_REGISTRY, bounds),
             schemas: Schemas::new(visit),
             topic: topic.to_owned(),
             paused: Instant::now(),
@@ -126,14 +138,16 @@ impl Reader {
 impl Seen<'_> {
     fn hide(&mut self, key_schema: Option<&Described>, value_schema: Option<&Described>) {
         if !matches!(self.value, Content::Null) {
-            let masked = self
-                .value
-                .text()
-                .and_then(|text| Cover::new(&self.mask, value_schema).value(text));
+            let wrapping = Wrapping::of(&self.value);
+            let cover = Cover::new(&self.mask, value_schema).within(wrapping.as_ref());
+            let masked = self.value.text().and_then(|text| cover.value(text));
             self.value = masked.map_or(Content::Masked, Content::Decoded);
         }
 
-        let cover = Cover::new(&self.mask, key_schema).beside(value_schema);
+        let wrapping = Wrapping::of(&self.key);
+        let cover = Cover::new(&self.mask, key_schema)
+            .within(wrapping.as_ref())
+            .beside(value_schema);
         hide_beside_value(&cover, &mut self.key, self.mask.shows_key());
         let cover = Cover::new(&self.mask, None).beside(value_schema);
         for (name, value) in &mut self.headers {
@@ -157,7 +171,7 @@ impl Seen<'_> {
 
     /// Returns the record for filters and columns.
     pub(crate) fn fields(&self) -> klamm_filter::Record<'_> {
-        klamm_filter::Record::new(self.key.bytes(), self.value.bytes())
+        klamm_reader::fields(&self.key, &self.value)
             .at(self.partition, self.offset, self.timestamp_ms)
             .with_headers(
                 self.headers
@@ -200,7 +214,11 @@ fn hide_beside_value(cover: &Cover<'_>, content: &mut Content<'_>, is_shown: boo
         _ => match content.text().and_then(|text| cover.shown_text(text)) {
             Some(text) if text == MASKED => Content::Masked,
             Some(text) => Content::Decoded(text),
-            None => return,
+            // The envelope is dropped, since its schema has the defaults of fields.
+            None => match content {
+                Content::Enveloped(envelope) => Content::Decoded(envelope.payload().to_owned()),
+                _ => return,
+            },
         },
     };
 }

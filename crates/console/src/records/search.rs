@@ -10,8 +10,8 @@ use std::ops::Range;
 use klamm_client::{Consumer, Event, Records, StartAt, Topic, TopicPartition};
 use tokio::time::Instant;
 
-use super::query::{Query, Row, read_cursor, write_cursor};
-use super::{SHORT_WAIT_MS, consumer, oversize_note};
+use super::query::{Query, read_cursor, write_cursor};
+use super::{Row, SHORT_WAIT_MS, consumer, oversize_note};
 use crate::limits::{FILTER_STEP, PAGE_ROWS, SEARCH_TIME};
 use crate::masks::Mask;
 use crate::problem::Result;
@@ -32,6 +32,10 @@ pub(crate) struct Found {
     /// The partitions' ends, where a live tail takes over.
     pub(crate) ends: String,
     pub(crate) warnings: Vec<String>,
+    /// Likely mistakes in the search, which matter only if it finds nothing.
+    pub(crate) doubts: Vec<String>,
+    pub(crate) is_filtered: bool,
+    pub(crate) has_condition: bool,
     /// The offsets of the whole search, and those that its later pages have to read.
     pub(crate) offsets_total: i64,
     pub(crate) offsets_left: i64,
@@ -272,6 +276,9 @@ impl Search {
             cursor,
             offsets_left,
             mask,
+            doubts: self.query.doubts(),
+            is_filtered: self.query.is_filtered(),
+            has_condition: self.query.filter.is_some(),
             warnings: self.query.into_warnings(),
             ..self.found
         }

@@ -3,12 +3,10 @@
 //! It reads with the visitor's own rights, and looks at nothing but the header [`SENT_FROM`].
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::ops::Range;
 
-use klamm_client::{
-    AclOperation, Event, IsolationLevel, OffsetSpec, Records, StartAt, TopicPartition,
-};
+use klamm_client::{AclOperation, IsolationLevel, OffsetSpec, Records, TopicPartition};
 use klamm_operations::offsets::look_up;
+use klamm_reader::{Ranges, Scan};
 
 use super::{SHORT_WAIT_MS, consumer};
 use crate::dead_letter::Origin;
@@ -59,33 +57,12 @@ impl CopySearch {
             range.start = range.end - share;
             is_whole = false;
         }
-        ranges.retain(|_, range| !range.is_empty());
 
         // Copies are in no transaction, so an open one must not hide them.
         let mut consumer = consumer(visit, IsolationLevel::ReadUncommitted, SHORT_WAIT_MS)?;
-        consumer.assign(
-            ranges
-                .iter()
-                .map(|(name, range)| (name.clone(), StartAt::Offset(range.start))),
-        )?;
-
-        while !ranges.is_empty() {
-            let (partition, position) = match consumer.next().await? {
-                Event::Records(batch) => {
-                    is_whole &= self.note(visit, &batch);
-                    (batch.partition().clone(), batch.next_offset())
-                }
-                Event::EndOfPartition { partition, offset } => (partition, offset),
-                _ => continue,
-            };
-
-            if ranges
-                .get(&partition)
-                .is_some_and(|range| position >= range.end)
-            {
-                ranges.remove(&partition);
-                consumer.pause(&[partition])?;
-            }
+        let mut scan = Scan::begin(&consumer, &ranges)?;
+        while let Some((batch, _)) = scan.next(&mut consumer).await? {
+            is_whole &= self.note(visit, &batch);
             // Batches that are fetched already never wait, and other requests share this thread.
             tokio::task::consume_budget().await;
         }
@@ -93,7 +70,7 @@ impl CopySearch {
     }
 
     /// Returns the offsets to read, and whether the visitor may read all topics.
-    async fn ranges(&self, visit: &Visit) -> Result<(BTreeMap<TopicPartition, Range<i64>>, bool)> {
+    async fn ranges(&self, visit: &Visit) -> Result<(Ranges, bool)> {
         let admin = &visit.cluster.admin;
         let names: Vec<_> = self
             .starts

@@ -108,6 +108,14 @@ impl Sight {
         self.reaching(&self.hidden, topic)
     }
 
+    /// Returns the rules that reach any topic which begins with this text.
+    pub(crate) fn of_prefix(&self, prefix: &str) -> Mask {
+        let of_name = self.of_topic(prefix);
+        let rules = self.hidden.0.iter();
+        let rules = rules.filter(|rule| rule.may_cover_below(prefix) || of_name.0.contains(rule));
+        Mask(rules.cloned().collect())
+    }
+
     /// Adds to the mask of a record's topic the rules of the topics that it names as its origin.
     pub(crate) fn of_record(&self, of_topic: &Mask, record: &Record<'_>) -> Mask {
         self.with_origins(&self.hidden, of_topic, record)

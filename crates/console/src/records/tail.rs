@@ -3,13 +3,12 @@
 use std::collections::VecDeque;
 
 use klamm_client::{Consumer, Event, OffsetSpec, StartAt};
-use klamm_filter::Path;
 use klamm_http::budget::Share;
 use klamm_operations::offsets::look_up;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::query::{Query, Row, read_cursor, write_cursor};
-use super::{consumer, oversize_note};
+use super::query::{Query, read_cursor, write_cursor};
+use super::{Layout, Row, consumer, oversize_note};
 use crate::cluster::Offsets;
 use crate::limits::{PAGE_ROWS, TAIL_BYTES_MAX, TAIL_INTERVAL};
 use crate::problem::Result;
@@ -17,6 +16,7 @@ use crate::visit::Visit;
 
 pub(crate) struct Tail {
     query: Query,
+    layout: Layout,
     consumer: Consumer,
     positions: Offsets,
     _share: Share,
@@ -26,8 +26,7 @@ pub(crate) struct Tail {
 pub(crate) struct News {
     /// The newest first.
     pub(crate) rows: VecDeque<Row>,
-    /// The fields that the rows have in the place of the value.
-    pub(crate) columns: Vec<Path>,
+    pub(crate) layout: Layout,
     /// Whether records after these were skipped.
     pub(crate) has_gap: bool,
     /// Names a batch after these that is too large to show.
@@ -44,6 +43,7 @@ impl Tail {
 
         let mut tail = Self {
             query,
+            layout: Layout::of(&visit.fields, &[])?,
             consumer,
             positions: Offsets::new(),
             _share,
@@ -80,7 +80,7 @@ impl Tail {
 
         let deadline = Instant::now() + TAIL_INTERVAL;
         let mut news = News {
-            columns: self.query.columns.clone(),
+            layout: self.layout.clone(),
             ..News::default()
         };
         let mut bytes = 0;

@@ -4,15 +4,12 @@ use klamm_formats::json::{Token, tokens};
 use maud::{Markup, PreEscaped, html};
 
 use crate::limits::SHOWN_BYTES_MAX;
+use crate::text::cut;
 
 const INDENT_LEVELS_MAX: usize = 16;
 
 /// `None` if the text is not a JSON object or array, or is too large to show whole.
 pub(crate) fn pretty(text: &str) -> Option<Markup> {
-    let paint = |class: &str, token: &str| match class {
-        "" => html! { (token) }.0,
-        _ => html! { span.(class) { (token) } }.0,
-    };
     lay_out(
         Some(text).filter(|text| text.trim().len() <= SHOWN_BYTES_MAX)?,
         paint,
@@ -20,7 +17,36 @@ pub(crate) fn pretty(text: &str) -> Option<Markup> {
     .map(PreEscaped)
 }
 
-/// The same lines as plain text, of any size.
+/// Colours the first bytes of a JSON object or array, on one line. `None` for any other text.
+pub(crate) fn line(text: &str, bytes_max: usize) -> Option<Markup> {
+    let text = Some(text.trim()).filter(|text| text.starts_with(['{', '[']))?;
+
+    let mut out = String::new();
+    let mut bytes = 0;
+    let mut previous = None;
+    let painted = tokens(text, &mut |token, spelling| {
+        if bytes > bytes_max {
+            return;
+        }
+        let is_first = matches!(
+            previous,
+            None | Some(Token::BeginArray | Token::BeginObject | Token::Name { .. })
+        );
+        if !is_first && token != Token::End {
+            out.push(',');
+        }
+
+        out.push_str(&paint(class(token), &cut(spelling, bytes_max - bytes)));
+        if matches!(token, Token::Name { .. }) {
+            out.push(':');
+        }
+        bytes += spelling.len();
+        previous = Some(token);
+    });
+    painted.ok().map(|()| PreEscaped(out))
+}
+
+/// The lines of [`pretty`] as plain text, of any size.
 pub(crate) fn indented(text: &str) -> Option<String> {
     lay_out(text, |_, token| token.to_owned())
 }
@@ -48,15 +74,29 @@ fn lay_out(text: &str, write: impl Fn(&str, &str) -> String) -> Option<String> {
             out.push_str(&"  ".repeat(depth.min(INDENT_LEVELS_MAX)));
         }
 
-        out.push_str(&match token {
-            Token::BeginArray | Token::BeginObject | Token::End => write("", spelling),
-            Token::Name { .. } => write("name", spelling) + ": ",
-            Token::String { .. } => write("string", spelling),
-            Token::Null | Token::Boolean(_) | Token::Number => write("literal", spelling),
-        });
+        out.push_str(&write(class(token), spelling));
+        if matches!(token, Token::Name { .. }) {
+            out.push_str(": ");
+        }
         previous = Some(token);
     });
     laid_out.ok().map(|()| out)
+}
+
+fn class(token: Token) -> &'static str {
+    match token {
+        Token::BeginArray | Token::BeginObject | Token::End => "",
+        Token::Name { .. } => "name",
+        Token::String { .. } => "string",
+        Token::Null | Token::Boolean(_) | Token::Number => "literal",
+    }
+}
+
+fn paint(class: &str, token: &str) -> String {
+    match class {
+        "" => html! { (token) }.0,
+        _ => html! { span.(class) { (token) } }.0,
+    }
 }
 
 #[cfg(test)]
@@ -75,6 +115,18 @@ mod tests {
             shown(r#"{"a":12345678901234567890123.10,"a":[{ }]}"#).unwrap(),
             expected
         );
+    }
+
+    #[test]
+    fn a_line_is_cut_and_stays_text() {
+        let plain = |bytes_max| {
+            let markup = line(r#"{"<b>": [1, "long text"], "z": {}}"#, bytes_max)
+                .unwrap()
+                .0;
+            String::from_iter(markup.split(['<', '>']).step_by(2)).replace("&quot;", "'")
+        };
+        assert_eq!(plain(100), "{'&lt;b&gt;':[1,'long text'],'z':{}}");
+        assert_eq!(plain(12), "{'&lt;b&gt;':[1,'lon…");
     }
 
     #[test]

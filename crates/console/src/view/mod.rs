@@ -2,6 +2,7 @@
 
 pub(crate) mod assets;
 pub(crate) mod chart;
+pub(crate) mod content;
 pub(crate) mod diagram;
 pub(crate) mod diff;
 pub(crate) mod flow;

@@ -168,6 +168,21 @@ async fn log_in(stranger: &Visitor, user: &str) -> Visitor {
     }
 }
 
+/// Answers for a failed source named `source=SCOPE` or `source=SCOPE@TOPIC`, which has written to that topic.
+fn source(path: &str, tasks: &serde_json::Value) -> Option<serde_json::Value> {
+    let (name, call) = path.strip_prefix("/connectors/")?.split_once('/')?;
+    let stated = name.strip_prefix("source=")?;
+    let (scope, used) = stated.split_once('@').unwrap_or((stated, "shop.new"));
+    match call {
+        "config" => Some(json!({"connector.class": "Source", "klamm.topics": scope})),
+        "status" => {
+            Some(json!({"type": "source", "connector": {"state": "RUNNING"}, "tasks": tasks}))
+        }
+        "topics" => Some(json!({name: {"topics": [used]}})),
+        _ => None,
+    }
+}
+
 /// Takes the logins of both users and no others. Its sink `archive` has failed on a record of `customers`, and
 /// writes dead letters without headers to `bare`.
 async fn connect() -> String {
@@ -189,7 +204,10 @@ async fn connect() -> String {
             ),
             "/connectors/archive/config" => (StatusCode::OK, config),
             "/connectors/archive/status" => (StatusCode::OK, status),
-            _ => (StatusCode::NOT_FOUND, json!({})),
+            path => match source(path, &tasks) {
+                Some(answer) => (StatusCode::OK, answer),
+                None => (StatusCode::NOT_FOUND, json!({})),
+            },
         };
         Box::pin(std::future::ready((code, body.to_string()).into_response()))
     });

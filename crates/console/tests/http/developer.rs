@@ -289,17 +289,31 @@ async fn charts_begin_before_the_first_visit_and_deleted_records_are_no_lag() {
         .has("<dt>Lag</dt><dd>120</dd>")
         .has("has missed 10 records");
     let lags = group.find(r#"<title data-at="\d+">(\d+) at"#);
-    assert_eq!(
-        [&lags[0], &lags[10], &lags[20], &lags[28]],
-        ["0", "0", "120", "120"]
-    );
+    // The chart begins one step before the records, and not with half an hour of zeros.
+    let zeros = lags.iter().take_while(|lag| *lag == "0").count();
+    assert!(zeros <= 1 && lags.len() > 15, "{lags:?}");
+    assert!(lags[zeros..].iter().all(|lag| lag == "120"), "{lags:?}");
     let topic = newcomer
         .watch("/topics/t/partitions", "stored records")
         .await;
     let rates = topic.find(r#"<title data-at="\d+">([\d.]+) at"#);
     assert_eq!(
-        Vec::from_iter(rates[..29].iter().filter(|rate| *rate != "0")),
+        Vec::from_iter(rates[..14].iter().filter(|rate| *rate != "0")),
         ["1"]
+    );
+}
+
+#[tokio::test]
+async fn the_overview_counts_the_topics_of_the_list() {
+    let site = Site::new().await;
+    site.visitor
+        .post("/new-topic", &[("name", "_own")])
+        .await
+        .is(303);
+    let overview = site.visitor.get("/").await;
+    assert_eq!(
+        overview.find(r"<dt>(?:Topics|Partitions)</dt><dd>(\d+) <a.*?>\+1 internal"),
+        ["1", "3"]
     );
 }
 
@@ -313,11 +327,11 @@ async fn a_condition_on_a_field_that_no_record_has_says_so() {
     site.visitor
         .get("/topics/t?filter=orderId=7")
         .await
-        .has("orderId is in none")
+        .has("orderId is not in the one record")
         .has("Did you mean order_id?");
     site.visitor
         .get("/topics/t?filter=order_id=8")
         .await
         .has("No record matches")
-        .lacks("is in none");
+        .lacks("The field");
 }

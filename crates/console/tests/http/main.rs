@@ -2,6 +2,7 @@
 
 mod access;
 mod budgets;
+mod change_events;
 mod changes;
 mod company;
 mod developer;

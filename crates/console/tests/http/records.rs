@@ -276,7 +276,9 @@ async fn registered_schemas_encode_and_decode() {
     visitor
         .get("/topics/t/produce")
         .await
-        .has(r#"<option value="schema" selected>"#);
+        .has(r#"<option value="schema" selected>"#)
+        .has("message Order")
+        .has("&quot;amount&quot;: 0\n}</textarea>");
     visitor
         .post("/topics/t/produce", &[("value", "plain")])
         .await
@@ -292,7 +294,8 @@ async fn registered_schemas_encode_and_decode() {
     visitor
         .get("/topics/t?key=a&q=4711")
         .await
-        .has("{&quot;amount&quot;:4711}");
+        .has(">amount</th>")
+        .has("<div>4711</div>");
     site.visitor
         .get("/topics/t")
         .await

@@ -8,12 +8,13 @@ use serde_json::{Value, json};
 use super::descriptions::description;
 use super::draft::{CLASS, Draft, PREFIX, Settings};
 use super::fields::{Field, fields, groups};
-use crate::address::{Fields, path};
+use super::systems;
+use crate::address::path;
 use crate::connect::{Connect, Secrets, items, text};
 use crate::pages::done;
 use crate::problem::{Problem, Result};
 use crate::text::{cut, list, plural};
-use crate::view::{Page, empty, form, section};
+use crate::view::{Page, form};
 use crate::visit::Visit;
 
 /// Without a name this is the form for a new connector, or before that the choice of its plug-in.
@@ -182,33 +183,7 @@ async fn plugins(connect: &Connect) -> Result<Page> {
     let plugins = connect
         .call(Method::GET, &["connector-plugins"], None)
         .await?;
-    let of = |kind: &str| {
-        cards(
-            items(&plugins)
-                .iter()
-                .filter(|plugin| plugin["type"] == kind),
-        )
-    };
-    let body = html! { (section("Sources write to topics", of("source"))) (section("Sinks read from topics", of("sink"))) };
-    Ok(Page::new("New connector", body))
-}
-
-fn cards<'p>(plugins: impl Iterator<Item = &'p Value>) -> Markup {
-    let mut classes: Vec<_> = plugins.map(|plugin| text(&plugin["class"])).collect();
-    classes.sort_by_key(|class| (short_name(class).to_lowercase(), *class));
-    classes.dedup();
-    html! {
-        @if classes.is_empty() { (empty("The worker has none", "")) }
-        div.plugins {
-            @for class in classes {
-                a.card href={ "/new-connector" (Fields::default().query_with(&[("class", class)])) } {
-                    strong { (short_name(class)) }
-                    @if let Some(text) = description(class) { p { (text) } }
-                    @if let Some((package, _)) = class.rsplit_once('.') { span { (package) } }
-                }
-            }
-        }
-    }
+    Ok(Page::new("New connector", systems::cards(items(&plugins))))
 }
 
 pub(super) fn short_name(class: &str) -> &str {

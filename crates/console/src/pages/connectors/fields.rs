@@ -10,6 +10,15 @@ use crate::text::{cut, plural};
 
 const MAIN: &str = "Main settings";
 const UNDEFINED: &str = "Other settings";
+/// Settings that have a default, and that most users still set: the login, the port and what to read.
+const ALWAYS_MAIN: [&str; 6] = [
+    "user",
+    "username",
+    "password",
+    "port",
+    "table.include.list",
+    "collection.include.list",
+];
 /// Parts of the names of settings whose values have several lines.
 const LONG_TEXTS: [&str; 6] = [
     "query",
@@ -111,11 +120,7 @@ impl Field<'_> {
         let own_name = ["database.", "connection."]
             .iter()
             .find_map(|prefix| self.name.strip_prefix(prefix));
-        let is_login = matches!(
-            own_name.unwrap_or(self.name),
-            "user" | "username" | "password"
-        );
-        let is_important = is_login
+        let is_important = ALWAYS_MAIN.contains(&own_name.unwrap_or(self.name))
             || self.definition["required"] == true
             || self.definition["importance"] == "HIGH";
 

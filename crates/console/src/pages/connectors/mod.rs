@@ -10,6 +10,7 @@ mod draft;
 pub(super) mod edit;
 mod fields;
 pub(super) mod offsets;
+mod systems;
 
 use klamm_client::{AclOperation, TopicPartition};
 use klamm_connect_api::unstable::failed_record;
@@ -22,10 +23,10 @@ use super::{browser, done};
 use crate::address::path;
 use crate::connect::{Connect, Secrets, items, named_topics, text};
 use crate::limits::SHOWN_BYTES_MAX;
-use crate::masks::MASKED;
+use crate::masks::{MASKED, Mask};
 use crate::problem::{Problem, Result};
 use crate::records::Sight;
-use crate::text::{cut, plural};
+use crate::text::{cut, list as listed, plural};
 use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
 use crate::view::table::{cells, table};
@@ -38,6 +39,8 @@ const TABS: [(&str, &str); 3] = [
     ("dead-letters", "Dead letters"),
 ];
 const ERRORS_SHOWN_MAX: usize = 5;
+/// The setting that names the topics which a source may write to.
+const TOPIC_SCOPE: &str = "klamm.topics";
 const TOPIC_NAME_BYTES_MAX: usize = 249;
 
 struct Connector<'a> {
@@ -209,24 +212,64 @@ impl<'a> Connector<'a> {
         self.status["type"] == "sink"
     }
 
-    /// Returns whether errors and a source's offsets are masked, since they can quote records. Only a sink with
-    /// a list of topics is known to touch no other data.
+    /// Returns the rules that mask the connector's errors, since these can quote records of its topics.
     ///
-    /// If the page has such data and shows it, this writes the audit line for the masks that it sees through.
-    async fn is_masked(&self, has_data: bool) -> Result<bool> {
+    /// If the page has errors and shows them, this writes the audit line for the masks that it sees through.
+    async fn mask_of_errors(&self, has_errors: bool) -> Result<Mask> {
         let sight = Sight::of(self.visit).await?;
-        let topics = named_topics(&self.config, "topics");
-        let is_known =
-            self.is_sink() && !topics.is_empty() && !text(&self.config["topics"]).contains("${");
-        let is_masked = if is_known {
-            topics.iter().any(|topic| !sight.of_topic(topic).is_empty())
-        } else {
-            !sight.hidden().is_empty()
-        };
-        if has_data && !is_masked {
-            sight.record_seeing(is_known.then_some(&topics[..]));
+        let topics = self.topics().await;
+        let mut mask = sight.hidden().clone();
+        if let Some(topics) = &topics {
+            let of_item = |item: &String| match item.strip_suffix('*') {
+                Some(prefix) => sight.of_prefix(prefix),
+                None => sight.of_topic(item),
+            };
+            let reaching = Vec::from_iter(topics.iter().flat_map(|item| of_item(item).0));
+            mask.0.retain(|rule| reaching.contains(rule));
         }
-        Ok(is_masked)
+
+        if has_errors && mask.is_empty() {
+            let has_prefix = |topics: &&[String]| topics.iter().any(|item| item.ends_with('*'));
+            sight.record_seeing(topics.as_deref().filter(|topics| !has_prefix(topics)));
+        }
+        Ok(mask)
+    }
+
+    /// Returns the topics whose records the connector handles, of which those with a `*` at their end
+    /// are prefixes. `None` stands for any topic.
+    async fn topics(&self) -> Option<Vec<String>> {
+        let setting = if self.is_sink() {
+            "topics"
+        } else {
+            TOPIC_SCOPE
+        };
+        let mut topics = named_topics(&self.config, setting);
+        if topics.is_empty() || text(&self.config[setting]).contains("${") {
+            return None;
+        }
+
+        // Only Klamm's worker keeps a source to its statement, so the topics that it has written to
+        // count too.
+        if !self.is_sink() && !self.visit.console.config.masks.is_empty() {
+            let path = ["connectors", self.name, "topics"];
+            let used = self.connect.call(Method::GET, &path, None).await.ok()?;
+            topics.extend(
+                items(&used[self.name]["topics"])
+                    .iter()
+                    .map(|name| text(name).to_owned()),
+            );
+        }
+        Some(topics)
+    }
+
+    /// Returns whether a source's offsets are masked. They can quote records, and outlive the
+    /// settings that name its topics.
+    async fn are_offsets_masked(&self) -> Result<bool> {
+        let sight = Sight::of(self.visit).await?;
+        if sight.hidden().is_empty() {
+            sight.record_seeing(None);
+        }
+        Ok(!sight.hidden().is_empty())
     }
 
     async fn overview(&self, may_control: bool) -> Result<Markup> {
@@ -252,7 +295,7 @@ impl<'a> Connector<'a> {
         let has_messages = self
             .parts()
             .any(|part| part["trace"].is_string() || !items(&part["warnings"]).is_empty());
-        let errors = self.errors(self.is_masked(has_messages).await?);
+        let errors = self.errors(&self.mask_of_errors(has_messages).await?);
         let content = html! {
             (facts(&[
                 ("State", &overall_state(status)),
@@ -292,10 +335,19 @@ impl<'a> Connector<'a> {
         std::iter::once(&self.status["connector"]).chain(items(&self.status["tasks"]))
     }
 
-    fn errors(&self, is_masked: bool) -> Markup {
+    fn errors(&self, mask: &Mask) -> Markup {
+        let other_way = if self.is_sink() || self.config[TOPIC_SCOPE].is_string() {
+            String::new()
+        } else {
+            format!(", or the setting {TOPIC_SCOPE} with topics that have no mask")
+        };
         let shown = |message: &Value| {
-            if is_masked {
-                format!("{MASKED} The message can quote records whose fields are masked for you.")
+            if !mask.is_empty() {
+                format!(
+                    "{MASKED} The message can quote records whose fields are masked for you. Seeing it takes \
+                     ALTER on the topic name {}{other_way}.",
+                    listed(mask.resources())
+                )
             } else {
                 cut(&self.secrets.redact(text(message)), SHOWN_BYTES_MAX).into_owned()
             }

@@ -21,7 +21,7 @@ use crate::view::{empty, form, link, live};
 use crate::visit::Visit;
 
 pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
-    if !connector.is_sink() && connector.is_masked(true).await? {
+    if !connector.is_sink() && connector.are_offsets_masked().await? {
         return Ok(empty(
             MASKED,
             "A source's offsets can hold values of fields that are masked for you.",

@@ -3,6 +3,7 @@
 //! A registry that asks for a login gets the visitor's own, and decides by itself. For any other, and for one
 //! that the console has credentials for, the console requires DESCRIBE on the cluster, and ALTER for changes.
 
+mod example;
 pub(super) mod register;
 pub(super) mod settings;
 pub(super) mod subject;
@@ -18,7 +19,7 @@ use tokio::time::timeout;
 
 use crate::address::path;
 use crate::connect::{items, text};
-use crate::limits::{CALL_TIMEOUT, REGISTRY_CALLS_MAX};
+use crate::limits::{CALL_TIMEOUT, REGISTRY_CALLS_MAX, SHOWN_BYTES_MAX};
 use crate::problem::{Problem, Result};
 use crate::text::{self, UNKNOWN};
 use crate::view::listing::Listing;
@@ -29,6 +30,13 @@ use crate::visit::Visit;
 
 /// The registry as one visitor may use it.
 struct Registry(Client);
+
+/// A schema as the produce form shows it.
+pub(super) struct Template {
+    pub(super) schema: Markup,
+    /// A value that has its form.
+    pub(super) example: Option<Value>,
+}
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     if visit.registry().is_none() {
@@ -146,6 +154,27 @@ pub(super) async fn of_record(visit: &Visit, id: SchemaId, expected: &str) -> Ma
             @if let Some(version) = version { ": " (version_link(text(&version["subject"]), &version["version"])) }
         }
     }
+}
+
+/// Returns the latest schema of a subject for the produce form; `None` if the visitor may not see it.
+pub(super) async fn template(visit: &Visit, subject: &str) -> Option<Template> {
+    let Registry(client) = Registry::of(visit, AclOperation::Describe).await.ok()?;
+    let latest = patiently(client.latest(subject)).await.ok()?.ok()?;
+    let imports = patiently(client.imports(subject, &latest.schema))
+        .await
+        .ok()?;
+
+    let text = laid_out(&latest.schema);
+    let example = imports
+        .ok()
+        .and_then(|imports| example::example(&latest.schema, &imports));
+    let schema = html! {
+        div.summary { h2 { (format_name(&latest.schema.schema_type)) } (version_link(subject, latest.version)) }
+        pre.card tabindex="0" {
+            (json::pretty(&latest.schema.text).unwrap_or_else(|| html! { (text::cut(&text, SHOWN_BYTES_MAX)) }))
+        }
+    };
+    Some(Template { schema, example })
 }
 
 impl Registry {

@@ -2,12 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{Admin, IsolationLevel, OffsetSpec, StartAt, TopicPartition};
+use klamm_client::{
+    Admin, AutoOffsetReset, Consumer, ConsumerConfig, IsolationLevel, OffsetSpec, StartAt,
+    TopicPartition,
+};
 use klamm_operations::offsets::look_up;
+use klamm_reader::{Boundary, Ranges, ScanError};
 
 use crate::commands::consume::position::Position;
+use crate::commands::consume::reader::failure;
 use crate::terminal::advice::sort_out;
-use crate::terminal::failure::Failure;
+use crate::terminal::count::counted;
+use crate::terminal::failure::{Failure, note};
+
+/// The fetch wait of a consumer that reads only existing records. A seek waits for the fetch in flight.
+const SCAN_WAIT_MS: i32 = 5;
 
 /// Returns the partitions of the topics: those with these numbers, or all if `numbers` is `None`.
 pub(crate) async fn partitions(
@@ -44,61 +53,119 @@ pub(crate) async fn partitions(
 }
 
 /// Returns where to begin in each partition.
-pub(crate) async fn starts(
+pub(super) async fn starts(
     admin: &Admin,
+    config: &ConsumerConfig,
     partitions: &[TopicPartition],
     position: Position,
-    isolation_level: IsolationLevel,
 ) -> Result<Vec<(TopicPartition, StartAt)>, Failure> {
-    let start = match position {
-        Position::Beginning => StartAt::Earliest,
-        Position::End => StartAt::Latest,
-        Position::Offset(offset) => StartAt::Offset(offset),
-        Position::Time(ms) => StartAt::Timestamp(ms),
-        Position::BeforeEnd(count) => {
-            return starts_before_end(admin, partitions, count, isolation_level).await;
-        }
+    let same = |start| {
+        Ok(partitions
+            .iter()
+            .map(|partition| (partition.clone(), start))
+            .collect())
     };
-    Ok(partitions
-        .iter()
-        .map(|partition| (partition.clone(), start))
-        .collect())
+    let ranges = match position {
+        Position::Beginning => return same(StartAt::Earliest),
+        Position::End => return same(StartAt::Latest),
+        // An offset behind an open transaction is in the log, and its records may still come.
+        Position::Offset(_) => {
+            let whole_log = ConsumerConfig {
+                isolation_level: IsolationLevel::ReadUncommitted,
+                ..config.clone()
+            };
+            ranges(admin, &whole_log, partitions, position, Boundary::End).await?
+        }
+        _ => ranges(admin, config, partitions, position, Boundary::End).await?,
+    };
+
+    let start =
+        |(partition, range): (_, std::ops::Range<i64>)| (partition, StartAt::Offset(range.start));
+    Ok(ranges.into_iter().map(start).collect())
 }
 
-async fn starts_before_end(
+/// Returns the offsets between two places, for a consumer with these settings. It says so if an
+/// offset to begin at is not in the log.
+pub(crate) async fn ranges(
+    admin: &Admin,
+    config: &ConsumerConfig,
+    partitions: &[TopicPartition],
+    from: Position,
+    until: Boundary,
+) -> Result<Ranges, Failure> {
+    let start = from.boundary().unwrap_or(Boundary::Beginning);
+    let mut ranges =
+        klamm_reader::ranges(admin, partitions, config.isolation_level, start, until).await?;
+
+    match from {
+        Position::Offset(offset) => {
+            let moved = |is_moved: fn(i64, i64) -> bool| {
+                ranges
+                    .iter()
+                    .find(|(_, range)| is_moved(range.start, offset))
+            };
+            if let Some((partition, range)) = moved(|start, wanted| start > wanted) {
+                note(&format!(
+                    "{partition} begins at offset {}: the records before it are deleted",
+                    range.start
+                ));
+            }
+            if let Some((partition, range)) = moved(|start, wanted| start < wanted) {
+                note(&format!(
+                    "{partition} ends at offset {}, before offset {offset}",
+                    range.start
+                ));
+            }
+        }
+        Position::BeforeEnd(count) => {
+            let counter = Consumer::new(for_scanning(config.clone()));
+            let mut counter = counter.map_err(|error| Failure::new(error.to_string()))?;
+            klamm_reader::keep_last(&mut counter, &mut ranges, count)
+                .await
+                .map_err(|error| match error {
+                    ScanError::Consume(error) => failure(error),
+                    other => Failure::new(other.to_string()),
+                })?;
+        }
+        _ => {}
+    }
+    Ok(ranges)
+}
+
+/// Returns the settings of a consumer that reads ranges of existing records, without a group.
+pub(crate) fn for_scanning(config: ConsumerConfig) -> ConsumerConfig {
+    ConsumerConfig {
+        group_id: None,
+        enable_auto_commit: false,
+        enable_partition_eof: true,
+        allow_auto_create_topics: false,
+        auto_offset_reset: AutoOffsetReset::Earliest,
+        fetch_max_wait_ms: SCAN_WAIT_MS,
+        ..config
+    }
+}
+
+/// Says so if a reader of committed records will end before the end of the log.
+pub(crate) async fn note_open_transactions(
     admin: &Admin,
     partitions: &[TopicPartition],
-    count: i64,
-    isolation_level: IsolationLevel,
-) -> Result<Vec<(TopicPartition, StartAt)>, Failure> {
-    let beginnings = list(admin, partitions, OffsetSpec::Earliest, isolation_level).await?;
-    let ends = list(admin, partitions, OffsetSpec::Latest, isolation_level).await?;
-    let start = |(partition, end): (TopicPartition, i64)| {
-        let beginning = beginnings.get(&partition).copied().unwrap_or(0);
-        (
-            partition,
-            StartAt::Offset(end.saturating_sub(count).max(beginning)),
-        )
-    };
-    Ok(ends.into_iter().map(start).collect())
+) -> Result<(), Failure> {
+    if let held @ 1.. = klamm_reader::held_back(admin, partitions).await? {
+        note(&format!(
+            "an open transaction holds back the newest {}",
+            counted(held, "offset")
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the current end offset of each partition.
-pub(crate) async fn ends(
+pub(super) async fn ends(
     admin: &Admin,
     partitions: &[TopicPartition],
     isolation_level: IsolationLevel,
 ) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    list(admin, partitions, OffsetSpec::Latest, isolation_level).await
-}
-
-async fn list(
-    admin: &Admin,
-    partitions: &[TopicPartition],
-    spec: OffsetSpec,
-    isolation_level: IsolationLevel,
-) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    let mut offsets = look_up(admin, partitions, spec, isolation_level).await?;
+    let mut offsets = look_up(admin, partitions, OffsetSpec::Latest, isolation_level).await?;
     for partition in partitions {
         offsets.entry(partition.clone()).or_insert(0);
     }

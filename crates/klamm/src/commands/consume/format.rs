@@ -91,6 +91,16 @@ impl Format {
         }
     }
 
+    /// Whether it prints lengths, which must be those of the stored bytes.
+    pub(crate) fn has_lengths(&self) -> bool {
+        let lengths = [
+            Piece::KeyLength,
+            Piece::ValueLength,
+            Piece::ValueLengthBinary,
+        ];
+        self.pieces.iter().any(|piece| lengths.contains(piece))
+    }
+
     /// Appends the record to `out`.
     pub(crate) fn write(&self, record: &Consumed<'_>, out: &mut Vec<u8>) {
         for piece in &self.pieces {
@@ -163,8 +173,8 @@ fn push_text(pieces: &mut Vec<Piece>, text: &[u8]) {
     }
 }
 
-fn push_number(out: &mut Vec<u8>, number: i64) {
-    out.extend_from_slice(number.to_string().as_bytes());
+pub(super) fn push_number(out: &mut Vec<u8>, number: i64) {
+    serde_json::to_writer(out, &number).expect("a vector takes every write");
 }
 
 /// Returns the length, or −1 for null.

@@ -5,29 +5,48 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
+use crate::commands::consume::format::push_number;
 use crate::commands::consume::record::{Consumed, TimestampSource};
+use crate::commands::consume::schema::Decoded;
 use crate::terminal::printable::{has_late_control, printable_json};
 
 /// Appends the record and a line feed to `out`.
 pub(crate) fn write(record: &Consumed<'_>, out: &mut Vec<u8>) {
-    out.extend_from_slice(b"{\"topic\":");
-    write_text(out, record.topic);
-    let source = match record.timestamp_source {
-        TimestampSource::Create => "create",
-        TimestampSource::LogAppend => "log_append",
-    };
-    let position = format!(
-        ",\"partition\":{},\"offset\":{},\"timestamp\":{},\"timestamp_type\":\"{source}\"",
-        record.partition, record.offset, record.timestamp_ms
-    );
-    out.extend_from_slice(position.as_bytes());
-
-    write_headers(record, out);
-    out.push(b',');
+    write_start(record, out);
     write_bytes(out, "key", record.key);
     out.push(b',');
     write_bytes(out, "value", record.value);
     out.extend_from_slice(b"}\n");
+}
+
+/// The same with the key and the value as the console exports them, where JSON is no string.
+pub(super) fn write_decoded(record: &Consumed<'_>, decoded: &Decoded<'_>, out: &mut Vec<u8>) {
+    write_start(record, out);
+    let end = format!(
+        "{},{}}}\n",
+        decoded.key.json_member("key"),
+        decoded.value.json_member("value")
+    );
+    out.extend_from_slice(printable_json(&end).as_bytes());
+}
+
+/// Writes all that stands before the key.
+fn write_start(record: &Consumed<'_>, out: &mut Vec<u8>) {
+    out.extend_from_slice(b"{\"topic\":");
+    write_text(out, record.topic);
+    out.extend_from_slice(b",\"partition\":");
+    push_number(out, record.partition.into());
+    out.extend_from_slice(b",\"offset\":");
+    push_number(out, record.offset);
+    out.extend_from_slice(b",\"timestamp\":");
+    push_number(out, record.timestamp_ms);
+    out.extend_from_slice(match record.timestamp_source {
+        TimestampSource::Create => b",\"timestamp_type\":\"create\"",
+        TimestampSource::LogAppend => b",\"timestamp_type\":\"log_append\"",
+    });
+
+    write_headers(record, out);
+    out.push(b',');
 }
 
 /// Writes the field `headers`, unless the record has none.
@@ -53,15 +72,18 @@ fn write_headers(record: &Consumed<'_>, out: &mut Vec<u8>) {
 
 /// Writes `"name":"text"`, `"name_base64":"…"` or `"name":null`.
 fn write_bytes(out: &mut Vec<u8>, name: &str, bytes: Option<&[u8]>) {
+    out.push(b'"');
+    out.extend_from_slice(name.as_bytes());
     match bytes.map(|bytes| (bytes, str::from_utf8(bytes))) {
-        None => out.extend_from_slice(format!("\"{name}\":null").as_bytes()),
+        None => out.extend_from_slice(b"\":null"),
         Some((_, Ok(text))) => {
-            out.extend_from_slice(format!("\"{name}\":").as_bytes());
+            out.extend_from_slice(b"\":");
             write_text(out, text);
         }
         Some((bytes, Err(_))) => {
-            let coded = BASE64_STANDARD.encode(bytes);
-            out.extend_from_slice(format!("\"{name}_base64\":\"{coded}\"").as_bytes());
+            out.extend_from_slice(b"_base64\":\"");
+            out.extend_from_slice(BASE64_STANDARD.encode(bytes).as_bytes());
+            out.push(b'"');
         }
     }
 }
@@ -70,7 +92,9 @@ fn write_text(out: &mut Vec<u8>, text: &str) {
     let start = out.len();
     serde_json::to_writer(&mut *out, text)
         .expect("text is always JSON, and a vector takes every write");
-    if has_late_control(text) {
+    // These two checks look at a word at a time, and most text passes them.
+    let is_plain = text.is_ascii() && !text.as_bytes().contains(&0x7f);
+    if !is_plain && has_late_control(text) {
         let json = String::from_utf8(out.split_off(start)).expect("JSON is UTF-8");
         out.extend_from_slice(printable_json(&json).as_bytes());
     }

@@ -1,22 +1,26 @@
 //! `klamm consume`: records from topics to standard output.
 
-mod assignment;
+pub(crate) mod assignment;
+mod change;
 mod format;
 mod json;
-mod position;
+mod latest;
+pub(crate) mod position;
 pub(crate) mod printer;
 mod progress;
 pub(crate) mod reader;
 pub(crate) mod record;
-mod schema;
-mod selection;
+pub(crate) mod schema;
+pub(crate) mod selection;
 mod share_reader;
 
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::Args;
 use klamm_client::{Admin, Consumer, IsolationLevel, ShareConsumer, TopicPartition};
 use klamm_operations::time;
+use klamm_reader::Boundary;
 
 use crate::commands::consume::format::Format;
 use crate::commands::consume::position::Position;
@@ -39,10 +43,15 @@ Examples:
   klamm consume greetings --from-beginning --until-end
   # the last ten of every partition
   klamm consume greetings --from -10 -e
+  # the topic as a table: the last value of each key
+  klamm consume users --latest
   # of the last two hours
-  klamm consume greetings --from @2h --format '%p:%o %k = %s\\n'
+  klamm consume greetings --from 2h --format '%p:%o %k = %s\\n'
   klamm consume orders --from 2026-03-31T18:00:00Z --json | jq .value
-  # by the fields of JSON values, or with --schema of decoded ones
+  # a terminal gets decoded records, and a pipe with --decode
+  klamm consume orders -e --decode | jq .amount
+  klamm consume orders -e --schema-file order.proto --message Order
+  # by the decoded fields
   klamm consume orders -e --filter 'amount > 100 and country = \"DE\"'
   # as a member of a group, committing offsets
   klamm consume orders payments --group billing
@@ -88,14 +97,14 @@ pub(crate) struct Consume {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Which records")]
 struct RangeArgs {
-    /// Begin at: beginning, end, an offset, -N for the last N, or @TIME with a datetime, ms since 1970 or an
-    /// age as @2h [default: end, and with --until-end beginning]
+    /// Begin at: beginning, end, an offset, -N for the last N records of each partition, or a time as 2h, a
+    /// datetime or @ with ms since 1970 [default: end, and with --until-end beginning]
     #[arg(
         short = 'o',
         long,
         value_name = "WHERE",
         allow_hyphen_values = true,
-        value_parser = |text: &str| Position::parse(text, time::now_ms())
+        value_parser = Position::parse
     )]
     from: Option<Position>,
 
@@ -106,6 +115,11 @@ struct RangeArgs {
     /// Stop at the end, as it was at the start
     #[arg(short = 'e', long)]
     until_end: bool,
+
+    /// Read the committed records to the end, and print only the last of each key, with the key; a key
+    /// whose last value is null is left out
+    #[arg(long, conflicts_with_all = ["group", "share", "timeout"])]
+    latest: bool,
 
     /// Stop after so many records
     #[arg(short = 'n', long, value_name = "N")]
@@ -178,58 +192,63 @@ type Bytes = Vec<u8>;
 
 impl Consume {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
-        let style = self.output.style()?;
+        let printer = self.printer().await?;
         if let Some(group) = &self.range.share {
-            return self.run_shared(group, style).await;
+            return self.run_shared(group, printer).await;
         }
 
-        let config = self
+        let mut config = self
             .connection
             .consumer_config(&self.range.settings(time::now_ms())?)?;
-        let isolation_level = config.isolation_level;
-        let consumer = Consumer::new(config).map_err(|error| Failure::new(error.to_string()))?;
+        if self.range.latest {
+            config = assignment::for_scanning(config);
+        }
+        let consumer =
+            Consumer::new(config.clone()).map_err(|error| Failure::new(error.to_string()))?;
 
         let admin = consumer.admin();
         let topics = noting_delay(topics_matching(&admin, &self.topics)).await?;
         let partitions = assignment::partitions(&admin, &topics, self.range.partitions.as_deref());
         let partitions = noting_delay(partitions).await?;
+        let position = self.range.position();
+        if self.range.latest {
+            let ranges =
+                assignment::ranges(&admin, &config, &partitions, position, Boundary::End).await?;
+            assignment::note_open_transactions(&admin, &partitions).await?;
+            return latest::print(consumer, &ranges, printer).await;
+        }
+
+        let starts = match &self.range.group {
+            Some(group) => noting_delay(find_coordinator(&admin, group))
+                .await
+                .map(|()| None)?,
+            None => Some(
+                noting_delay(assignment::starts(&admin, &config, &partitions, position)).await?,
+            ),
+        };
+        // The ends are found second, so that none lies before its start.
         let progress = self
             .range
-            .progress(&admin, &partitions, isolation_level)
+            .progress(&admin, &partitions, config.isolation_level)
             .await?;
-
-        let begun = if let Some(group) = &self.range.group {
-            noting_delay(find_coordinator(&admin, group)).await?;
-            consumer.subscribe(&topics)
-        } else {
-            let position = self.range.position();
-            consumer
-                .assign(assignment::starts(&admin, &partitions, position, isolation_level).await?)
+        let begun = match starts {
+            Some(starts) => consumer.assign(starts),
+            None => consumer.subscribe(&topics),
         };
         begun.map_err(|error| Failure::new(error.to_string()))?;
 
-        let is_member = self.range.group.is_some();
-        let printer = Printer::new(
-            style,
-            self.schema.decoding()?,
-            Output::stdout(),
-            self.range.max_count,
-        )
-        .selecting(self.selection.selection());
         Reader {
             consumer,
             printer,
             progress,
-            is_member,
+            is_member: self.range.group.is_some(),
             timeout: self.range.timeout(),
         }
         .read()
         .await
     }
-}
 
-impl Consume {
-    async fn run_shared(&self, group: &str, style: Style) -> Result<(), Failure> {
+    async fn run_shared(&self, group: &str, printer: Printer) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
         let topics = topics_matching(&admin, &self.topics).await?;
         noting_delay(find_coordinator(&admin, group)).await?;
@@ -240,25 +259,57 @@ impl Consume {
         let consumer =
             ShareConsumer::new(config).map_err(|error| Failure::new(error.to_string()))?;
         consumer.subscribe(&topics);
-
-        let printer = Printer::new(
-            style,
-            self.schema.decoding()?,
-            Output::stdout(),
-            self.range.max_count,
-        );
         share_reader::read(consumer, printer, self.range.timeout()).await
+    }
+
+    /// Only a person at a terminal gets decoded records without asking. Scripts get the stored bytes.
+    async fn printer(&self) -> Result<Printer, Failure> {
+        let format = self.output.format(self.range.latest)?;
+        let is_for_people = io::stdout().is_terminal()
+            && !self.schema.raw
+            && format.as_ref().is_some_and(|format| !format.has_lengths());
+        let summarises = is_for_people && !self.schema.decode && self.output.format.is_none();
+        let style = match format {
+            Some(format) if summarises => Style::Summary(format),
+            Some(format) => Style::Text(format),
+            None if self.schema.decode => Style::DecodedJson,
+            None => Style::Json,
+        };
+
+        let selection = self.selection.selection(self.range.has_end());
+        let decoding = self
+            .schema
+            .decoding(is_for_people, selection.is_some())
+            .await?;
+        let printer = Printer::new(style, decoding, Output::stdout(), self.range.max_count);
+        Ok(printer.selecting(selection).awaiting(self.range.awaited()))
     }
 }
 
 impl RangeArgs {
     fn position(&self) -> Position {
-        let is_all = self.from_beginning || self.until_end;
+        let is_all = self.from_beginning || self.has_end();
         self.from.unwrap_or(if is_all {
             Position::Beginning
         } else {
             Position::End
         })
+    }
+
+    fn has_end(&self) -> bool {
+        self.until_end || self.latest
+    }
+
+    /// Returns the line that says what the command waits for while no record comes.
+    fn awaited(&self) -> &'static str {
+        match self.position() {
+            _ if self.has_end() => "waiting for the cluster; Ctrl-C gives up",
+            _ if self.group.is_some() || self.share.is_some() => {
+                "waiting for records that the group has not read; Ctrl-C stops"
+            }
+            Position::End => "waiting for new records; -e prints the existing ones, Ctrl-C stops",
+            _ => "waiting for more records; -e stops at the end, Ctrl-C now",
+        }
     }
 
     fn timeout(&self) -> Option<Duration> {
@@ -272,7 +323,7 @@ impl RangeArgs {
             ("allow.auto.create.topics", "false".to_owned()),
             ("enable.partition.eof", self.until_end.to_string()),
         ];
-        if self.read_committed {
+        if self.read_committed || self.latest {
             settings.push(("isolation.level", "read_committed".to_owned()));
         }
         if let Some(group) = &self.group {
@@ -281,7 +332,7 @@ impl RangeArgs {
             if let Some(protocol) = &self.group_protocol {
                 settings.push(("group.protocol", protocol.clone()));
             }
-        } else if matches!(self.position(), Position::Beginning) {
+        } else if self.position() != Position::End {
             // If the log start overtakes the consumer, the default would skip all remaining records.
             settings.push(("auto.offset.reset", "earliest".to_owned()));
         }
@@ -305,18 +356,24 @@ impl RangeArgs {
 }
 
 impl OutputArgs {
-    fn style(&self) -> Result<Style, Failure> {
-        let format = match (&self.format, self.json) {
-            (_, true) => return Ok(Style::Json),
-            (Some(text), _) => Format::parse(text, &self.null_marker).map_err(Failure::usage)?,
-            (None, _) => Format::of_parts(
+    /// `None` for JSON. With `needs_key`, the default format has the key too.
+    fn format(&self, needs_key: bool) -> Result<Option<Format>, Failure> {
+        let key_separator = self
+            .key_separator
+            .as_deref()
+            .or(needs_key.then_some(b"\t".as_slice()));
+        match (&self.format, self.json) {
+            (_, true) => Ok(None),
+            (Some(text), _) => Format::parse(text, &self.null_marker)
+                .map(Some)
+                .map_err(Failure::usage),
+            (None, _) => Ok(Some(Format::of_parts(
                 self.headers_separator.as_deref(),
-                self.key_separator.as_deref(),
+                key_separator,
                 &self.delimiter,
                 &self.null_marker,
-            ),
-        };
-        Ok(Style::Text(format))
+            ))),
+        }
     }
 }
 

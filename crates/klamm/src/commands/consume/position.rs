@@ -1,6 +1,8 @@
 //! `--from`: where consuming begins.
 
-use klamm_operations::time::{parse_datetime, parse_time};
+use klamm_reader::Boundary;
+
+use crate::terminal::quantities::time_unless_number;
 
 /// Where to begin in every partition.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -15,14 +17,8 @@ pub(crate) enum Position {
 }
 
 impl Position {
-    /// Parses `--from`. Ages count back from `now_ms`.
-    pub(crate) fn parse(text: &str, now_ms: i64) -> Result<Self, String> {
-        if let Some(time) = text.strip_prefix('@') {
-            return parse_time(time, now_ms)
-                .map(Self::Time)
-                .map_err(|error| error.to_string());
-        }
-
+    /// Parses `--from`.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         match text {
             "beginning" | "earliest" => return Ok(Self::Beginning),
             "end" | "latest" => return Ok(Self::End),
@@ -32,9 +28,26 @@ impl Position {
         if let Some(offset) = parse_offset(text) {
             return Ok(offset);
         }
-        parse_datetime(text).map(Self::Time).ok_or_else(|| {
-            format!("'{text}' is no place to begin: give beginning, end, an offset, -N for the last N, or @TIME as @2h or @2026-03-31T18:00:00Z")
+        time_unless_number(text).map(Self::Time).ok_or_else(|| {
+            format!("'{text}' is no place to begin: give beginning, end, an offset, -N for the last N, or a time as 2h or 2026-03-31T18:00:00Z")
         })
+    }
+
+    /// Parses a place that needs no counting of records.
+    pub(crate) fn parse_boundary(text: &str) -> Result<Boundary, String> {
+        let boundary = Self::parse(text).ok().and_then(Self::boundary);
+        boundary.ok_or_else(|| "give an offset, or a time as 2h or 2026-03-31T18:00:00Z".to_owned())
+    }
+
+    /// `None` for a number of records.
+    pub(super) fn boundary(self) -> Option<Boundary> {
+        match self {
+            Self::Beginning => Some(Boundary::Beginning),
+            Self::End => Some(Boundary::End),
+            Self::Offset(offset) => Some(Boundary::Offset(offset)),
+            Self::Time(ms) => Some(Boundary::Time(ms)),
+            Self::BeforeEnd(_) => None,
+        }
     }
 }
 
@@ -61,15 +74,15 @@ mod tests {
             ("42", Position::Offset(42)),
             ("-10", Position::BeforeEnd(10)),
             ("@42", Position::Time(42)),
-            ("@1s", Position::Time(9_000)),
             ("@1970-01-02", Position::Time(86_400_000)),
             ("1970-01-02", Position::Time(86_400_000)),
         ];
         for (text, position) in table {
-            assert_eq!(Position::parse(text, 10_000), Ok(position), "{text}");
+            assert_eq!(Position::parse(text), Ok(position), "{text}");
         }
-        for text in ["", "start", "@", "--1", "1.5", "2h"] {
-            assert!(Position::parse(text, 0).is_err(), "{text}");
+        for text in ["", "start", "@", "--1", "1.5"] {
+            assert!(Position::parse(text).is_err(), "{text}");
         }
+        assert!(matches!(Position::parse("2h"), Ok(Position::Time(_))));
     }
 }

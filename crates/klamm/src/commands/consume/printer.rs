@@ -2,14 +2,13 @@
 
 use std::io::{self, IsTerminal};
 
-use klamm_client::{Record, Records, TopicPartition};
-use klamm_records::TimestampType;
+use klamm_client::Records;
 
 use crate::commands::consume::format::Format;
-use crate::commands::consume::json;
-use crate::commands::consume::record::{Consumed, TimestampSource};
-use crate::commands::consume::schema::Decoding;
+use crate::commands::consume::record::{Consumed, damaged};
+use crate::commands::consume::schema::{Decoded, Decoding};
 use crate::commands::consume::selection::Selection;
+use crate::commands::consume::{change, json};
 use crate::terminal::count::counted;
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;
@@ -18,7 +17,12 @@ use crate::terminal::progress_line::ProgressLine;
 /// How a record is written.
 pub(crate) enum Style {
     Text(Format),
+    /// The same, with a change event as its operation and its columns.
+    Summary(Format),
+    /// JSON lines whose keys and values are strings.
     Json,
+    /// JSON lines whose keys and values are what they decode to.
+    DecodedJson,
     Function(Box<WriteRecord>),
 }
 
@@ -36,6 +40,10 @@ pub(crate) struct Printer {
     buffer: Vec<u8>,
     printed: u64,
     progress: ProgressLine,
+    /// Says what the command waits for while no record comes.
+    awaited: Option<&'static str>,
+    /// Whether the output has stopped within a line, which a line of progress would erase.
+    is_line_open: bool,
 }
 
 impl Printer {
@@ -49,6 +57,7 @@ impl Printer {
         let progress = ProgressLine::new(!is_terminal);
         let style = match style {
             Style::Text(format) if is_terminal => Style::Text(format.printable()),
+            Style::Summary(format) => Style::Summary(format.printable()),
             style => style,
         };
 
@@ -61,11 +70,13 @@ impl Printer {
             buffer: Vec::new(),
             printed: 0,
             progress,
+            awaited: None,
+            is_line_open: false,
         }
     }
 
-    /// Adds a filter. It may print nothing for a long time, so its progress is shown even beside
-    /// the records.
+    /// Adds a filter, which needs a decoding. It may print nothing for a long time, so its progress
+    /// is shown even beside the records.
     pub(super) fn selecting(self, selection: Option<Selection>) -> Self {
         let progress = if selection.is_some() {
             ProgressLine::new(true)
@@ -75,6 +86,14 @@ impl Printer {
         Self {
             selection,
             progress,
+            ..self
+        }
+    }
+
+    /// Sets the line that a terminal gets while no record comes.
+    pub(super) fn awaiting(self, awaited: &'static str) -> Self {
+        Self {
+            awaited: Some(awaited),
             ..self
         }
     }
@@ -90,15 +109,62 @@ impl Printer {
         records: &Records,
         end: Option<i64>,
     ) -> Result<i64, Failure> {
-        self.buffer.clear();
         // The records before one that cannot be read are still printed.
         let printed_to = self.format_all(records, end).await;
-        self.output.bytes(&self.buffer)?;
+        self.write_buffer()?;
+        printed_to
+    }
 
-        if self.selection.is_some() && !self.buffer.is_empty() && io::stdout().is_terminal() {
+    pub(super) async fn print_one(&mut self, record: &Consumed<'_>) -> Result<(), Failure> {
+        self.decode_and_format(record).await?;
+        self.write_buffer()
+    }
+
+    /// Takes notice that no record has come for a while. Returns what the command waits for, if the
+    /// terminal has room to say so.
+    pub(super) fn pause(&mut self) -> Option<&'static str> {
+        if let Some(selection) = &mut self.selection
+            && self.printed == 0
+        {
             self.progress.clear();
-            self.output.flush()?;
+            selection.name_unknown_fields();
         }
+        self.awaited.filter(|_| !self.is_line_open)
+    }
+
+    /// Flushes the output. Call it before waiting for more records, so that those already read are
+    /// not held back.
+    pub(crate) fn flush(&mut self) -> Result<(), Failure> {
+        self.output.flush()
+    }
+
+    /// Flushes the output, and says what was left out of it.
+    pub(super) fn finish(&mut self) -> Result<(), Failure> {
+        self.flush()?;
+        self.progress.clear();
+        if let Some(selection) = &mut self.selection {
+            selection.name_unknown_fields();
+        }
+        if let Some(decoding) = &self.decoding {
+            decoding.finish();
+        }
+        Ok(())
+    }
+
+    fn write_buffer(&mut self) -> Result<(), Failure> {
+        if let Some(last) = self.buffer.last() {
+            let shares_terminal = self.selection.is_some() && io::stdout().is_terminal();
+            if shares_terminal {
+                self.progress.clear();
+            }
+            self.is_line_open = *last != b'\n';
+            self.output.bytes(&self.buffer)?;
+            self.buffer.clear();
+            if shares_terminal {
+                self.output.flush()?;
+            }
+        }
+
         self.progress.show(|| match &self.selection {
             Some(selection) => {
                 format!(
@@ -109,83 +175,69 @@ impl Printer {
             }
             None => format!("{} read", counted(self.printed, "record")),
         });
-        printed_to
+        Ok(())
     }
 
     async fn format_all(&mut self, records: &Records, end: Option<i64>) -> Result<i64, Failure> {
-        let source = match records.header().attributes.timestamp_type() {
-            TimestampType::CreateTime => TimestampSource::Create,
-            TimestampType::LogAppendTime => TimestampSource::LogAppend,
-        };
-
         for record in records {
-            let record =
-                record.map_err(|error| corrupt(records.partition(), &error.to_string()))?;
+            let record = record.map_err(|error| damaged(records, &error))?;
             if !self.wants_more() || end.is_some_and(|end| record.offset >= end) {
                 return Ok(record.offset);
             }
 
-            let raw = consumed(records.partition(), source, &record);
-            let place = || format!("{}, offset {}", records.partition(), record.offset);
-            let Some(decoding) = &mut self.decoding else {
-                self.format(&raw).context(place)?;
-                continue;
-            };
-            let [key, value] = decoding.decode(&record).await.context(place)?;
-            self.format(&Consumed {
-                key: key.as_deref().or(raw.key),
-                value: value.as_deref().or(raw.value),
-                ..raw
-            })
-            .context(place)?;
+            let record = Consumed::new(records, &record);
+            if self.decoding.is_some() {
+                self.decode_and_format(&record).await?;
+            } else {
+                self.format(&record, None)?;
+            }
         }
         Ok(records.next_offset())
     }
 
-    fn format(&mut self, record: &Consumed<'_>) -> Result<(), String> {
+    async fn decode_and_format(&mut self, record: &Consumed<'_>) -> Result<(), Failure> {
+        let Some(decoding) = &mut self.decoding else {
+            return self.format(record, None);
+        };
+        let Some(decoded) = decoding.decode(record).await? else {
+            return Ok(());
+        };
         if let Some(selection) = &mut self.selection
-            && !selection.admits(record)?
+            && !selection.admits(record, &decoded)?
         {
             return Ok(());
         }
 
+        let shown = decoding.shown(record, &decoded);
+        self.format(&shown, Some(&decoded))
+    }
+
+    fn format(
+        &mut self,
+        record: &Consumed<'_>,
+        decoded: Option<&Decoded<'_>>,
+    ) -> Result<(), Failure> {
         self.printed += 1;
         self.left = self.left.map(|left| left - 1);
-        match &self.style {
-            Style::Text(format) => format.write(record, &mut self.buffer),
-            Style::Json => json::write(record, &mut self.buffer),
-            Style::Function(write) => write(record, &mut self.buffer)?,
+
+        let out = &mut self.buffer;
+        match (&self.style, decoded) {
+            (Style::Text(format), _) | (Style::Summary(format), None) => format.write(record, out),
+            (Style::Summary(format), Some(decoded)) => {
+                let change = change::line(&decoded.value);
+                let value = change.as_deref().map(str::as_bytes).or(record.value);
+                format.write(
+                    &Consumed {
+                        value,
+                        ..record.clone()
+                    },
+                    out,
+                );
+            }
+            (Style::DecodedJson, Some(decoded)) => json::write_decoded(record, decoded, out),
+            (Style::Json | Style::DecodedJson, _) => json::write(record, out),
+            (Style::Function(write), _) => write(record, out).context(|| record.place())?,
         }
         Ok(())
     }
-
-    /// Flushes the output. Call it before waiting for more records, so that those already read are
-    /// not held back.
-    pub(crate) fn flush(&mut self) -> Result<(), Failure> {
-        self.output.flush()
-    }
-}
-
-fn consumed<'a>(
-    partition: &'a TopicPartition,
-    source: TimestampSource,
-    record: &Record<'a>,
-) -> Consumed<'a> {
-    Consumed {
-        topic: &partition.topic,
-        partition: partition.partition,
-        offset: record.offset,
-        timestamp_ms: record.timestamp,
-        timestamp_source: source,
-        headers: record
-            .headers
-            .map(|header| (header.key_str(), header.value))
-            .collect(),
-        key: record.key,
-        value: record.value,
-    }
-}
-
-fn corrupt(partition: &TopicPartition, problem: &str) -> Failure {
-    Failure::new(format!("{partition}: a batch cannot be read: {problem}"))
 }

@@ -35,7 +35,7 @@ impl Reader {
     /// the group.
     pub(crate) async fn read(mut self) -> Result<(), Failure> {
         self.read_until_done().await?;
-        self.printer.flush()?;
+        self.printer.finish()?;
         self.consumer
             .close()
             .await
@@ -45,7 +45,8 @@ impl Reader {
     async fn read_until_done(&mut self) -> Result<(), Failure> {
         let mut stop = pin!(asked_to_stop());
         let mut closed = pin!(stdout_closed());
-        let mut waiting = ProgressLine::new(self.is_member);
+        let mut waiting = ProgressLine::new(true);
+        let mut is_pause_noted = false;
         let mut quiet_since = Instant::now();
 
         while !self.is_done() {
@@ -58,8 +59,8 @@ impl Reader {
                         stopped = &mut stop => return stopped.context(|| "cannot wait for signals".to_owned()),
                         () = &mut closed => return Err(Failure::OutputClosed),
                         () = idle(quiet_since, self.timeout) => return Ok(()),
-                        () = tokio::time::sleep(DELAY_NOTED), if waiting.is_shown() && self.consumer.assignment().is_empty() => {
-                            waiting.show(|| "waiting for the group to hand out partitions; Ctrl-C gives up".to_owned());
+                        () = tokio::time::sleep(DELAY_NOTED), if !is_pause_noted => {
+                            is_pause_noted = self.note_pause(&mut waiting);
                             continue;
                         }
                     }
@@ -67,6 +68,7 @@ impl Reader {
             };
 
             waiting.clear();
+            is_pause_noted = false;
             quiet_since = Instant::now();
             self.take(event).await?;
 
@@ -81,6 +83,20 @@ impl Reader {
             tokio::task::consume_budget().await;
         }
         Ok(())
+    }
+
+    /// Says what the command waits for. Returns whether that stays so until the next event.
+    fn note_pause(&mut self, waiting: &mut ProgressLine) -> bool {
+        let lacks_partitions = self.is_member && self.consumer.assignment().is_empty();
+        let awaited = self.printer.pause();
+        if lacks_partitions {
+            waiting.show(|| {
+                "waiting for the group to hand out partitions; Ctrl-C gives up".to_owned()
+            });
+        } else if let Some(awaited) = awaited {
+            waiting.show(|| awaited.to_owned());
+        }
+        !lacks_partitions
     }
 
     fn is_done(&self) -> bool {
@@ -162,7 +178,7 @@ fn listed(partitions: &[klamm_client::TopicPartition]) -> String {
         .join(" ")
 }
 
-pub(super) fn failure(error: ConsumeError) -> Failure {
+pub(crate) fn failure(error: ConsumeError) -> Failure {
     match error {
         ConsumeError::Request(error) => error.into(),
         ConsumeError::Partition { partition, code } => {

@@ -8,9 +8,11 @@ use tokio::time::Instant;
 
 use crate::commands::consume::printer::Printer;
 use crate::commands::consume::reader::{failure, idle};
+use crate::runtime::DELAY_NOTED;
 use crate::signals::asked_to_stop;
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::stdout_closed;
+use crate::terminal::progress_line::ProgressLine;
 
 /// Prints records, and accepts them once they are written out. Then it leaves the group.
 pub(super) async fn read(
@@ -19,6 +21,7 @@ pub(super) async fn read(
     timeout: Option<Duration>,
 ) -> Result<(), Failure> {
     read_until_done(&mut consumer, &mut printer, timeout).await?;
+    printer.finish()?;
     consumer
         .close()
         .await
@@ -33,6 +36,7 @@ async fn read_until_done(
     let mut stop = pin!(asked_to_stop());
     let mut closed = pin!(stdout_closed());
     let mut quiet_since = Instant::now();
+    let mut waiting = ProgressLine::new(true);
 
     while printer.wants_more() {
         let records = tokio::select! {
@@ -41,7 +45,9 @@ async fn read_until_done(
             () = &mut closed => return Err(Failure::OutputClosed),
             records = consumer.next() => records,
             () = idle(quiet_since, timeout) => return Ok(()),
+            () = say_when_quiet(printer, &mut waiting) => continue,
         };
+        waiting.clear();
 
         match records {
             Ok(records) => print(consumer, printer, &records).await?,
@@ -56,6 +62,16 @@ async fn read_until_done(
         quiet_since = Instant::now();
     }
     Ok(())
+}
+
+/// Says after a while what the command waits for. It never returns, so the wait for records is not
+/// begun again.
+async fn say_when_quiet(printer: &mut Printer, waiting: &mut ProgressLine) {
+    tokio::time::sleep(DELAY_NOTED).await;
+    if let Some(awaited) = printer.pause() {
+        waiting.show(|| awaited.to_owned());
+    }
+    std::future::pending().await
 }
 
 /// Prints records, and releases to the group those that are no longer wanted.

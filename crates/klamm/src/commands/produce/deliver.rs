@@ -1,6 +1,7 @@
 //! Hands records to the producer, and tracks their delivery.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 
 use klamm_client::{
     ConfigResource, Delivered, Delivery, DeliveryError, ErrorCode, Producer, ProducerRecord,
@@ -9,11 +10,13 @@ use klamm_client::{
 use klamm_records::Header;
 use tokio::sync::mpsc;
 
+use crate::commands::produce::placement::Placement;
 use crate::commands::produce::record::NewRecord;
 use crate::commands::produce::source::{Chunk, InputPosition};
+use crate::runtime::DELAY_NOTED;
 use crate::terminal::advice::explain_code;
 use crate::terminal::count::counted;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::progress_line::ProgressLine;
 
@@ -31,6 +34,9 @@ pub(crate) struct Deliverer<'a> {
     /// Whether a record without a key was sent.
     has_keyless: bool,
     progress: ProgressLine,
+    /// Whether a warning is due once the input puts a key into another partition than producers do.
+    is_placement_watched: bool,
+    placement: Option<Placement>,
 }
 
 /// Why not all records are written.
@@ -66,7 +72,14 @@ impl<'a> Deliverer<'a> {
             all_or_nothing,
             has_keyless: false,
             progress,
+            is_placement_watched: false,
+            placement: None,
         }
+    }
+
+    /// Turns on the warning for partition numbers that would split a key.
+    pub(crate) fn watch_placement(&mut self) {
+        self.is_placement_watched = true;
     }
 
     /// Sends all records, and waits until they are written. The first failure ends the sending, but
@@ -151,6 +164,10 @@ impl<'a> Deliverer<'a> {
                     self.pending.pop_front();
                     self.note(outcome)?;
                 }
+                () = tokio::time::sleep(DELAY_NOTED), if self.progress.is_shown() => {
+                    self.say_what_is_awaited();
+                    continue;
+                }
             }
             self.note_settled()?;
         }
@@ -161,6 +178,9 @@ impl<'a> Deliverer<'a> {
         records: Vec<(InputPosition, NewRecord)>,
     ) -> Result<(), Failure> {
         for (place, record) in records {
+            if self.is_placement_watched {
+                self.check_placement(&place, &record).await?;
+            }
             self.has_keyless |= record.key.is_none();
             let headers: Vec<Header<'_>> = record.headers.iter().map(header).collect();
             let record = ProducerRecord {
@@ -181,6 +201,51 @@ impl<'a> Deliverer<'a> {
         Ok(())
     }
 
+    /// The numbers in a copy of another topic fit only as many partitions as that one has.
+    async fn check_placement(
+        &mut self,
+        place: &InputPosition,
+        record: &NewRecord,
+    ) -> Result<(), Failure> {
+        let (Some(key), Some(partition)) = (&record.key, record.partition) else {
+            return Ok(());
+        };
+        let placement = match &mut self.placement {
+            Some(placement) => placement,
+            None => {
+                let topic = self.producer.topic(self.topic).await;
+                let count = topic
+                    .map_err(|error| not_sent(place, error))?
+                    .partitions
+                    .len();
+                self.placement.insert(Placement::new(count as i32))
+            }
+        };
+
+        placement.observe(key, partition);
+        if placement.partitioner().is_none() {
+            self.is_placement_watched = false;
+            self.progress.clear();
+            note(&format!(
+                "{place}: the input names other partitions for its keys than producers choose in {}, so a key may \
+                 end up in two; leave \"partition\" out, or use klamm topic copy",
+                self.topic
+            ));
+        }
+        Ok(())
+    }
+
+    fn say_what_is_awaited(&mut self) {
+        let written = counted(self.written, "record");
+        let awaited = match (self.pending.len(), self.producer.last_error()) {
+            (0, _) => "more input".to_owned(),
+            (count, None) => format!("the cluster to acknowledge {count}"),
+            (_, Some(error)) => format!("the cluster: {:.40}", error.to_string()),
+        };
+        self.progress
+            .show(|| format!("{written} written; waiting for {awaited}"));
+    }
+
     /// Notes all outcomes that are known, in order, without waiting.
     fn note_settled(&mut self) -> Result<(), Stop> {
         while let Some(outcome) = self.pending.front().and_then(Delivery::try_get) {
@@ -197,7 +262,13 @@ impl<'a> Deliverer<'a> {
     }
 
     async fn settle_all(&mut self) -> Result<(), Stop> {
-        self.producer.flush().await;
+        let mut flushed = pin!(self.producer.flush());
+        while tokio::time::timeout(DELAY_NOTED, &mut flushed)
+            .await
+            .is_err()
+        {
+            self.say_what_is_awaited();
+        }
         while let Some(delivery) = self.pending.pop_front() {
             self.note(delivery.await)?;
         }

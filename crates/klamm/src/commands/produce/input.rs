@@ -63,19 +63,19 @@ impl<R: Read> Pieces<R> {
             && piece.trim_ascii_end().contains(&b'\r')
     }
 
-    /// Reads the next piece. `None` at the end of the stream.
-    pub(crate) fn next_piece(&mut self) -> io::Result<Option<Vec<u8>>> {
+    /// Reads the next piece into a buffer, in the place of the last. Returns whether there was one.
+    pub(crate) fn read_piece(&mut self, piece: &mut Vec<u8>) -> io::Result<bool> {
         let delimiter = self.delimiter.bytes();
         let last = delimiter[delimiter.len() - 1];
-        let mut piece = Vec::new();
-        while self.reader.read_until(last, &mut piece)? > 0 {
-            if let Some(length) = self.delimiter.cut(&piece).map(<[u8]>::len) {
+        piece.clear();
+        while self.reader.read_until(last, piece)? > 0 {
+            if let Some(length) = self.delimiter.cut(piece).map(<[u8]>::len) {
                 piece.truncate(length);
                 self.was_cut = true;
-                return Ok(Some(piece));
+                return Ok(true);
             }
         }
-        Ok(if piece.is_empty() { None } else { Some(piece) })
+        Ok(!piece.is_empty())
     }
 
     /// Whether the next piece, or its beginning, is already buffered. If not, the next read may
@@ -96,8 +96,9 @@ mod tests {
         };
         let mut pieces = Pieces::new(input.as_bytes(), delimiter);
         let mut found = Vec::new();
-        while let Some(piece) = pieces.next_piece().unwrap() {
-            found.push(String::from_utf8(piece).unwrap());
+        let mut piece = Vec::new();
+        while pieces.read_piece(&mut piece).unwrap() {
+            found.push(String::from_utf8(piece.clone()).unwrap());
         }
         found
     }

@@ -4,6 +4,7 @@ mod deliver;
 mod destination;
 mod input;
 pub(crate) mod json;
+pub(crate) mod placement;
 pub(crate) mod record;
 mod schedule;
 mod schema;
@@ -42,8 +43,9 @@ Examples:
   echo remind | klamm produce mails --delay 10m
   klamm produce pictures --whole-files a.png b.png
   klamm produce orders --transactional orders.txt  # all of it, or nothing
-  klamm consume orders --from-beginning --until-end --json |
-      klamm produce copy --json
+
+To copy a topic, use klamm topic copy. It leaves aborted records out, keeps each
+key in one partition, and carries the schemas.
 
 With --json every line is an object; all fields are optional, and bytes that
 are no text come as value_base64:
@@ -188,6 +190,15 @@ impl Produce {
         let is_typed = self.files.is_empty() && io::stdin().is_terminal();
         let mut deliverer =
             Deliverer::new(&producer, &route.topic, output, is_typed, is_transactional);
+        if self.input.json && self.record.partition.is_none() {
+            deliverer.watch_placement();
+        }
+        if is_typed && io::stderr().is_terminal() {
+            note(&format!(
+                "type the records for {}, one on each line; Ctrl-D ends",
+                route.topic
+            ));
+        }
 
         let delivered = tokio::select! {
             biased;

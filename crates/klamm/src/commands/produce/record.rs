@@ -28,7 +28,9 @@ pub(crate) struct Defaults {
 impl Defaults {
     pub(crate) fn complete(&self, mut record: NewRecord) -> NewRecord {
         record.key = record.key.or_else(|| self.key.clone());
-        record.headers.splice(0..0, self.headers.iter().cloned());
+        if !self.headers.is_empty() {
+            record.headers.splice(0..0, self.headers.iter().cloned());
+        }
         record.partition = record.partition.or(self.partition);
         record.timestamp_ms = record.timestamp_ms.or(self.timestamp_ms);
         record

@@ -5,11 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
-use klamm_registry::{KEY_HEADER, Schema, SchemaType, Serializer, VALUE_HEADER};
+use klamm_registry::{KEY_HEADER, Serializer, VALUE_HEADER};
 use serde_json::value::RawValue;
 
 use crate::commands::produce::record::NewRecord;
 use crate::commands::registry::RegistryAddress;
+use crate::commands::schema::read_file;
 use crate::terminal::failure::{Context, Failure, note};
 
 /// The longest wait for a registry that is asked only for the sake of a warning.
@@ -69,12 +70,9 @@ impl SchemaArgs {
         Ok(encoding)
     }
 
-    /// Warns if a registry that the user has named knows a schema for a part that is written without one.
+    /// Warns if the cluster's registry knows a schema for a part that is written without one.
     pub(super) async fn warn_of_unused_schemas(&self, topic: &str) {
-        if !self.address.is_named() {
-            return;
-        }
-        let Ok(client) = self.address.client() else {
+        let Ok(Some(client)) = self.address.client_if_known() else {
             return;
         };
 
@@ -100,33 +98,16 @@ impl SchemaArgs {
         let version = match source.parse() {
             _ if source == "latest" => client.latest(subject).await,
             Ok(number) => client.version(subject, number).await,
-            Err(_) => client.register(subject, &read(Path::new(source))?).await,
+            Err(_) => {
+                client
+                    .register(subject, &read_file(Path::new(source))?)
+                    .await
+            }
         };
         Serializer::new(&client, &version.context(what)?)
             .await
             .context(what)
     }
-}
-
-fn read(path: &Path) -> Result<Schema, Failure> {
-    let schema_type = match path
-        .extension()
-        .unwrap_or_default()
-        .to_ascii_lowercase()
-        .to_str()
-    {
-        Some("avsc") => SchemaType::Avro,
-        Some("json") => SchemaType::Json,
-        Some("proto") => SchemaType::Protobuf,
-        _ => {
-            let wanted = "a schema is latest, a version number, or a file that ends in .avsc, .json or .proto";
-            return Err(Failure::usage(format!("{}: {wanted}", path.display())));
-        }
-    };
-
-    let text = klamm_text::encoding::read_file(path)
-        .context(|| format!("cannot read {}", path.display()))?;
-    Ok(Schema::new(schema_type, text))
 }
 
 impl Encoding {
@@ -136,6 +117,10 @@ impl Encoding {
 
     /// Encodes the key and the value. Null keys and values stay null.
     pub(super) fn encode(&self, mut record: NewRecord) -> Result<NewRecord, String> {
+        if self.key.is_none() && self.value.is_none() {
+            return Ok(record);
+        }
+
         let parts = [
             ("key", KEY_HEADER, &self.key, &mut record.key),
             ("value", VALUE_HEADER, &self.value, &mut record.value),

@@ -145,8 +145,9 @@ impl Source {
         let mut pieces = Pieces::new(stream, delimiter);
         let mut chunk = Vec::new();
         let mut bytes = 0;
-        while let Some(piece) = pieces
-            .next_piece()
+        let mut piece = Vec::new();
+        while pieces
+            .read_piece(&mut piece)
             .context(|| format!("cannot read {name}"))?
         {
             place.number += 1;
@@ -158,7 +159,7 @@ impl Source {
             }
 
             match self
-                .parse(piece)
+                .parse(&piece)
                 .and_then(|record| record.map(|record| self.complete(record)).transpose())
             {
                 Ok(Some(record)) => chunk.push((place.clone(), record)),
@@ -193,20 +194,20 @@ impl Source {
 
     /// Parses a piece. `None` for a blank line that cannot be a record, as at the end of many
     /// files.
-    fn parse(&self, piece: Vec<u8>) -> Result<Option<NewRecord>, String> {
+    fn parse(&self, piece: &[u8]) -> Result<Option<NewRecord>, String> {
         let is_blank = piece.trim_ascii().is_empty();
         match &self.format {
             Format::Json { .. } if is_blank => Ok(None),
-            Format::Text { format, .. } if is_blank && format.needs_separators(&piece) => Ok(None),
+            Format::Text { format, .. } if is_blank && format.needs_separators(piece) => Ok(None),
             Format::Text { format, .. } => {
                 let record = format.parse(piece).map_err(|error| error.to_string())?;
                 let lacks_json = is_blank && self.encoding.has_values() && record.value.is_some();
                 Ok((!lacks_json).then_some(record))
             }
-            Format::Json { .. } => json::parse(&piece)
+            Format::Json { .. } => json::parse(piece)
                 .map(Some)
                 .map_err(|error| error.to_string()),
-            Format::WholeFiles => Ok(Some(of_value(piece))),
+            Format::WholeFiles => Ok(Some(of_value(piece.to_vec()))),
         }
     }
 

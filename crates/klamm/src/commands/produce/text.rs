@@ -106,9 +106,10 @@ pub(crate) fn header_argument(text: &str) -> Result<Header, String> {
 }
 
 fn split_once<'a>(bytes: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
+    // Comparing the first byte spares a call of memcmp for each other one.
     let at = bytes
         .windows(separator.len())
-        .position(|window| window == separator)?;
+        .position(|window| window[0] == separator[0] && window == separator)?;
     Some((&bytes[..at], &bytes[at + separator.len()..]))
 }
 

@@ -1,6 +1,7 @@
 //! `klamm topic`: creates, shows, changes and deletes topics.
 
 mod alter;
+mod copy;
 mod create;
 mod delete;
 mod delete_records;
@@ -22,7 +23,7 @@ pub(crate) use self::nearest::{nearest_name, nearest_topic};
 pub(crate) use self::partitions::{named_partitions, partitions_of};
 use crate::terminal::failure::Failure;
 
-/// Create, list, describe, alter and delete topics
+/// Create, list, describe, alter, copy and delete topics
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -36,6 +37,7 @@ pub(crate) enum TopicCommand {
     Alter(alter::Alter),
     Delete(delete::Delete),
     Undelete(undelete::Undelete),
+    Copy(Box<copy::CopyTopic>),
     Offsets(offsets::Offsets),
     Size(size::Size),
     DeleteRecords(delete_records::DeleteRecords),
@@ -50,6 +52,7 @@ impl TopicCommand {
             Self::Alter(command) => command.run().await,
             Self::Delete(command) => command.run().await,
             Self::Undelete(command) => command.run().await,
+            Self::Copy(command) => command.run().await,
             Self::Offsets(command) => command.run().await,
             Self::Size(command) => command.run().await,
             Self::DeleteRecords(command) => command.run().await,

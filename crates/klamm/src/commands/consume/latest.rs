@@ -1,0 +1,158 @@
+//! `--latest`: a topic as a table, with the last value of each key.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use klamm_client::{Consumer, TopicPartition};
+use klamm_reader::{Ranges, Scan};
+
+use crate::commands::consume::printer::Printer;
+use crate::commands::consume::reader::failure;
+use crate::commands::consume::record::{Consumed, TimestampSource, damaged};
+use crate::terminal::count::counted;
+use crate::terminal::failure::{Failure, note};
+use crate::terminal::progress_line::ProgressLine;
+
+/// The memory of the table, and what an entry takes besides its data.
+const TABLE_BYTES_MAX: usize = 2 << 30;
+const ENTRY_BYTES: usize = 200;
+
+/// The last record of each key. Tombstones stay in it, since a key may have older records in a
+/// partition that is read later.
+#[derive(Default)]
+struct Table {
+    entries: HashMap<(Arc<str>, Vec<u8>), Entry>,
+    bytes: usize,
+    keyless: u64,
+}
+
+struct Entry {
+    partition: i32,
+    offset: i64,
+    timestamp_ms: i64,
+    timestamp_source: TimestampSource,
+    headers: Vec<(String, Option<Vec<u8>>)>,
+    value: Option<Vec<u8>>,
+}
+
+/// Reads the ranges, and then prints each key that no tombstone has deleted, in the order of the log.
+pub(super) async fn print(
+    mut consumer: Consumer,
+    ranges: &Ranges,
+    mut printer: Printer,
+) -> Result<(), Failure> {
+    let table = read(&mut consumer, ranges).await?;
+    let mut entries = Vec::from_iter(
+        table
+            .entries
+            .iter()
+            .filter(|(_, entry)| entry.value.is_some()),
+    );
+    entries.sort_unstable_by_key(|((topic, _), entry)| (topic, entry.partition, entry.offset));
+
+    for ((topic, key), entry) in entries {
+        if !printer.wants_more() {
+            break;
+        }
+        printer.print_one(&entry.record(topic, key)).await?;
+    }
+    printer.finish()?;
+
+    if table.keyless > 0 {
+        note(&format!(
+            "left out {} without a key",
+            counted(table.keyless, "record")
+        ));
+    }
+    Ok(())
+}
+
+async fn read(consumer: &mut Consumer, ranges: &Ranges) -> Result<Table, Failure> {
+    let mut table = Table::default();
+    let mut progress = ProgressLine::new(true);
+    let mut scan = Scan::begin(consumer, ranges).map_err(failure)?;
+
+    while let Some((records, end)) = scan.next(consumer).await.map_err(failure)? {
+        for record in &records {
+            let record = record.map_err(|error| damaged(&records, &error))?;
+            if record.offset < end {
+                table.add(records.partition(), &Consumed::new(&records, &record));
+            }
+        }
+
+        if table.bytes > TABLE_BYTES_MAX {
+            return Err(Failure::new(format!(
+                "the latest values take more than {} GiB of memory; read fewer with --partitions",
+                TABLE_BYTES_MAX >> 30
+            )));
+        }
+        progress.show(|| {
+            format!(
+                "reading to the end: {} so far",
+                counted(table.entries.len() as u64, "key")
+            )
+        });
+    }
+    Ok(table)
+}
+
+impl Table {
+    fn add(&mut self, partition: &TopicPartition, record: &Consumed<'_>) {
+        let Some(key) = record.key else {
+            self.keyless += 1;
+            return;
+        };
+        let name = (partition.topic.clone(), key.to_vec());
+
+        // A key lies in two partitions once their number has grown. Only time orders those records.
+        if let Some(known) = self.entries.get(&name) {
+            if known.partition != record.partition && known.timestamp_ms > record.timestamp_ms {
+                return;
+            }
+            self.bytes -= key.len() + known.size();
+        }
+
+        let entry = Entry::new(record);
+        self.bytes += key.len() + entry.size();
+        self.entries.insert(name, entry);
+    }
+}
+
+impl Entry {
+    fn new(record: &Consumed<'_>) -> Self {
+        let headers = record.headers.iter();
+        let headers = headers.map(|(name, value)| (name.to_string(), value.map(<[u8]>::to_vec)));
+        Self {
+            partition: record.partition,
+            offset: record.offset,
+            timestamp_ms: record.timestamp_ms,
+            timestamp_source: record.timestamp_source,
+            headers: headers.collect(),
+            value: record.value.map(<[u8]>::to_vec),
+        }
+    }
+
+    fn size(&self) -> usize {
+        let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
+        let headers = self
+            .headers
+            .iter()
+            .map(|(name, value)| name.len() + length(value));
+        ENTRY_BYTES + length(&self.value) + headers.sum::<usize>()
+    }
+
+    fn record<'e>(&'e self, topic: &'e str, key: &'e [u8]) -> Consumed<'e> {
+        let headers = self.headers.iter();
+        let headers = headers.map(|(name, value)| (name.as_str().into(), value.as_deref()));
+        Consumed {
+            topic,
+            partition: self.partition,
+            offset: self.offset,
+            timestamp_ms: self.timestamp_ms,
+            timestamp_source: self.timestamp_source,
+            headers: headers.collect(),
+            key: Some(key),
+            value: self.value.as_deref(),
+        }
+    }
+}

@@ -1,0 +1,388 @@
+//! Carries the schemas of a copy to the target's subjects, and gives its records the ids that the
+//! target's registry has for them.
+//!
+//! Binary data can look as if it named a schema. So an id is replaced only on proof: its schema
+//! belongs to a subject of the topic, or the data decodes with it.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use klamm_registry::{Client, Deserializer, Error, Payload, Registered, SchemaId};
+use serde_json::{Value, json};
+
+use super::Side;
+use super::sample::Sample;
+use crate::terminal::failure::{Context, Failure, note};
+
+const PARTS: [&str; 2] = ["key", "value"];
+/// The ids that the source's registry lacks and that are remembered.
+const UNKNOWN_IDS_MAX: usize = 100_000;
+
+pub(super) enum Schemas {
+    /// Records are copied byte for byte.
+    Ignored,
+    /// The clusters differ, and this one has no registry. A record that names a schema ends the copy.
+    WithoutRegistry(String),
+    Carried(Box<Carrier>),
+}
+
+pub(super) struct Carrier {
+    from: Client,
+    to: Client,
+    source_topic: String,
+    target_topic: String,
+    /// The versions of the source's subjects for keys and for values, oldest first.
+    own_versions: [Vec<Registered>; 2],
+    /// Whether keys, and whether values, are known to have schemas.
+    has_schemas: [bool; 2],
+    /// For each part and each id of the source, the target's id.
+    ids: HashMap<(usize, SchemaId), SchemaId>,
+    /// Ids that the source's registry lacks.
+    unknown_ids: HashSet<SchemaId>,
+    /// The target's versions for the source's subjects and versions that are referred to.
+    references: HashMap<(String, i32), i32>,
+    deserializer: Deserializer,
+    /// The target's subjects that have got a schema.
+    subjects: BTreeSet<String>,
+    /// Those of them that were new, and got all of the source's versions.
+    filled_subjects: HashSet<String>,
+    /// The keys and values that seemed to name a schema, and kept their ids.
+    unknown: u64,
+}
+
+/// Returns the id that a key or value seems to name. Eight bytes are rather a number.
+pub(super) fn likely_id(payload: Payload<'_>) -> Option<SchemaId> {
+    let id = SchemaId::take(&mut payload.header.unwrap_or(payload.bytes))?;
+    let is_likely = matches!(id, SchemaId::Id(_)) && is_possible(id) && payload.bytes.len() != 8;
+    (payload.header.is_some() || is_likely).then_some(id)
+}
+
+/// Registries count their ids from 1, and have far fewer than three bytes can hold.
+fn is_possible(id: SchemaId) -> bool {
+    matches!(id, SchemaId::Guid(_) | SchemaId::Id(1..0x100_0000))
+}
+
+impl Schemas {
+    /// Reads the source's subjects, and changes nothing.
+    pub(super) async fn plan(
+        source: &Side,
+        destination: &Side,
+        sample: &Sample,
+    ) -> Result<Self, Failure> {
+        let without = |side: &Side| {
+            if source.is_beside(destination) {
+                return Ok(Self::Ignored);
+            }
+            let cluster = side.connection.cluster_name();
+            match sample.schemas[0].or(sample.schemas[1]) {
+                Some(id) => Err(lacks_registry(id, &cluster)),
+                None => Ok(Self::WithoutRegistry(cluster)),
+            }
+        };
+        let Some(from) = source.registry.clone() else {
+            return without(source);
+        };
+        let Some(to) = destination.registry.clone() else {
+            return without(destination);
+        };
+
+        let mut own_versions = [Vec::new(), Vec::new()];
+        for (part, versions) in PARTS.iter().zip(&mut own_versions) {
+            let subject = format!("{}-{part}", source.topic);
+            *versions = match versions_of(&from, &subject).await {
+                Err(Error::Unreachable(_)) if !source.is_registry_named => return without(source),
+                found => found.context(|| cannot_carry(&subject))?,
+            };
+        }
+
+        Ok(Self::Carried(Box::new(Carrier {
+            deserializer: Deserializer::new(from.clone()),
+            from,
+            to,
+            source_topic: source.topic.clone(),
+            target_topic: destination.topic.clone(),
+            own_versions,
+            has_schemas: sample.schemas.map(|schema| schema.is_some()),
+            ids: HashMap::new(),
+            unknown_ids: HashSet::new(),
+            references: HashMap::new(),
+            subjects: BTreeSet::new(),
+            filled_subjects: HashSet::new(),
+            unknown: 0,
+        })))
+    }
+
+    /// Returns the target's subjects that have got schemas, or would get them.
+    pub(super) fn subjects(&self) -> Vec<String> {
+        let Self::Carried(carrier) = self else {
+            return Vec::new();
+        };
+        let own = carrier
+            .own_versions
+            .iter()
+            .filter_map(|versions| versions.first());
+        let mut subjects = carrier.subjects.clone();
+        subjects.extend(own.map(|version| carrier.renamed(&version.subject)));
+        subjects.into_iter().collect()
+    }
+
+    /// Gives each new subject of the target the source's versions in their order, so that both have
+    /// the same latest one. An existing subject gets only those that records need.
+    pub(super) async fn register_subjects(&mut self) -> Result<(), Failure> {
+        let Self::Carried(carrier) = self else {
+            return Ok(());
+        };
+        for part in 0..PARTS.len() {
+            let subject = format!("{}-{}", carrier.source_topic, PARTS[part]);
+            carrier
+                .register_subject(part)
+                .await
+                .context(|| cannot_carry(&subject))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the new start of a key or value, or of the header that names its schema; `None` if
+    /// it stays as it is. `part` is 0 for a key and 1 for a value.
+    pub(super) async fn new_prefix(
+        &mut self,
+        part: usize,
+        payload: Payload<'_>,
+    ) -> Result<Option<Vec<u8>>, Failure> {
+        match self {
+            Self::Ignored => Ok(None),
+            Self::WithoutRegistry(cluster) => {
+                likely_id(payload).map_or(Ok(None), |id| Err(lacks_registry(id, cluster)))
+            }
+            Self::Carried(carrier) => {
+                let Some(id) = SchemaId::take(&mut payload.header.unwrap_or(payload.bytes)) else {
+                    return Ok(None);
+                };
+                let new_id = carrier.new_id(part, id, payload).await;
+                let new_id = new_id.context(|| cannot_carry(&format!("schema {id}")))?;
+                Ok(new_id
+                    .filter(|new_id| *new_id != id)
+                    .map(SchemaId::to_bytes))
+            }
+        }
+    }
+
+    pub(super) fn note_unknown_ids(&self) {
+        if let Self::Carried(carrier) = self
+            && carrier.unknown > 0
+        {
+            note(&format!(
+                "keys and values that seem to name a schema which the source's registry lacks, or which they do not \
+                 fit, were copied as they are: {}",
+                carrier.unknown
+            ));
+        }
+    }
+}
+
+impl Carrier {
+    async fn register_subject(&mut self, part: usize) -> Result<(), Error> {
+        let versions = self.own_versions[part].clone();
+        let Some(subject) = versions.first().map(|version| version.subject.clone()) else {
+            return Ok(());
+        };
+        let target = self.renamed(&subject);
+        if if_found(self.to.versions(&target).await)?.is_some() {
+            return Ok(());
+        }
+
+        // The source may have accepted a version under its own level, which the target lacks.
+        let level = self
+            .from
+            .request("GET", &["config", &subject], "", Value::Null)
+            .await;
+        if let Some(level) = level
+            .ok()
+            .as_ref()
+            .and_then(|config| config["compatibilityLevel"].as_str())
+        {
+            self.to
+                .request(
+                    "PUT",
+                    &["config", &target],
+                    "",
+                    json!({"compatibility": level}),
+                )
+                .await?;
+        }
+        for version in versions {
+            self.register(&target, version).await?;
+        }
+        self.filled_subjects.insert(target);
+        Ok(())
+    }
+
+    /// Returns the target's id, after registering a schema that is met for the first time. `None`
+    /// without proof that the data has this schema.
+    async fn new_id(
+        &mut self,
+        part: usize,
+        id: SchemaId,
+        payload: Payload<'_>,
+    ) -> Result<Option<SchemaId>, Error> {
+        let is_named = |version: &Registered| {
+            id == SchemaId::Id(version.id) || id == SchemaId::Guid(version.guid)
+        };
+        let own = self.own_versions[part].iter().position(is_named);
+        if own.is_none() && !self.is_proven(part, id, payload).await? {
+            return Ok(None);
+        }
+        if let Some(known) = self.ids.get(&(part, id)) {
+            return Ok(Some(*known));
+        }
+
+        let version = match own {
+            Some(index) => self.own_versions[part][index].clone(),
+            None => self.find(part, id).await?,
+        };
+        let subject = self.renamed(&version.subject);
+        let is_deleted =
+            own.is_none() && version.subject == format!("{}-{}", self.source_topic, PARTS[part]);
+        let registered = self.register(&subject, version).await?;
+        // It would otherwise be the latest version of a subject that this copy has filled.
+        if is_deleted && self.filled_subjects.contains(&subject) {
+            let path = [
+                "subjects",
+                &subject,
+                "versions",
+                &registered.version.to_string(),
+            ];
+            self.to.request("DELETE", &path, "", Value::Null).await?;
+        }
+
+        let new_id = match id {
+            SchemaId::Id(_) => SchemaId::Id(registered.id),
+            SchemaId::Guid(_) => SchemaId::Guid(registered.guid),
+        };
+        self.ids.insert((part, id), new_id);
+        Ok(Some(new_id))
+    }
+
+    /// Whether data has a schema that is not among the topic's own. A binary number of eight bytes
+    /// can fit one by chance, so that takes other records with a schema too.
+    async fn is_proven(
+        &mut self,
+        part: usize,
+        id: SchemaId,
+        payload: Payload<'_>,
+    ) -> Result<bool, Error> {
+        if !is_possible(id) {
+            return Ok(false);
+        }
+
+        let fits = !self.unknown_ids.contains(&id)
+            && match if_found(self.deserializer.to_json_text(payload).await) {
+                Ok(Some(_)) => true,
+                Ok(None) => {
+                    if self.unknown_ids.len() < UNKNOWN_IDS_MAX {
+                        self.unknown_ids.insert(id);
+                    }
+                    false
+                }
+                Err(Error::Value(..)) => false,
+                Err(error) => return Err(error),
+            };
+
+        let is_likely = likely_id(payload).is_some();
+        let is_proven = fits && (payload.bytes.len() != 8 || is_likely || self.has_schemas[part]);
+        self.unknown += u64::from(!is_proven && (fits || is_likely));
+        Ok(is_proven)
+    }
+
+    /// Returns a version that has this schema, also a deleted one. It prefers the topic's subjects.
+    async fn find(&self, part: usize, id: SchemaId) -> Result<Registered, Error> {
+        let number = match id {
+            SchemaId::Id(number) => number.to_string(),
+            SchemaId::Guid(guid) => {
+                let path = ["schemas", "guids", &guid.to_string(), "ids"];
+                self.from.request("GET", &path, "", Value::Null).await?[0]["id"].to_string()
+            }
+        };
+
+        let path = ["schemas", "ids", &number, "versions"];
+        let versions = self
+            .from
+            .request("GET", &path, "deleted=true", Value::Null)
+            .await?;
+        let versions = versions.as_array().into_iter().flatten();
+        let named = versions.filter_map(|version| {
+            Some((version["subject"].as_str()?, version["version"].as_i64()?))
+        });
+        let usual = format!("{}-{}", self.source_topic, PARTS[part]);
+        let best =
+            named.max_by_key(|(subject, _)| (*subject == usual, self.renamed(subject) != *subject));
+
+        let (subject, version) =
+            best.ok_or_else(|| Error::Schema("no subject that you may see has it".to_owned()))?;
+        self.from.version(subject, version as i32).await
+    }
+
+    /// Registers a version under a subject of the target, after all that it refers to. Those keep
+    /// their subjects, and may get other version numbers.
+    async fn register(&mut self, subject: &str, version: Registered) -> Result<Registered, Error> {
+        let mut schema = version.schema;
+        for reference in &mut schema.references {
+            let name = (reference.subject.clone(), reference.version);
+            if !self.references.contains_key(&name) {
+                let referred = self
+                    .from
+                    .version(&reference.subject, reference.version)
+                    .await?;
+                let registered = Box::pin(self.register(&reference.subject, referred)).await?;
+                self.references.insert(name.clone(), registered.version);
+            }
+            reference.version = self.references[&name];
+        }
+
+        // Looking a schema up takes fewer rights, and works for a subject that is read-only.
+        if let Some(known) = if_found(self.to.look_up(subject, &schema).await)? {
+            return Ok(known);
+        }
+        self.subjects.insert(subject.to_owned());
+        self.to.register(subject, &schema).await
+    }
+
+    /// Returns the target's name of a subject. Only `TOPIC-key`, `TOPIC-value` and `TOPIC-record.Name` change.
+    fn renamed(&self, subject: &str) -> String {
+        let suffix = subject
+            .strip_prefix(&self.source_topic)
+            .and_then(|rest| rest.strip_prefix('-'));
+        match suffix.filter(|suffix| !suffix.contains('-')) {
+            Some(suffix) => format!("{}-{suffix}", self.target_topic),
+            None => subject.to_owned(),
+        }
+    }
+}
+
+async fn versions_of(registry: &Client, subject: &str) -> Result<Vec<Registered>, Error> {
+    let mut versions = Vec::new();
+    for number in if_found(registry.versions(subject).await)?.unwrap_or_default() {
+        versions.push(registry.version(subject, number).await?);
+    }
+    Ok(versions)
+}
+
+fn if_found<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
+    match answer {
+        Err(Error::Refused {
+            code: 404 | 40400..40500,
+            ..
+        }) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+fn cannot_carry(what: &str) -> String {
+    format!("cannot carry {what} over (--no-schemas copies the bytes as they are)")
+}
+
+fn lacks_registry(id: SchemaId, cluster: &str) -> Failure {
+    Failure::new(format!(
+        "the records name schema {id}, which means something else in another cluster, and {cluster} has no known \
+         registry; name it, or copy the bytes as they are with --no-schemas"
+    ))
+}

@@ -1,0 +1,227 @@
+//! What `consume` finds and decodes, and `topic copy` within a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klamm_client::{Producer, ProducerConfig, ProducerRecord};
+
+use super::registry::with_registry;
+use crate::binary::Broker;
+
+const EVENT: &str = concat!(
+    r#"{"schema":{"type":"struct","fields":[{"type":"struct","field":"after","fields":[{"type":"bytes","#,
+    r#""name":"org.apache.kafka.connect.data.Decimal","parameters":{"scale":"2"},"field":"price"}]}]},"#,
+    r#""payload":{"after":{"id":1,"price":"BOI="},"source":{},"op":"c"}}"#
+);
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// Writes `key:value` pairs to the topic `t`, a transaction for each text. One with `!` is aborted.
+fn write_transactions(broker: &Broker, transactions: &[&str]) {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    runtime.block_on(async {
+        let settings = [
+            ("bootstrap.servers", &*broker.address),
+            ("transactional.id", "x"),
+        ];
+        let producer = Producer::new(ProducerConfig::from_properties(settings).unwrap()).unwrap();
+        producer.init_transactions().await.unwrap();
+        for text in transactions {
+            producer.begin_transaction().unwrap();
+            for (key, value) in text.split(' ').filter_map(|pair| pair.split_once(':')) {
+                let record = ProducerRecord::new("t").key(key).value(value);
+                producer.send(record).await.unwrap().await.unwrap();
+            }
+            if text.contains('!') {
+                producer.abort_transaction().await.unwrap();
+            } else {
+                producer.commit_transaction().await.unwrap();
+            }
+        }
+    });
+}
+
+/// Returns the partitions of each key.
+fn placement(broker: &Broker, topic: &str) -> BTreeMap<String, BTreeSet<String>> {
+    let mut placement = BTreeMap::<_, BTreeSet<_>>::new();
+    for line in broker
+        .out(&["consume", topic, "-e", "-f", "%k %p\\n"])
+        .lines()
+    {
+        let (key, partition) = line.split_once(' ').unwrap();
+        placement
+            .entry(key.to_owned())
+            .or_default()
+            .insert(partition.to_owned());
+    }
+    placement
+}
+
+#[test]
+fn markers_and_aborted_records_are_neither_counted_nor_latest_nor_copied() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start_with(&[
+        "--data",
+        data.path().to_str().unwrap(),
+        "-stransaction.state.log.num.partitions=1",
+    ]);
+    broker.out(&words("topic create t"));
+    write_transactions(&broker, &["a:1 b:2", "c:3", "a:4", "b:5 b:6 !"]);
+    klamm_harness::waiting::until("the last marker", || {
+        broker
+            .out(&words("topic offsets t --json"))
+            .contains("\"end\": 10")
+    });
+    let out = |line: &str| broker.out(&words(line)).replace('\n', " ");
+
+    assert_eq!(out("consume t -e --from -1"), "6 ");
+    assert_eq!(out("consume t -e --from -4"), "3 4 5 6 ");
+    assert_eq!(out("consume t -e --from -3 --read-committed"), "2 3 4 ");
+    assert_eq!(out("consume t -e --from -9 --read-committed"), "1 2 3 4 ");
+    assert_eq!(out("consume t -e --from -0"), "");
+    out("topic copy t copy");
+    assert_eq!(out("consume copy -e"), "1 2 3 4 ");
+
+    broker.out_with_input(&words("produce t -K : -Z -"), b"c:-\n");
+    assert_eq!(out("consume t --latest"), "b\t2 a\t4 ");
+    assert_eq!(out("consume t --latest --filter @value<4"), "b\t2 ");
+
+    out("topic delete-records t --before 3 --execute");
+    let rest = broker.klamm(&words("consume t -e --from 0 --read-committed"));
+    assert_eq!(rest.out, "3\n4\nNULL\n");
+    assert!(rest.err.contains("t-0 begins at offset 3"), "{}", rest.err);
+    assert_eq!(broker.klamm(&words("consume t -e --from 99")).out, "");
+}
+
+#[test]
+fn a_filter_sees_decoded_fields_and_a_pipe_gets_the_stored_bytes() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    broker.klamm_with_input(&words("produce t"), EVENT.as_bytes());
+    let out = |line: &str| broker.out(&words(line));
+
+    for filter in ["after.price=12.5", "payload.after.price='BOI='"] {
+        assert_eq!(
+            out(&format!("consume t -e --filter {filter}")),
+            format!("{EVENT}\n")
+        );
+    }
+    let payload = r#"{"after":{"id":1,"price":"12.50"},"source":{},"op":"c"}"#;
+    assert_eq!(out("consume t -e --decode"), format!("{payload}\n"));
+    assert!(out("consume t -e --decode --json").ends_with(&format!("\"value\":{payload}}}\n")));
+
+    let misspelt = broker.klamm(&words("consume t -e --filter id=1"));
+    assert!(
+        misspelt.err.contains("Did you mean after.id?"),
+        "{}",
+        misspelt.err
+    );
+}
+
+#[test]
+fn a_bad_record_is_passed_on_request_and_a_copy_gets_its_subject() {
+    let folder = tempfile::tempdir().unwrap();
+    let (broker, url) = with_registry(&folder.path().join("data"));
+    let file = folder.path().join("id.avsc");
+    std::fs::write(&file, "\"int\"").unwrap();
+    let file = file.to_str().unwrap();
+
+    let encoded = format!("produce t --registry {url} --schema {file}");
+    broker.klamm_with_input(&words(&encoded), b"1\n");
+    let plain = broker.klamm_with_input(&words(&format!("produce t --registry {url}")), b"{}\n");
+    assert!(plain.err.contains("t-value has a schema"), "{}", plain.err);
+    broker.klamm_with_input(&words(&encoded), b"2\n");
+
+    for schema in [
+        format!("--schema --registry {url}"),
+        format!("--schema-file {file}"),
+    ] {
+        let stopped = broker.klamm(&words(&format!("consume t -e {schema}")));
+        assert_eq!((stopped.code, &*stopped.out), (1, "1\n"));
+        let passed = broker.klamm(&words(&format!("consume t -e {schema} --skip-bad-records")));
+        assert_eq!((passed.code, &*passed.out), (0, "1\n2\n"));
+        assert!(
+            passed.err.contains("skipped t-0, offset 1"),
+            "{}",
+            passed.err
+        );
+    }
+    let outage = "consume t -e --schema --skip-bad-records --registry http://127.0.0.1:1";
+    assert_eq!(broker.klamm(&words(outage)).code, 1);
+
+    let copied = broker.out(&words(&format!(
+        "topic copy t u --filter @value=2 --registry {url}"
+    )));
+    assert!(
+        copied.contains("schemas of u-value\ncopied 1 record of 3"),
+        "{copied}"
+    );
+    broker.out_with_input(
+        &words(&format!("produce u --schema latest --registry {url}")),
+        b"3\n",
+    );
+    assert_eq!(
+        broker.out(&words(&format!("consume u -e --decode --registry {url}"))),
+        "2\n3\n"
+    );
+}
+
+#[test]
+fn a_copy_is_created_alike_and_keeps_each_key_in_one_partition() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    broker.out(&words("topic create t -p 2 -c cleanup.policy=compact"));
+    let lines = String::from_iter((0..30).map(|number| format!("key-{number}:{number}\n")));
+    broker.out_with_input(
+        &words("produce t -K : -H h=1 --timestamp 5"),
+        lines.as_bytes(),
+    );
+
+    assert!(
+        broker
+            .out(&words("topic copy t same --dry-run"))
+            .contains("would copy 30 records")
+    );
+    assert_eq!(broker.out(&words("topic list")), "t\n");
+    broker.out(&words("topic copy t same"));
+    let records = |topic| {
+        let all = broker.out(&["consume", topic, "-e", "-f", "%p %o %T %h %k %s\\n"]);
+        BTreeSet::from_iter(all.lines().map(str::to_owned))
+    };
+    assert_eq!(records("same"), records("t"));
+    assert!(
+        broker
+            .out(&words("topic describe same"))
+            .contains("compact")
+    );
+    for (again, reason) in [("same", "--append"), ("t", "into itself")] {
+        assert!(
+            broker
+                .klamm(&["topic", "copy", "t", again])
+                .err
+                .contains(reason)
+        );
+    }
+
+    broker.out(&words("topic copy t wide --to-partitions 6"));
+    broker.out_with_input(&words("produce wide -K :"), lines.as_bytes());
+    let placed = placement(&broker, "wide");
+    assert!(placed.len() == 30 && placed.values().all(|partitions| partitions.len() == 1));
+
+    let json = broker.out(&words("consume t -e --json"));
+    broker.out_with_input(&words("produce same --json"), json.as_bytes());
+    let piped = broker.klamm_with_input(&words("produce wide --json"), json.as_bytes());
+    assert_eq!(
+        piped.err.matches("a key may end up in two").count(),
+        1,
+        "{}",
+        piped.err
+    );
+
+    let part = broker.out(&words("topic copy t part -p 1 --from 2 --until 5 --json"));
+    assert!(part.contains("\"copied\": 3"), "{part}");
+}

@@ -1,0 +1,119 @@
+//! Keys and values as people read them: decoded, as text, or as bytes.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use klamm_filter::{Json, Record};
+use serde_json::json;
+
+use crate::Envelope;
+
+/// Stands in the place of hidden data.
+pub const MASKED: &str = "[masked]";
+
+/// A key, a value or a header's value.
+#[derive(Debug)]
+pub enum Content<'r> {
+    /// No data, which is not the same as empty data.
+    Null,
+    /// Text as it is stored. It may be JSON.
+    Text(&'r str),
+    /// JSON that was decoded with a schema, or in which fields are masked.
+    Decoded(String),
+    /// JSON in Connect's envelope.
+    Enveloped(Envelope<'r>),
+    /// Data that is hidden whole.
+    Masked,
+    /// Bytes, and the reason if they should have a schema and could not be decoded.
+    Bytes(&'r [u8], Option<String>),
+}
+
+impl<'r> Content<'r> {
+    /// Tells text from bytes. Binary numbers are often valid UTF-8, but hold zero bytes, which text
+    /// rarely does.
+    pub fn plain(bytes: Option<&'r [u8]>) -> Self {
+        let Some(bytes) = bytes else {
+            return Self::Null;
+        };
+        str::from_utf8(bytes)
+            .ok()
+            .filter(|_| !bytes.contains(&0))
+            .map_or(Self::Bytes(bytes, None), Self::Text)
+    }
+
+    /// Returns the text that people see; `None` for null and for bytes.
+    pub fn text(&self) -> Option<&str> {
+        match self {
+            Self::Null | Self::Bytes(..) => None,
+            Self::Text(text) => Some(text),
+            Self::Decoded(json) => Some(json),
+            Self::Enveloped(envelope) => Some(envelope.payload()),
+            Self::Masked => Some(MASKED),
+        }
+    }
+
+    /// Returns the bytes that searches and filters look through; `None` for null.
+    pub fn bytes(&self) -> Option<&[u8]> {
+        if let Self::Bytes(bytes, _) = self {
+            Some(bytes)
+        } else {
+            self.text().map(str::as_bytes)
+        }
+    }
+
+    /// Returns the number that Kafka's integer or long serializer would have written as these bytes.
+    pub fn integer(&self) -> Option<i64> {
+        let Self::Bytes(bytes, _) = *self else {
+            return None;
+        };
+        binary_integer(bytes)
+    }
+
+    /// Returns the reason if the data names a schema and could not be decoded with it. A binary
+    /// number only looks as if it named one.
+    pub fn decoding_failure(&self) -> Option<&str> {
+        let Self::Bytes(_, reason) = self else {
+            return None;
+        };
+        reason.as_deref().filter(|_| self.integer().is_none())
+    }
+
+    /// Returns the member `"NAME":…` or `"NAME_base64":…` of a JSON line.
+    ///
+    /// A JSON object stays an object. All other text becomes a string, so that `007` keeps its zeros.
+    pub fn json_member(&self, name: &str) -> String {
+        let json = match self {
+            Self::Null => "null".to_owned(),
+            Self::Bytes(bytes, _) => {
+                return format!(r#""{name}_base64":"{}""#, BASE64_STANDARD.encode(bytes));
+            }
+            Self::Decoded(json) => json.clone(),
+            Self::Enveloped(envelope) => envelope.payload().to_owned(),
+            Self::Masked => json!(MASKED).to_string(),
+            Self::Text(text) => match Json::parse(text) {
+                Some(json @ (Json::Object(_) | Json::List(_))) => json.to_string(),
+                _ => json!(text).to_string(),
+            },
+        };
+        format!(r#""{name}":{json}"#)
+    }
+
+    fn envelope_bytes(&self) -> Option<&'r [u8]> {
+        let Self::Enveloped(envelope) = self else {
+            return None;
+        };
+        Some(envelope.stored().as_bytes())
+    }
+}
+
+/// Returns a key and a value for filters and columns.
+pub fn fields<'c>(key: &'c Content<'_>, value: &'c Content<'_>) -> Record<'c> {
+    Record::new(key.bytes(), value.bytes())
+        .with_envelopes(key.envelope_bytes(), value.envelope_bytes())
+}
+
+/// Returns the number that Kafka's serializers for integers and longs write as these bytes.
+pub fn binary_integer(bytes: &[u8]) -> Option<i64> {
+    let short = bytes
+        .try_into()
+        .map(|bytes| i32::from_be_bytes(bytes).into());
+    bytes.try_into().map(i64::from_be_bytes).or(short).ok()
+}
