@@ -12,6 +12,10 @@ class Tutorials(Reader):
         self.provide_test_package("wheel")
         self.follow("tutorials/python.md")
 
+    def test_faults(self):
+        self.provide_test_package("wheel")
+        self.follow("tutorials/faults.md")
+
     def test_javascript(self):
         self.provide_test_package("npm")
         self.follow("tutorials/javascript.md")
