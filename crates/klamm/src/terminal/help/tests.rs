@@ -337,6 +337,7 @@ fn every_command_is_classified_and_has_what_its_kind_promises() {
 
 #[test]
 fn every_command_has_an_example_and_all_examples_parse() {
+    let mut definition = Cli::definition();
     let mut faults = Vec::new();
     for (path, command) in all_commands()
         .into_iter()
@@ -354,7 +355,7 @@ fn every_command_has_an_example_and_all_examples_parse() {
                 words.iter().map(Into::into).collect(),
             ));
             // clap returns a help text as an error, too.
-            if let Err(error) = Cli::definition().try_get_matches_from(arguments)
+            if let Err(error) = definition.try_get_matches_from_mut(arguments)
                 && error.use_stderr()
             {
                 faults.push(format!("{}: {error}", words.join(" ")));
