@@ -86,7 +86,7 @@ impl Cancel {
         let listing = schedules::pending(&admin, &self.queue.inbox(), &selection).await?;
 
         let found = listing.records.iter().find(|record| match self.entry {
-            Some(entry) => record.position.to_string() == entry.to_string(),
+            Some(entry) => record.position == entry,
             None => record.key.is_some() == self.key.is_some(),
         });
         match found {
