@@ -16,11 +16,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from capture.test_maintenance import Superuser
+from copies import online_tools
 from copies.command import Copy
 from copies.readers import Sql, differences
 from harness.databases import MySql
-from harness.launcher import CACHE, program, run
-from harness.servers import PASSWORD, Postgres
+from harness.launcher import CACHE, run
+from harness.servers import Postgres
 from harness.waiting import becomes
 from tables.lake import Dev
 
@@ -109,15 +110,10 @@ def python_with_wagtail() -> Path:
 
 def rewrite_online(source: Postgres | MySql, turn: int) -> None:
     if isinstance(source, MySql):
-        tool = program("pt-online-schema-change", "apt install percona-toolkit")
-        table = f"h=127.0.0.1,P={source.port},u=admin,p={PASSWORD},D=test,t=orders"
-        change = f"--alter=ADD extra_{turn} int NOT NULL DEFAULT {turn}"
-        run(tool, "--no-version-check", "--recursion-method=none", "--execute", change, table)
-        return
-
-    tool = program("pg_repack", "apt install postgresql-15-repack")
-    source.sql("CREATE EXTENSION IF NOT EXISTS pg_repack")
-    run("env", f"PGPASSWORD={PASSWORD}", tool, "-h127.0.0.1", f"-p{source.port}", "-Utest", "-dtest", "--table=orders")
+        tool = [online_tools.gh_ost, online_tools.pt_online_schema_change][turn % 2]
+        tool(source, "orders", f"ADD extra_{turn} int NOT NULL DEFAULT {turn}")
+    else:
+        online_tools.pg_repack(source, "orders")
 
 
 def migrate(source: Postgres | MySql, writer: Writer) -> Iterator[str]:
@@ -165,7 +161,7 @@ def main() -> None:
             fault = ["a kill of Klamm", "an online rewrite", "a kill of the target", "no fault"][turn % 4]
             print(f"{count}: {name}, then {fault}", flush=True)
             if "online" in fault:
-                rewrite_online(source, turn)
+                rewrite_online(source, turn // 4)
             elif "kill" in fault:
                 server = dev if "Klamm" in fault else target
                 server.kill()
@@ -182,12 +178,12 @@ def main() -> None:
     offsets = dev.consume(f"copy-site.{database.home}.visits", "%o")
     assert len(offsets) <= int(offsets[-1]), "no record was compacted away"
 
-    copy.run("verify")
+    print(copy.run("verify").splitlines()[-1], flush=True)
     target.sql("UPDATE orders SET item = 'by hand' WHERE id = (SELECT min(id) FROM orders)")
     try:
-        copy.run("verify")
+        copy.run("verify", f"{database.home}.orders")
     except OSError as error:
-        assert "orders" in str(error), error
+        assert "by hand" in str(error), error
     else:
         raise AssertionError("verify has not found the value that was changed by hand")
     print("verify agrees, and finds a value that was changed by hand")

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from bson import json_util
 
+from copies import online_tools
 from copies.command import Copy
 from copies.readers import Sql, differences
 from harness.databases import MariaDbWithLog, MySql
@@ -44,6 +45,22 @@ class CopyCase(unittest.TestCase):
             self.become_equal()
         self.copy.becomes_current()
 
+    def is_renamed_in_place(self, table, statements):
+        """The targets rename the column themselves, so the source reads no row again."""
+
+        def rows_read():
+            events = self.dev.events(f"copy-shop.{Sql(self.source.url).home}.{table}")
+            return [event["after"] for event in events if event and event["op"] == "r"]
+
+        self.copy.becomes_current()
+        before = rows_read()
+        self.migrate(statements)
+        self.assertEqual(rows_read(), before)
+
+    def waiting_tables(self):
+        _, page = http("GET", f"{self.dev.connect}/metrics")
+        return sum(map(float, re.findall(r"^kafka_connect_task_waiting_tables\{.*\} (.*)", page, re.MULTILINE)))
+
 
 class OfPostgres(CopyCase):
     def setUp(self):
@@ -68,6 +85,41 @@ class OfPostgres(CopyCase):
         until(self.copy.tables, lambda tables: tables["c"]["state"] == "dropped")
         self.assertEqual(self.target.sql("SELECT * FROM c"), "8|9")
 
+    def test_columns_are_known_by_their_ids(self):
+        self.start(self.source, self.started(Postgres()))
+        self.become_equal()
+        self.is_renamed_in_place("a", "ALTER TABLE a RENAME v TO w; INSERT INTO a VALUES (3, 'new')")
+
+        # Each of these is over before the catalog is looked at.
+        self.migrate(
+            "ALTER TABLE a ADD x int; UPDATE a SET x = id; ALTER TABLE a RENAME x TO y",
+            "ALTER TABLE a ADD z int; UPDATE a SET z = id; ALTER TABLE a DROP z; ALTER TABLE a ADD z int",
+            "ALTER TABLE a DROP z; ALTER TABLE a RENAME y TO z; UPDATE a SET w = 'last' WHERE id = 1",
+        )
+
+        self.source.sql("ALTER TABLE a ADD twice int GENERATED ALWAYS AS (2 * id) STORED")
+        until(self.copy.status, lambda status: "public.a.twice" in str(status["warnings"]))
+        self.migrate("ALTER TABLE a ALTER twice DROP EXPRESSION")
+
+    def test_a_column_that_is_no_longer_excluded_gets_its_values(self):
+        self.start(self.source, self.started(Postgres()), "--exclude-columns=public.a.v")
+        self.copy.becomes_current()
+        self.start(self.source, self.target, "--replace")
+        self.become_equal()
+
+    def test_a_large_table_without_a_key_is_copied_through_a_kill(self):
+        self.source.sql("""CREATE TABLE links (l int, r int); ALTER TABLE links REPLICA IDENTITY FULL;
+            INSERT INTO links SELECT n % 1000, n / 2000 FROM generate_series(1, 120000) n""")
+        self.start(self.source, self.started(Postgres()))
+        until(self.copy.tables, lambda tables: tables.get("links", {}).get("rows_estimated") == 120_000)
+        until(lambda: self.target.sql("SELECT 1 FROM links LIMIT 1"))
+
+        self.dev.kill()
+        self.source.sql("DELETE FROM links WHERE l > 100")
+        self.dev.start()
+        self.copy.becomes_current(300)
+        self.become_equal()
+
     def test_a_table_that_cannot_be_carried_waits_alone(self):
         self.source.sql("""CREATE TABLE keyless (n int); INSERT INTO keyless VALUES (1), (1);
             CREATE TABLE prices (id int PRIMARY KEY, n numeric(6,2)); INSERT INTO prices VALUES (1, 1);
@@ -82,7 +134,9 @@ class OfPostgres(CopyCase):
         self.copy.waits("keyless", "REPLICA IDENTITY FULL")
         self.copy.waits("taken", "has not made")
         self.copy.waits("prices", "NaN")
+        self.copy.waits("prices", "key 1")
         self.copy.waits("floats", "key 1")
+        becomes(self.waiting_tables, 4)
         self.become_equal("keyless", "taken", "prices", "floats")
         with self.assertRaisesRegex(OSError, "needs attention"):
             self.copy.run("status")
@@ -93,6 +147,7 @@ class OfPostgres(CopyCase):
         self.copy.run("resync", "public.floats", "--rebuild")
         self.become_equal()
         self.copy.becomes_current()
+        becomes(self.waiting_tables, 0)
 
     def test_pause_resync_and_a_lost_slot(self):
         self.start(self.source, self.started(Postgres()))
@@ -131,6 +186,7 @@ class OfPostgres(CopyCase):
 
         self.source.sql("ALTER TABLE a ADD n int DEFAULT 1")
         until(self.copy.tables, lambda tables: "budget" in str(tables["a"]["reason"]))
+        until(self.copy.tables, lambda tables: (tables["a"]["rows_estimated"] or 0) >= 3000)
         self.assertNotEqual(self.target.sql("SELECT count(*) FROM a WHERE to_jsonb(a) ->> 'n' = '1'"), "3000")
 
         self.start(self.source, self.target, "--replace")
@@ -195,7 +251,9 @@ class OfMySql(CopyCase):
             CREATE TABLE unused (id int PRIMARY KEY)""")
         self.start(source, target)
         self.become_equal()
+        self.is_renamed_in_place("a", "ALTER TABLE a RENAME COLUMN at TO since")
         self.migrate(
+            "ALTER TABLE a DROP since; ALTER TABLE a ADD since datetime",
             """ALTER TABLE a CHANGE v w text, ADD n decimal(6,2) NOT NULL DEFAULT 1.5, MODIFY ok boolean;
             DELETE FROM pairs LIMIT 1; INSERT INTO pairs VALUES (NULL, 3); ALTER TABLE unused ADD note text""",
             """ALTER TABLE a MODIFY n decimal(12,4), DROP big; ALTER TABLE pairs ADD id serial PRIMARY KEY;
@@ -208,6 +266,30 @@ class OfMySql(CopyCase):
 
     def test_mariadb_into_mariadb(self):
         self.follow_migrations(self.started(MariaDbWithLog()), self.started(MariaDb()))
+
+    def test_gh_ost_publishes_nothing_hidden_and_causes_no_snapshot(self):
+        source = self.started(MySql())
+        source.sql("CREATE TABLE users (id int PRIMARY KEY, ssn text, n int); INSERT INTO users VALUES (1, 'hush', 7)")
+        self.start(source, self.started(Postgres()), "--exclude-columns=test.users.ssn")
+        self.copy.becomes_current()
+
+        online_tools.gh_ost(source, "users", "ADD INDEX (n)")
+        source.sql("INSERT INTO users VALUES (2, 'hush', 8)")
+        becomes(lambda: self.target.sql("SELECT * FROM users ORDER BY id"), "1|7\n2|8")
+        self.copy.becomes_current()
+
+        status = self.copy.status()
+        self.assertEqual(([table["table"] for table in status["tables"]], status["warnings"]), (["users"], []))
+        events = self.dev.events("copy-shop.test.users")
+        self.assertEqual([event["op"] for event in events if event["op"] != "s"], ["r", "c"])
+        self.assertNotIn("hush", str(events))
+        self.assertNotIn("_users", self.dev.tool("topic", "list"))
+
+    def test_a_table_without_a_key_is_read_in_several_pages(self):
+        source = self.started(MariaDbWithLog())
+        source.sql("CREATE TABLE links (l int, r text); INSERT INTO links SELECT seq % 100, 'x' FROM seq_1_to_25000")
+        self.start(source, self.started(Postgres()))
+        self.become_equal()
 
     def test_the_check_prints_the_missing_statements_and_starts_nothing(self):
         source = self.started(MariaDbWithLog())

@@ -1,0 +1,79 @@
+"""The ways in which a copy could show wrong rows under a green status, or publish a hidden column."""
+
+from copies.readers import Sql
+from copies.test_copy import CopyCase
+from harness.databases import MariaDbWithLog
+from harness.servers import Postgres
+from harness.waiting import becomes, until
+
+
+class Hazards(CopyCase):
+    def test_changes_that_the_log_tells_badly_are_read_again(self):
+        source = self.started(Postgres())
+        source.sql("""CREATE TABLE ranks (id int PRIMARY KEY DEFERRABLE, v text);
+            ALTER TABLE ranks REPLICA IDENTITY FULL; INSERT INTO ranks VALUES (1, 'a'), (2, 'b'), (3, 'c');
+            CREATE TYPE pair AS (l int, r text); CREATE TABLE pairs (id int PRIMARY KEY, p pair);
+            INSERT INTO pairs VALUES (1, (7, 'x')); CREATE UNLOGGED TABLE cache (id int PRIMARY KEY)""")
+        self.start(source, self.started(Postgres()))
+        self.become_equal("cache")
+        until(self.copy.status, lambda status: "public.cache" in str(status["warnings"]))
+
+        self.migrate(
+            """UPDATE ranks SET id = id + 1; ALTER TYPE pair DROP ATTRIBUTE l;
+            INSERT INTO cache VALUES (1); ALTER TABLE cache SET LOGGED"""
+        )
+        self.assertEqual(self.target.sql("SELECT * FROM ranks ORDER BY id"), "2|a\n3|b\n4|c")
+        self.assertEqual(self.target.sql("SELECT p FROM pairs"), "(x)")
+        becomes(lambda: self.copy.status()["warnings"], [])
+
+    def test_a_rebuild_of_a_waiting_table_keeps_the_one_that_has_its_topic(self):
+        source = self.started(Postgres())
+        source.sql("""CREATE TABLE "a b" (id int PRIMARY KEY); INSERT INTO "a b" VALUES (1);
+            CREATE TABLE a_b (id int PRIMARY KEY); INSERT INTO a_b VALUES (2)""")
+        self.start(source, self.started(Postgres()))
+        becomes(lambda: self.target.sql("SELECT id FROM a_b"), "1")
+        self.copy.waits("a_b", "would share its topic")
+
+        self.target.sql("INSERT INTO a_b VALUES (99)")
+        self.copy.run("resync", "public.a_b", "--rebuild")
+        becomes(lambda: self.target.sql("SELECT id FROM a_b"), "1")
+
+    def test_a_table_with_a_bad_value_keeps_its_reason_and_its_advice_works(self):
+        source = self.started(Postgres())
+        source.sql("CREATE TABLE prices (id int PRIMARY KEY, n numeric(6,2)); INSERT INTO prices VALUES (1, 'NaN')")
+        self.start(source, self.started(Postgres()))
+        until(self.copy.status, lambda status: "is put off" in str(status["warnings"]))
+
+        # The new definition is sent without a row, and that succeeds.
+        source.sql("ALTER TABLE prices ADD note text")
+        until(lambda: "note" in Sql(self.target.url).types("public", "prices"))
+        self.assertIn("source.decimal.handling.mode=string", self.copy.tables()["prices"]["reason"])
+
+        self.start(source, self.target, "--replace", "--set=source.decimal.handling.mode=string")
+        becomes(lambda: self.target.sql("SELECT n FROM prices"), "NaN")
+
+    def restart_after_a_rename(self, source):
+        home = Sql(source.url).home
+        source.sql("CREATE TABLE users (id int PRIMARY KEY, ssn text); INSERT INTO users VALUES (1, 'hush'), (2, 'hush')")
+        self.start(source, self.started(Postgres()), f"--exclude-columns={home}.users.ssn")
+        becomes(lambda: self.target.sql("SELECT * FROM users ORDER BY id"), "1\n2")
+        self.copy.becomes_current()
+
+        def is_halted():
+            return f"would publish {home}.users.tax" in str(self.copy.status()["problems"])
+
+        source.sql("ALTER TABLE users RENAME COLUMN ssn TO tax; INSERT INTO users VALUES (3, 'hush')")
+        until(is_halted)
+        source.sql("DELETE FROM users WHERE id = 1")
+        self.copy.run("resync", "--restart")
+        until(is_halted)
+
+        self.start(source, self.target, "--replace", f"--exclude-columns={home}.users.(ssn|tax)")
+        becomes(lambda: self.target.sql("SELECT * FROM users ORDER BY id"), "2\n3")
+        self.assertNotIn("hush", str(self.dev.events(f"copy-shop.{home}.users")))
+
+    def test_a_restart_of_postgres_remembers_the_hidden_columns(self):
+        self.restart_after_a_rename(self.started(Postgres()))
+
+    def test_a_restart_of_mariadb_remembers_the_hidden_columns(self):
+        self.restart_after_a_rename(self.started(MariaDbWithLog()))
