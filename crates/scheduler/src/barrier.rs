@@ -2,44 +2,17 @@
 //!
 //! A tick proves only that its own partition has been read. After an outage or in a burst, a timely cancellation may
 //! lie unread in another one. So this loop finds a recent moment up to which all partitions have been read and
-//! committed, and a tick's time stays within [`CANCELLATION_LEAD`] of it. Partitions without ids need none of this.
+//! committed, and a tick's time stays within two seconds of it. Partitions without ids need none of this.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::time::Duration;
 
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
 use klamm_operations::offsets::{self, Offsets};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::board::Board;
-use crate::limits::{
-    BARRIER_INTERVAL, BARRIER_PATIENCE, BARRIER_POLL_INTERVAL, CANCELLATION_LEAD, REOPENING_PAUSE,
-};
-
-#[derive(Default)]
-pub(crate) struct Barrier {
-    /// All that was appended to the inbox before this moment has been read, and passed on.
-    read_until: Option<Instant>,
-    /// When each partition was last seen to take no writes. Other tasks may owe it cancellations.
-    unwritable_at: BTreeMap<i32, Instant>,
-}
-
-impl Barrier {
-    pub(crate) fn note_unwritable(&mut self, partition: i32, now: Instant) {
-        self.unwritable_at.insert(partition, now);
-    }
-
-    /// Returns how far a partition's ticks must stay behind the clock; `None` if it may have none yet.
-    pub(crate) fn lag(&self, partition: i32, now: Instant) -> Option<Duration> {
-        let unwritable_at = self.unwritable_at.get(&partition);
-        if unwritable_at.is_some_and(|at| now.duration_since(*at) < REOPENING_PAUSE) {
-            return None;
-        }
-        let age = now.duration_since(self.read_until?);
-        Some(age.saturating_sub(CANCELLATION_LEAD))
-    }
-}
+use crate::limits::{BARRIER_INTERVAL, BARRIER_PATIENCE, BARRIER_POLL_INTERVAL};
 
 /// A partition that has unread records.
 struct Backlog {
@@ -123,30 +96,5 @@ async fn wait_until_read(
         }
         ends = awaited;
         sleep(BARRIER_POLL_INTERVAL).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ticks_lag_only_behind_old_backlogs_and_reopened_partitions() {
-        let start = Instant::now();
-        let mut barrier = Barrier::default();
-        assert_eq!(barrier.lag(0, start), None);
-
-        barrier.read_until = Some(start);
-        let second = Duration::from_secs(1);
-        assert_eq!(barrier.lag(0, start + second), Some(Duration::ZERO));
-        assert_eq!(
-            barrier.lag(0, start + CANCELLATION_LEAD + second),
-            Some(second)
-        );
-
-        barrier.note_unwritable(1, start);
-        assert_eq!(barrier.lag(0, start + second), Some(Duration::ZERO));
-        assert_eq!(barrier.lag(1, start + second), None);
-        assert!(barrier.lag(1, start + REOPENING_PAUSE).is_some());
     }
 }

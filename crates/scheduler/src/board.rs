@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::Config;
-use crate::barrier::Barrier;
-use crate::limits::PROBLEM_LIFE;
-use crate::own_topics::OwnTopics;
+use crate::limits::{CANCELLATION_LEAD, PROBLEM_LIFE, REOPENING_PAUSE};
 use crate::pace::Pace;
-use crate::writable::Partitions;
+use crate::writable::{OwnTopics, Partitions};
 
 /// The shared state of one scheduler. Nothing in it has to survive a restart.
 pub(crate) struct Board {
@@ -64,6 +63,31 @@ pub(crate) struct Clock {
     /// Both clocks have passed this time, and the task has read all that was appended before.
     pub(crate) horizon_ms: i64,
     pub(crate) has_ids: bool,
+}
+
+/// What the ticks of partitions with ids have to wait for.
+#[derive(Default)]
+pub(crate) struct Barrier {
+    /// All that was appended to the inbox before this moment has been read, and passed on.
+    pub(crate) read_until: Option<Instant>,
+    /// When each partition was last seen to take no writes. Other tasks may owe it cancellations.
+    unwritable_at: BTreeMap<i32, Instant>,
+}
+
+impl Barrier {
+    pub(crate) fn note_unwritable(&mut self, partition: i32, now: Instant) {
+        self.unwritable_at.insert(partition, now);
+    }
+
+    /// Returns how far a partition's ticks must stay behind the clock; `None` if it may have none yet.
+    pub(crate) fn lag(&self, partition: i32, now: Instant) -> Option<Duration> {
+        let unwritable_at = self.unwritable_at.get(&partition);
+        if unwritable_at.is_some_and(|at| now.duration_since(*at) < REOPENING_PAUSE) {
+            return None;
+        }
+        let age = now.duration_since(self.read_until?);
+        Some(age.saturating_sub(CANCELLATION_LEAD))
+    }
 }
 
 /// The target's settings that show, without an attempt, that it would refuse a record.
@@ -182,5 +206,30 @@ impl Board {
             .values()
             .find(|problem| problem.confirmed_at.elapsed() < PROBLEM_LIFE);
         current.map(|problem| problem.text.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ticks_lag_only_behind_old_backlogs_and_reopened_partitions() {
+        let start = Instant::now();
+        let mut barrier = Barrier::default();
+        assert_eq!(barrier.lag(0, start), None);
+
+        barrier.read_until = Some(start);
+        let second = Duration::from_secs(1);
+        assert_eq!(barrier.lag(0, start + second), Some(Duration::ZERO));
+        assert_eq!(
+            barrier.lag(0, start + CANCELLATION_LEAD + second),
+            Some(second)
+        );
+
+        barrier.note_unwritable(1, start);
+        assert_eq!(barrier.lag(0, start + second), Some(Duration::ZERO));
+        assert_eq!(barrier.lag(1, start + second), None);
+        assert!(barrier.lag(1, start + REOPENING_PAUSE).is_some());
     }
 }

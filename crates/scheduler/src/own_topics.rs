@@ -7,35 +7,7 @@ use klamm_client::{Admin, AdminError, ConfigResource};
 use tokio::time::Instant;
 
 use crate::board::{Board, Cause};
-use crate::writable::{Partitions, min_isr};
-
-/// The inbox and the changelogs at the last look-up.
-#[derive(Default)]
-pub(crate) struct OwnTopics {
-    pub(crate) inbox: Partitions,
-    changelogs: Vec<Partitions>,
-    /// The changelogs grow first, so this may count partitions that the inbox is about to get.
-    pub(crate) task_count: i32,
-}
-
-impl OwnTopics {
-    /// Returns whether this partition of the inbox exists and takes writes.
-    pub(crate) fn takes_writes(&self, partition: i32) -> bool {
-        partition < self.inbox.count() && self.inbox.obstacle(partition).is_none()
-    }
-
-    /// Returns whether the task of this partition has to rest, since it could not write its changelogs.
-    pub(crate) fn holds_task(&self, partition: i32) -> bool {
-        self.changelogs
-            .iter()
-            .any(|changelog| changelog.obstacle(partition).is_some())
-    }
-
-    fn first_obstacle(&self) -> Option<&str> {
-        let mut topics = [&self.inbox].into_iter().chain(&self.changelogs);
-        topics.find_map(Partitions::first_obstacle)
-    }
-}
+use crate::writable::{OwnTopics, Partitions, min_isr};
 
 /// Returns the greatest common divisor of two numbers of partitions. Zero stands for none.
 ///

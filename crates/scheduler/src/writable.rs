@@ -1,4 +1,4 @@
-//! Chooses the partition of a delivery, and holds a record back whose partition cannot be written.
+//! Knows which partitions can be written, and chooses the partition of a delivery by that.
 //!
 //! All tasks share one transaction, so one write that waits for its replicas would fail the deliveries of all.
 
@@ -80,6 +80,34 @@ impl Partitions {
     /// with the partition that its producer has chosen, by whichever hash.
     pub(crate) fn counterpart(&self, inbox_partition: i32, inbox_count: i32) -> Option<i32> {
         (self.count == inbox_count).then_some(inbox_partition)
+    }
+}
+
+/// The inbox and the changelogs at the last look-up.
+#[derive(Default)]
+pub(crate) struct OwnTopics {
+    pub(crate) inbox: Partitions,
+    pub(crate) changelogs: Vec<Partitions>,
+    /// The changelogs grow first, so this may count partitions that the inbox is about to get.
+    pub(crate) task_count: i32,
+}
+
+impl OwnTopics {
+    /// Returns whether this partition of the inbox exists and takes writes.
+    pub(crate) fn takes_writes(&self, partition: i32) -> bool {
+        partition < self.inbox.count() && self.inbox.obstacle(partition).is_none()
+    }
+
+    /// Returns whether the task of this partition has to rest, since it could not write its changelogs.
+    pub(crate) fn holds_task(&self, partition: i32) -> bool {
+        self.changelogs
+            .iter()
+            .any(|changelog| changelog.obstacle(partition).is_some())
+    }
+
+    pub(crate) fn first_obstacle(&self) -> Option<&str> {
+        let mut topics = [&self.inbox].into_iter().chain(&self.changelogs);
+        topics.find_map(Partitions::first_obstacle)
     }
 }
 
