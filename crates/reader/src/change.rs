@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use klamm_filter::Json;
 
 use crate::MASKED;
+use crate::json::member;
 
 /// Stands for a large value that the database did not log, because it did not change.
 const UNAVAILABLE: &str = "__debezium_unavailable_value";
@@ -104,15 +105,6 @@ impl Operation {
             _ => return None,
         })
     }
-}
-
-/// Returns the first member of an object that has this name.
-pub(crate) fn member<'j, 't>(json: &'j Json<'t>, wanted: &str) -> Option<&'j Json<'t>> {
-    let Json::Object(members) = json else {
-        return None;
-    };
-    let found = members.iter().find(|(name, _)| name == wanted);
-    found.map(|(_, value)| value)
 }
 
 /// Returns the columns of `before` or `after`. MongoDB's events have the document as a string.

@@ -12,7 +12,7 @@ use klamm_connect_api::data::{DATE, DECIMAL, Decimal, TIME, TIMESTAMP};
 use klamm_filter::Json;
 use klamm_formats::json::Raw;
 
-use crate::change::member;
+use crate::json::member;
 use crate::limits::{DECIMAL_DIGITS_MAX, ENVELOPE_SCHEMA_BYTES_MAX};
 
 const SCALAR_TYPES: [&str; 10] = [

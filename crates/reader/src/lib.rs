@@ -13,6 +13,7 @@ mod change;
 mod content;
 mod decoder;
 mod envelope;
+mod json;
 mod limits;
 mod range;
 mod scan;

@@ -27,13 +27,13 @@ use crate::commands::consume::position::Position;
 use crate::commands::consume::printer::{Printer, Style};
 use crate::commands::consume::progress::Progress;
 use crate::commands::consume::reader::Reader;
-use crate::commands::topic::topics_matching;
 use crate::connection::Connection;
 use crate::runtime::noting_delay;
 use crate::terminal::arguments::partition_list;
 use crate::terminal::escapes::{separator, unescape};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::topic_patterns::topics_matching;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -11,11 +11,12 @@ use klamm_text::encoding;
 use serde_json::{Value, json};
 
 use crate::commands::group::offsets_file;
-use crate::commands::topic::{nearest_name, partitions_of};
+use crate::commands::topic::partitions_of;
 use crate::connection::Connection;
 use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::TopicPartitions;
 use crate::terminal::failure::{Context, Failure, note};
+use crate::terminal::nearest::nearest_name;
 use crate::terminal::output::Output;
 use crate::terminal::quantities::recent_time;
 use crate::terminal::question::{Consent, listed};

@@ -23,11 +23,11 @@ use super::findings::Report;
 use super::index::unreadable;
 use crate::commands::start::all_problems;
 use crate::commands::topic::remote_catalog::read_catalog;
-use crate::commands::topic::topics_matching;
 use crate::connection::Connection;
 use crate::terminal::advice::sort_out;
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;
+use crate::terminal::topic_patterns::topics_matching;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -3,9 +3,9 @@
 use klamm_client::{Admin, NewTopic};
 use klamm_protocol::ErrorCode;
 
-use crate::commands::topic::nearest_topic;
 use crate::terminal::advice::{explain, sort_out};
 use crate::terminal::failure::Failure;
+use crate::terminal::nearest::nearest_topic;
 
 /// Returns whether the topic existed. A missing topic is an error if an existing one has a similar
 /// name. With `create`, a missing topic is created instead.

@@ -4,12 +4,12 @@ use clap::Args;
 use klamm_client::Refusal;
 use klamm_protocol::ErrorCode;
 
-use crate::commands::topic::matching::users_topics_matching;
 use crate::connection::Connection;
 use crate::terminal::advice::sort_out;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::question::{Consent, listed};
+use crate::terminal::topic_patterns::users_topics_matching;
 
 /// Delete topics and all their records
 #[derive(Args, Debug)]

@@ -9,12 +9,13 @@ use serde_json::{Map, Value, json};
 
 use crate::commands::config::resource::shown_value;
 use crate::commands::topic::tiers::Tiers;
-use crate::commands::topic::{nearest_topic, topics_matching};
 use crate::connection::Connection;
 use crate::terminal::advice::sort_out;
 use crate::terminal::failure::Failure;
+use crate::terminal::nearest::nearest_topic;
 use crate::terminal::output::Output;
 use crate::terminal::table::Table;
+use crate::terminal::topic_patterns::topics_matching;
 
 const EXAMPLES: &str = "\
 Examples:

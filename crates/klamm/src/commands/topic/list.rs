@@ -6,10 +6,10 @@ use clap::Args;
 use klamm_client::Topic;
 use serde_json::{Value, json};
 
-use crate::commands::topic::matching::{is_left_out, topics_matching};
 use crate::connection::Connection;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::topic_patterns::{is_left_out, topics_matching};
 
 /// List the names of topics
 #[derive(Args, Debug)]

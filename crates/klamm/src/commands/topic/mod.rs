@@ -7,8 +7,6 @@ mod delete;
 mod delete_records;
 mod describe;
 mod list;
-mod matching;
-mod nearest;
 mod offsets;
 mod partitions;
 pub(crate) mod remote_catalog;
@@ -18,8 +16,6 @@ mod undelete;
 
 use clap::Subcommand;
 
-pub(crate) use self::matching::topics_matching;
-pub(crate) use self::nearest::{nearest_name, nearest_topic};
 pub(crate) use self::partitions::{named_partitions, partitions_of};
 use crate::terminal::failure::Failure;
 

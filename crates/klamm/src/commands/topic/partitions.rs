@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use klamm_client::{Admin, Partition, Topic, TopicPartition};
 
-use crate::commands::topic::topics_matching;
 use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::TopicPartitions;
 use crate::terminal::failure::Failure;
+use crate::terminal::topic_patterns::topics_matching;
 
 /// Returns the named partitions. If none is named, it returns those of all topics but the internal
 /// ones.

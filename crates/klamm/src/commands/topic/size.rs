@@ -7,12 +7,12 @@ use klamm_client::{Admin, TopicPartition};
 use klamm_operations::units::shown_bytes;
 use serde_json::{Value, json};
 
-use crate::commands::topic::topics_matching;
 use crate::connection::Connection;
 use crate::terminal::advice::sort_out;
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 use crate::terminal::table::Table;
+use crate::terminal::topic_patterns::topics_matching;
 
 const EXAMPLES: &str = "\
 Examples:

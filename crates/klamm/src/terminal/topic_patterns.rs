@@ -41,7 +41,7 @@ pub(crate) async fn topics_matching(
 }
 
 /// Returns what [`topics_matching`] does, without the services' topics that the names do not ask for.
-pub(super) async fn users_topics_matching(
+pub(crate) async fn users_topics_matching(
     admin: &Admin,
     names: &[String],
 ) -> Result<Vec<String>, Failure> {
@@ -60,7 +60,7 @@ pub(super) async fn users_topics_matching(
 
 /// Whether a topic is a service's, and no name asks for it. A pattern does if it begins as the topic does: with `^_`
 /// or `^connect`.
-pub(super) fn is_left_out(topic: &str, names: &[String]) -> bool {
+pub(crate) fn is_left_out(topic: &str, names: &[String]) -> bool {
     let start = if topic.starts_with('_') {
         "^_"
     } else {
