@@ -9,6 +9,7 @@
 //!
 //! Parsing and formatting are pure functions, each with a table of cases beside it.
 
+mod catalog_file;
 mod cli;
 mod commands;
 mod connection;

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use tokio::net::TcpListener;
 
 use super::Dev;
-use crate::commands::dev::catalog_file;
+use crate::catalog_file;
 use crate::terminal::failure::{Context, Failure};
 
 const DEFAULT_PORT: u16 = 8181;

@@ -5,7 +5,6 @@
 //! the sample's traffic stops alone. If a topic of the registry or the worker is deleted, the services start again.
 
 mod catalog;
-pub(crate) mod catalog_file;
 mod leftovers;
 mod own_topics;
 mod sample;

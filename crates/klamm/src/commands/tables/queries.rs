@@ -9,8 +9,8 @@ use klamm_iceberg::unstable::DEFAULT_TABLE;
 use klamm_iceberg::{FOLDER_PROPERTY, table_name};
 use serde_json::Value;
 
+use crate::catalog_file;
 use crate::commands::connect::Api;
-use crate::commands::dev::catalog_file;
 use crate::connection::choice;
 use crate::connection::service::Service;
 use crate::terminal::failure::{Context, Failure};
