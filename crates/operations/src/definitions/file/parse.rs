@@ -183,8 +183,10 @@ pub(super) fn settings_of_scopes(
 ) -> Result<Settings> {
     named(node, |name, node| {
         let scope = scope_of(name);
-        let known = match classify(name) {
-            Name::OfListener(setting) if scope == Scope::Broker => Some(setting),
+        // Classifying a name that no broker has searches for the nearest one, which is slow.
+        let of_broker = (scope == Scope::Broker).then(|| classify(name));
+        let known = match of_broker {
+            Some(Name::OfListener(setting)) => Some(setting),
             _ => table::find(scope, name),
         };
 
@@ -200,7 +202,7 @@ pub(super) fn settings_of_scopes(
             )));
         }
         // A broker takes any name, and shows none that it does not know. Other kinds refuse it themselves.
-        if let (Scope::Broker, Name::Unknown(Some(nearest))) = (scope, classify(name)) {
+        if let Some(Name::Unknown(Some(nearest))) = of_broker {
             return Err(node.error(format!(
                 "there is no setting {name}; did you mean {nearest}?"
             )));

@@ -80,6 +80,8 @@ fn partition(node: &Node) -> Result<i32> {
 
 #[cfg(test)]
 mod tests {
+    use klamm_random::Random;
+
     use super::super::File;
 
     fn parse(text: &str) -> super::Result<File> {
@@ -110,6 +112,23 @@ records:
         assert_eq!(values, [Some(order), None, Some("one"), Some("two")]);
         assert_eq!(records[0].key.as_deref(), Some("007"));
         assert_eq!(parse(&file.to_yaml()).unwrap(), file);
+    }
+
+    #[test]
+    fn a_damaged_file_is_refused_or_written_as_it_was_read() {
+        let sample = include_str!("../../../../../examples/definitions/stack.yaml");
+        let mut random = Random::new(3);
+        for _ in 0..300 {
+            let mut bytes = sample.as_bytes().to_vec();
+            let at = random.index(bytes.len());
+            bytes[at] = *random.pick(b" \n:-*&[]{}\"'|#~0");
+
+            if let Ok(file) = parse(&String::from_utf8_lossy(&bytes)) {
+                let again = parse(&file.to_yaml()).unwrap();
+                assert_eq!(again.records, file.records);
+                assert_eq!(again.connectors, file.connectors);
+            }
+        }
     }
 
     #[test]
