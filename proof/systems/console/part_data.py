@@ -9,7 +9,7 @@ from urllib.parse import quote
 from playwright.sync_api import Locator, Page, expect
 
 from console.stage import MARKUP, SECRET
-from console.walk import Walk, button, field, link, shows
+from console.walk import Walk, button, field, link, shows, unfold
 
 # Subjects and connectors take no slash in every worker and registry, but all other markup.
 NAME = "\"'><img src=x onerror=alert(1)>"
@@ -40,15 +40,18 @@ def records_by_fields(walk: Walk) -> None:
     assert stage.run("consume sales -e -f %o, --max-read 109 --filter", condition) == "100,104,108,"
 
     page.goto("/topics/sales")
-    field(page, "filter").fill(condition)
+    field(page, "find").fill(condition)
     page.keyboard.press("Enter")
     expect(page.locator("#progress")).to_contain_text("50 shown")
     walk.inspect(page, "condition")
+    unfold(page, "Options")
+    walk.inspect(page, "options")
     link(page, "All fields").click()
     expect(page.locator("#records th")).to_contain_text(["amount", "zip", MARKUP])
     page.locator("#records td.key").first.click()
     expect(page.locator(".unfolded")).to_contain_text(f'"id": {2**53 + 396}')
     walk.inspect(page, "columns")
+    unfold(page, "Export")
     with page.expect_download() as download:
         link(page, "Export CSV").click()
     rows = list(csv.reader(Path(download.value.path()).read_text(encoding="utf-8-sig").splitlines()))
@@ -75,6 +78,77 @@ def records_by_fields(walk: Walk) -> None:
     expect(page.locator("a.record")).to_have_count(2)
     expect(page.locator("#records .empty, [rel=next]")).to_have_count(0)
     walk.visit([("bad-condition", "/topics/sales?filter=" + quote(MARKUP), "not understood at character")])
+
+
+def change_events(walk: Walk) -> None:
+    page = walk.page
+    walk.stage.run("produce shop.public.orders --create -K | -Z null", text=change_lines())
+    page.goto("/topics/shop.public.orders")
+    expect(page.locator("#records th")).to_contain_text(["Change", "id", "customer", "status", "total", "ordered"])
+    expect(page.locator("#records .badge")).to_have_text(["delete", "update", "insert", "snapshot"])
+    expect(page.locator("#records ins")).to_have_text(["paid"])
+    walk.inspect(page, "change-events")
+
+    field(page, "find").fill("after.total = 12.5 and op = 'u'")
+    page.keyboard.press("Enter")
+    expect(page.locator("#progress")).to_contain_text("1 shown")
+    page.locator("a.record").click()
+    expect(page.locator(".unfolded del")).to_have_text("new")
+    walk.inspect(page, "change-event")
+
+    page.goto("/new-connector?class=postgres-source")
+    main = page.locator('[data-group="Main settings"]')
+    for name in ["database.port", "table.include.list"]:
+        expect(main.locator(f'[name="s.{name}"]')).to_be_visible()
+    walk.inspect(page, "postgres-source")
+
+
+def change_lines() -> str:
+    """Returns four events and a tombstone, as JsonConverter writes them."""
+    decimal = {"type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}}
+    day = {"type": "int32", "name": "io.debezium.time.Date"}
+    columns = [{**decimal, "field": "total"}, {**day, "field": "ordered"}]
+    rows = [{"type": "struct", "fields": columns, "field": name} for name in ("before", "after")]
+    first = {"id": 1, "customer": "Ada", "status": "new", "total": "BOI=", "ordered": 20000}
+    second = {**first, "id": 2, "customer": MARKUP, "total": "AfQ="}
+
+    def line(key: int, payload: dict[str, object] | None) -> str:
+        wrapped_key = {"schema": {"type": "struct", "fields": []}, "payload": {"id": key}}
+        value = payload and {"schema": {"type": "struct", "fields": rows}, "payload": {**payload, "source": {}}}
+        return f"{json.dumps(wrapped_key)}|{json.dumps(value)}\n"
+
+    return (
+        line(1, {"before": None, "after": first, "op": "r"})
+        + line(2, {"before": None, "after": second, "op": "c"})
+        + line(1, {"before": first, "after": {**first, "status": "paid"}, "op": "u"})
+        + line(2, {"before": second, "after": None, "op": "d"})
+        + line(2, None)
+    )
+
+
+def data_first(walk: Walk) -> None:
+    page = walk.page
+    page.goto("/topics/orders")
+    expect(page.locator("#records th")).to_contain_text(["order", "item", "quantity", "paid"])
+    for width, height in [(390, 800), (1366, 768)]:
+        page.set_viewport_size({"width": width, "height": height})
+        first = page.locator("#records tbody tr").first.bounding_box()
+        assert first and first["y"] < height / 3, (width, first)
+
+    # The rows of the live tail have the columns of the table.
+    newest = page.locator("#records tbody tr").first
+    before = newest.text_content() or ""
+    button(page, "Live tail").click()
+    expect(newest).not_to_have_text(before)
+    expect(newest.locator("td")).to_have_count(page.locator("#records th").count())
+
+    page.goto("/topics/payments/produce")
+    button(page, "Produce").click()
+    shows(page, '"cents": 0')
+
+    page.goto("/")
+    expect(page.locator(".times")).to_have_count(3)
+    assert len(set(page.locator(".times").all_text_contents())) == 1
 
 
 def masked_fields(walk: Walk) -> None:
@@ -142,8 +216,10 @@ def schemas(walk: Walk) -> None:
 def connectors(walk: Walk) -> None:
     page, stage = walk.page, walk.stage
     stage.run("produce letters --create", text=f'{{"fine": 1}}\n{MARKUP}\n')
-    walk.visit([("plugins", "/new-connector", "Sinks read from topics")])
-    page.get_by_role("link", name=re.compile("^FileStreamSink")).click()
+    walk.visit([("plugins", "/new-connector", "Write from topics")])
+    expect(page.locator(".plugins h2", has_text="MongoDB")).to_have_count(1)
+    page.locator(".plugins section", has_text="FileStreamSink").locator("summary").click()
+    page.get_by_role("link", name=re.compile("FileStreamSink")).click()
     setting(page, "name").fill(NAME)
     setting(page, "tasks.max").fill(MARKUP)
     expect(page.locator('[data-setting="tasks.max"] .messages')).to_contain_text(MARKUP)
@@ -217,4 +293,4 @@ LETTERS = {
     "errors.deadletterqueue.topic.replication.factor": "1",
     "errors.deadletterqueue.context.headers.enable": "true",
 }
-STEPS = [records_by_fields, masked_fields, schemas, connectors]
+STEPS = [records_by_fields, change_events, data_first, masked_fields, schemas, connectors]

@@ -10,7 +10,7 @@ from playwright.sync_api import Page, expect
 
 from console.part_data import setting
 from console.stage import SECRET
-from console.walk import Walk, button, field, link, shows
+from console.walk import Walk, button, field, link, shows, unfold
 from harness.waiting import until
 
 VALIDATION = "-c confluent.value.schema.validation=true -c klamm.schema.validation.content=true"
@@ -59,11 +59,11 @@ class Day:
         page = self.page
         page.goto("/topics")
         link(page, f"{self.team}.orders").click()
-        field(page, "filter").fill("orderId = 7")
+        field(page, "find").fill("orderId = 7")
         page.keyboard.press("Enter")
         shows(page, "Did you mean order_id?")
         self.look("unknown-field")
-        field(page, "filter").fill("order_id = 7")
+        field(page, "find").fill("order_id = 7")
         page.keyboard.press("Enter")
         page.locator("a.record").click()
         expect(page.locator(".unfolded")).to_contain_text("[masked]" if self.team == "shop" else "buyer@")
@@ -97,9 +97,10 @@ class Day:
         link(page, "Connectors").click()
         link(page, "Create connector").click()
         shows(page, "Sends records to a URL.")
-        expect(page.locator(".plugins a:not(:has(p))")).to_have_count(0)
+        expect(page.locator(".plugins section")).to_have_count(11)
         self.look("plugins")
-        page.get_by_role("link", name=re.compile("^JdbcSink.*Confluent")).click()
+        page.locator(".plugins section", has_text="JdbcSink").locator("summary").click()
+        page.get_by_role("link", name=re.compile("JdbcSink.*Confluent")).click()
         expect(setting(page, "connection.user")).to_be_visible()
         self.look("jdbc")
         page.goto("/new-connector?class=http-sink")
@@ -224,6 +225,7 @@ def local_times(walk: Walk) -> None:
     page.goto("/topics/clock?from=time")
     button(page, "Times: UTC").click()
     expect(button(page, "Times: local (+05:30)")).to_be_visible()
+    unfold(page, "Options")
     field(page, "at").fill("2025-02-01 04:30")
     page.keyboard.press("Enter")
     expect(page.locator("a.record")).to_have_text("2025-02-01 04:30:00.000")

@@ -28,13 +28,14 @@ PAGES = [
     ("topics", "/topics", "shipments"),
     ("new-topic", "/new-topic", "Replicas"),
     ("records", "/topics/orders", "Older records"),
-    ("avro", "/topics/payments", '{"cents":1999}'),
-    ("protobuf", "/topics/shipments?q=carrier", '{"carrier":"rail"}'),
+    ("avro", "/topics/payments", "1999"),
+    ("protobuf", "/topics/shipments?q=carrier", "rail"),
     ("record", "/topics/comments/records/0/0", ODD_NAME_SHOWN),
     ("no-match", "/topics/comments?key=" + quote(MARKUP), "No record matches"),
     ("readers", "/topics/orders/readers", "billing"),
     ("settings", "/topics/orders/settings", "7 d"),
     ("produce", "/topics/orders/produce", "JSON to latest schema"),
+    ("produce-avro", "/topics/payments/produce", "payments-value, version 1"),
     ("delete", "/topics/orders/delete", "cannot be undone"),
     ("groups", "/groups", ODD_NAME_SHOWN),
     ("odd-group", "/groups/" + quote(ODD_NAME, safe=""), "comments"),
@@ -67,6 +68,11 @@ def link(page: Page, name: str) -> Locator:
 
 def field(page: Page, name: str) -> Locator:
     return page.locator(f"[name={name}]:visible")
+
+
+def unfold(page: Page, name: str) -> None:
+    """Opens a panel of the search line."""
+    page.locator(".finder summary", has_text=name).click()
 
 
 def tab_to(target: Locator, text: str = "\n") -> None:
@@ -146,7 +152,7 @@ class Walk:
         expect(page.locator(".unfolded")).to_contain_text('"fresh": "<img')
         self.inspect(page, "tail")
         page.keyboard.press("/")
-        expect(field(page, "q")).to_be_focused()
+        expect(field(page, "find")).to_be_focused()
 
     def keyboard_without_script(self) -> None:
         page = self.open(self.stage.console, has_script=False)
@@ -162,7 +168,7 @@ class Walk:
         assert self.stage.run("consume notes -e") == "<b>needle\n"
         self.stage.run("produce notes", text="hay\n" * 500)
         skip_to(link(page, "notes"))
-        skip_to(field(page, "q"), "NEEDLE\n")
+        skip_to(field(page, "find"), "NEEDLE\n")
         shows(page, "<b>needle")
 
         tab_to(link(page, "Groups"))
