@@ -344,13 +344,32 @@ trait Session: Send {
     fn stream(&mut self, sql: String, size: usize) -> BoxStream<'_, sqlx::Result<Rows>>;
 }
 
+/// The driver yields about 800 times while it hashes a password. Among busy tasks, that takes longer than a login may.
+async fn on_own_thread<T: Send + 'static>(
+    login: impl Future<Output = sqlx::Result<T>> + Send + 'static,
+) -> sqlx::Result<T> {
+    let (mut answer, answered) = tokio::sync::oneshot::channel();
+    let runtime = tokio::runtime::Handle::current();
+    tokio::task::spawn_blocking(move || {
+        runtime.block_on(async {
+            tokio::select! {
+                outcome = login => drop(answer.send(outcome)),
+                () = answer.closed() => {}
+            }
+        });
+    });
+    answered.await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
+}
+
 macro_rules! driver {
     ($options:ty, $connection:ty, $cell:expr) => {
         impl Driver for $options {
             fn open(&self) -> BoxFuture<'_, sqlx::Result<Box<dyn Session>>> {
                 // Statements hold the users' data.
                 let quiet = self.clone().disable_statement_logging();
-                Box::pin(async move { Ok(Box::new(quiet.connect().await?) as Box<dyn Session>) })
+                Box::pin(on_own_thread(async move {
+                    Ok(Box::new(quiet.connect().await?) as Box<dyn Session>)
+                }))
             }
         }
 
