@@ -167,7 +167,10 @@ impl Console {
         let cluster = self.connection.clone();
         let registry =
             RegistryAddress::of(self.registry.clone(), self.registry_config.clone(), cluster);
-        config.registry = registry.client_if_named(self.no_login)?;
+        // An empty `--registry` leaves out the registry of the variable and of the profile.
+        if self.registry.as_deref() != Some("") || self.registry_config.is_some() {
+            config.registry = registry.client_if_named(self.no_login)?;
+        }
         config.connect_url = self.worker_url(&self.connection)?;
 
         if !self.cluster.is_empty() && (config.registry.is_some() || config.connect_url.is_some()) {
