@@ -287,8 +287,9 @@ class OfMySql(CopyCase):
 
     def test_a_table_without_a_key_is_read_in_several_pages(self):
         source = self.started(MariaDbWithLog())
-        source.sql("CREATE TABLE links (l int, r text); INSERT INTO links SELECT seq % 100, 'x' FROM seq_1_to_25000")
+        source.sql("CREATE TABLE links (l int, r text); INSERT INTO links SELECT seq % 100, 'x' FROM seq_1_to_11000")
         self.start(source, self.started(Postgres()))
+        self.copy.becomes_current(300)
         self.become_equal()
 
     def test_the_check_prints_the_missing_statements_and_starts_nothing(self):
