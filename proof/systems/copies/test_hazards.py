@@ -52,9 +52,15 @@ class Hazards(CopyCase):
         self.start(source, self.target, "--replace", "--set=source.decimal.handling.mode=string")
         becomes(lambda: self.target.sql("SELECT n FROM prices"), "NaN")
 
+        source.sql("CREATE TABLE hours (id int PRIMARY KEY, t time); INSERT INTO hours VALUES (1, '24:00')")
+        self.copy.waits("hours", "cannot hold the value")
+        self.assertNotIn("rescue.column", self.copy.tables()["hours"]["reason"])
+
     def restart_after_a_rename(self, source):
         home = Sql(source.url).home
-        source.sql("CREATE TABLE users (id int PRIMARY KEY, ssn text); INSERT INTO users VALUES (1, 'hush'), (2, 'hush')")
+        source.sql(
+            "CREATE TABLE users (id int PRIMARY KEY, ssn text); INSERT INTO users VALUES (1, 'hush'), (2, 'hush')"
+        )
         self.start(source, self.started(Postgres()), f"--exclude-columns={home}.users.ssn")
         becomes(lambda: self.target.sql("SELECT * FROM users ORDER BY id"), "1\n2")
         self.copy.becomes_current()

@@ -39,6 +39,7 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
+    /// `klamm database resync --restart` keeps the offset of this name.
     pub(super) const PART: &str = "tables";
 
     /// Returns the position to continue from, and the definitions there if they are known.

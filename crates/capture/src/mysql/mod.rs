@@ -169,9 +169,14 @@ async fn prepare<'c>(
         .map(read)
         .transpose()?
         .map(|position| Catalog::restore(position, definitions));
-    let version = stored.as_ref().map_or(0, |(position, _)| position.catalog);
-    let earlier = stored
-        .as_ref()
+    // A copy that has given up its position keeps the definitions, since they tell which columns were hidden.
+    let kept = definitions
+        .filter(|_| stored.is_none() && common.coverage.is_copy())
+        .and_then(Position::from_offset)
+        .map(|position| Catalog::restore(position, definitions));
+    let last = stored.as_ref().or(kept.as_ref());
+    let version = last.map_or(0, |(position, _)| position.catalog);
+    let earlier = last
         .and_then(|(_, catalog)| catalog.clone())
         .unwrap_or_default();
     capture.keep_captured(earlier.tables.keys());

@@ -25,6 +25,7 @@ pub(super) struct Description {
     pub(super) primary: Vec<String>,
     pub(super) identity: Vec<String>,
     pub(super) unique: Vec<String>,
+    pub(super) is_primary_deferrable: bool,
     pub(super) types: Types,
     /// The highest number of any column, the dropped ones included.
     pub(super) last_number: u32,
@@ -361,7 +362,7 @@ pub(super) async fn describe(
     let query = format!(
         "SELECT indisprimary, indisreplident, (
              SELECT json_agg(attname ORDER BY place) FROM generate_series(0, indnkeyatts - 1) place, pg_attribute
-             WHERE attrelid = indrelid AND attnum = indkey[place])
+             WHERE attrelid = indrelid AND attnum = indkey[place]), indimmediate
          FROM pg_index JOIN pg_class c ON c.oid = indexrelid
          WHERE indrelid = {id} AND indisunique AND indexprs IS NULL AND indpred IS NULL ORDER BY relname DESC"
     );
@@ -373,6 +374,7 @@ pub(super) async fn describe(
             _ => &mut description.unique,
         };
         *index_columns = names;
+        description.is_primary_deferrable |= row.text(0) == "t" && row.text(3) == "f";
     }
 
     let today = description

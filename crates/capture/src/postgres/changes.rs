@@ -7,6 +7,7 @@ use klamm_connect_api::{Error, SourceRecord};
 
 use super::batch::Batch;
 use super::chunks::Chunks;
+use super::deferrable::TakenKeys;
 use super::lookup::Lookup;
 use super::pgoutput::{Message, Relation, Row, Transaction, malformed};
 use super::position::{Position, Resume};
@@ -33,6 +34,7 @@ pub(super) struct Changes<'c> {
     /// The name and position of the server from which this one got the transaction.
     upstream: Option<(String, i64)>,
     counts: TransactionCounts,
+    taken_keys: TakenKeys,
     position: Position,
     /// The records of one change, before they get their offsets.
     records: Vec<SourceRecord>,
@@ -66,6 +68,7 @@ impl<'c> Changes<'c> {
             transaction: None,
             upstream: None,
             counts: TransactionCounts::default(),
+            taken_keys: TakenKeys::default(),
             position: Position::default(),
             records: Vec::new(),
         }
@@ -108,6 +111,7 @@ impl<'c> Changes<'c> {
     fn begin(&mut self, lsn: i64, transaction: Transaction) {
         self.transaction = Some(transaction);
         self.upstream = None;
+        self.taken_keys = TakenKeys::default();
 
         let common = &self.capture.common;
         if common.has_transaction_metadata {
@@ -260,6 +264,12 @@ impl<'c> Changes<'c> {
                 capture
                     .common
                     .note_skipped_truncate(&format!("{schema}.{name}"), &lsn.to_string());
+                self.batch.push_gaps(capture);
+            }
+
+            if table.has_deferrable_key {
+                self.taken_keys
+                    .follow(capture, table, lsn, [old.as_ref(), new.as_ref()]);
                 self.batch.push_gaps(capture);
             }
 

@@ -5,6 +5,7 @@
 //! job's first chunk also waits for the table's open writers: they may have written before the table was published,
 //! or may have been streamed by an earlier task.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use klamm_connect_api::{Error, SourceRecord};
@@ -37,6 +38,9 @@ pub(super) struct Chunks<'c> {
     backlog: Backlog,
     pub(super) signals: TopicSignals,
     due: Instant,
+    /// The jobs that have met a value which events cannot carry, by table and filter, with the times of their next
+    /// attempts. The other jobs do not wait for those.
+    resting: HashMap<(Name, Option<String>), Instant>,
     /// The state of the current job in this task.
     reading: Option<Reading<'c>>,
     open: Option<Open>,
@@ -94,6 +98,7 @@ impl<'c> Chunks<'c> {
             backlog,
             signals,
             due: Instant::now(),
+            resting: HashMap::new(),
             reading: None,
             open: None,
             spools: Spools::default(),
@@ -242,13 +247,25 @@ impl<'c> Chunks<'c> {
 
         let capture = self.capture;
         let coverage = &capture.common.coverage;
-        if !coverage.may_read(&job) {
-            // A job behind this one may need no budget.
+        let id = (job.table.clone(), job.filter.clone());
+        let is_resting = self
+            .resting
+            .get(&id)
+            .is_some_and(|due| Instant::now() < *due);
+        if is_resting || !coverage.may_read(&job) {
+            // A job behind this one may be able to go on.
             self.backlog.postpone();
             self.reading = None;
             self.due = Instant::now() + WAIT;
             return;
         }
+
+        self.resting.retain(|other, _| {
+            let is_job = |job: &Job| job.table == other.0 && job.filter == other.1;
+            *other != id && self.backlog.jobs().any(is_job)
+        });
+        // The success of a description says nothing about the table's rows.
+        let has_other_failure = self.resting.keys().any(|(table, _)| *table == job.table);
 
         let subject = format!("snapshot of {}", qualified(&job.table));
         let reading = self.reading.get_or_insert_with(|| Reading {
@@ -259,7 +276,9 @@ impl<'c> Chunks<'c> {
             rows: capture.common.requests.chunk_rows,
         });
 
-        capture.warnings.clear(&subject);
+        if !has_other_failure {
+            capture.warnings.clear(&subject);
+        }
         let with_lock_timeout = async {
             // Queries of the catalog lock the table too. After an error the connection is dropped with its setting.
             let timeout_ms = CHUNK_LOCK_TIMEOUT.as_millis();
@@ -282,7 +301,7 @@ impl<'c> Chunks<'c> {
         match with_lock_timeout.await {
             Ok(None) => self.due = Instant::now() + WAIT,
             Ok(Some(open)) => {
-                if !open.is_given_up {
+                if !open.is_given_up && !has_other_failure {
                     coverage.note_failure(&job.table, None);
                 }
                 self.open = Some(open);
@@ -295,7 +314,12 @@ impl<'c> Chunks<'c> {
                     .set(&subject, &format!("the {subject} is put off: {error}"));
                 self.backlog.postpone();
                 self.reading = None;
-                self.due = Instant::now() + CHUNK_RETRY_PAUSE;
+                let due = Instant::now() + CHUNK_RETRY_PAUSE;
+                if error.is_data() {
+                    self.resting.insert(id, due);
+                } else {
+                    self.due = due;
+                }
             }
         }
     }
@@ -357,6 +381,10 @@ impl<'c> Reading<'c> {
             let published = catalog::published(connection, capture, Some(&self.name))
                 .await?
                 .pop();
+            // A table that has become a partition still exists, and never returns to the publication by itself.
+            if published.is_none() && capture.common.coverage.has_left(&self.name) {
+                return Ok(Some(nothing()));
+            }
             let published =
                 published.ok_or_else(|| Error::new("the table is not in the publication"))?;
             let table = Table::new(

@@ -42,7 +42,10 @@ pub(super) async fn find(
         }
 
         let flaw = match claim {
-            Ok(()) => flaw(connection, *chosen, publication.has_roots).await?,
+            // A copy finds the rows that a deferrable key makes it lose, and reads them again.
+            Ok(()) => flaw(connection, *chosen, publication.has_roots)
+                .await?
+                .filter(|flaw| flaw.is_fatal || !capture.common.coverage.is_copy()),
             Err(Taken { owner }) => Some(fatal(
                 format!("would share its topic with {owner}; rename it"),
                 None,

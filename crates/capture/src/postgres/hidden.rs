@@ -19,6 +19,7 @@ use super::settings::Capture;
 use crate::engine::{Name, Secrets, pack, unpack};
 use crate::limits::DROPPED_TABLES_MAX;
 
+/// `klamm database resync --restart` keeps the offset of this name.
 const PART: &str = "columns";
 
 #[derive(Default)]

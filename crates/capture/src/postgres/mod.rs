@@ -19,6 +19,7 @@ mod chunks;
 mod columns;
 mod connection;
 mod defaults;
+mod deferrable;
 mod flaws;
 mod forms;
 mod generated;
@@ -44,6 +45,7 @@ mod table;
 mod tls;
 mod toast;
 mod type_catalog;
+mod unlogged;
 mod watch;
 
 use std::sync::atomic::AtomicBool;

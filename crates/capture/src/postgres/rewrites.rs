@@ -36,7 +36,7 @@ pub(super) struct Rewrites {
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Storage {
     tables: BTreeMap<u32, Table>,
-    /// The labels of all enums, by their ids.
+    /// The labels of all enums by their ids, and the list of each composite type's attributes by the type's id.
     labels: BTreeMap<u32, Label>,
 }
 
@@ -126,7 +126,11 @@ pub(super) async fn read(
              SELECT c.oid UNION SELECT relid::oid FROM pg_partition_ancestors(c.oid) WHERE c.relispartition) t(id)
          WHERE c.relkind = 'r' AND t.id = ANY ('{{{ids}}}'::oid[])
          UNION ALL
-         SELECT 'label', 0::oid, oid, json_build_array(enumtypid::int8, hashname(enumlabel)) FROM pg_enum"
+         SELECT 'label', 0::oid, oid, json_build_array(enumtypid::int8, hashname(enumlabel)) FROM pg_enum
+         UNION ALL
+         SELECT 'label', 0::oid, reltype, json_build_array(reltype::int8, hashtext(string_agg(attnum::text, ',' ORDER BY attnum)))
+         FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
+         WHERE relkind = 'c' AND attnum > 0 AND NOT attisdropped GROUP BY reltype"
     );
 
     let mut storage = Storage::default();
@@ -303,7 +307,7 @@ impl Rewrites {
     }
 }
 
-/// Compares two states of a table. `renamed` are the enums of which a label was renamed.
+/// Compares two states of a table. `renamed` are the types whose values have got other texts.
 fn compare(
     capture: &Capture,
     name: &Name,

@@ -19,6 +19,8 @@ pub(super) struct Table<'c> {
     pub(super) name: String,
     columns: Vec<Column>,
     primary_key: Vec<usize>,
+    /// Two rows may have one key within a transaction. Only a copy notes that.
+    pub(super) has_deferrable_key: bool,
     ids: Option<Ids>,
     /// `None` for a column that no event has.
     parsers: Vec<Option<Parser>>,
@@ -99,6 +101,9 @@ impl<'c> Table<'c> {
             name,
             columns,
             primary_key,
+            has_deferrable_key: common.coverage.is_copy()
+                && description.is_primary_deferrable
+                && description.identity.is_empty(),
             ids,
             parsers,
             events,
@@ -325,13 +330,16 @@ impl<'c> Table<'c> {
             return Ok(Value::Null);
         }
 
-        let instead = if is_key {
-            ""
+        // A copy refuses errors.tolerance, and reads the table again by itself.
+        let advice = if self.capture.common.coverage.is_copy() {
+            format!("correct it, or give the copy the setting source.{setting}")
+        } else if is_key {
+            format!("set {setting}")
         } else {
-            ", or errors.tolerance=all to send null instead"
+            format!("set {setting}, or errors.tolerance=all to send null instead")
         };
         Err(Error::data(format!(
-            "{column} holds {text:.40}, which its schema cannot express; set {setting}{instead}"
+            "{column} holds {text:.40}, which its schema cannot express; {advice}"
         )))
     }
 }

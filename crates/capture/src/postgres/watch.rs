@@ -18,7 +18,7 @@ use super::hidden::{self, Hidden};
 use super::identity::{Chosen, Identity, Publication};
 use super::rewrites::{self, Rewrites};
 use super::settings::Capture;
-use super::{generated, membership, publication};
+use super::{generated, membership, publication, unlogged};
 use crate::engine::{Backlog, Name, Seen};
 
 const SUBJECT: &str = "watch";
@@ -156,6 +156,9 @@ impl Watch<'_> {
             }
 
             generated::warn(&mut connection, capture, &found).await?;
+            if capture.common.coverage.is_copy() {
+                unlogged::warn(&mut connection, capture).await?;
+            }
 
             let storage = rewrites::read(&mut connection, &found).await?;
             let suspects = self

@@ -256,8 +256,9 @@ impl<'r> Change<'r> {
             row.allow_rescue();
         }
         let advised = |misfit: Misfit| match shape.declared.rescue {
-            None => misfit.advising_rescue(),
-            Some(_) => misfit.into(),
+            // A copy refuses that setting.
+            None if !shape.declared.is_copy => misfit.advising_rescue(),
+            _ => misfit.into(),
         };
         row.put_all(self.value, VALUE_COLUMN).map_err(advised)?;
 

@@ -258,6 +258,13 @@ impl Coverage {
         }
     }
 
+    /// Whether this is a copy, and the table is no longer one of its tables.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn has_left(&self, name: &Name) -> bool {
+        let work = &self.state().work;
+        self.is_copy() && work.is_streaming && !work.tables.contains_key(&dotted(name))
+    }
+
     /// Notes that a table without a key has to be read again.
     pub(crate) fn note_keyless_change(&self, table: &str) {
         let changed = &mut self.state().work.changed;

@@ -75,7 +75,7 @@ impl Delete {
 
 /// The source's connector goes last, so that an interrupted command finds the copy again.
 async fn remove(api: &Api, admin: &Admin, copy: &DatabaseCopy) -> Result<(), Failure> {
-    worker::forget_position(api, copy).await?;
+    worker::forget_position(api, copy, &[]).await?;
     for (_, sink) in copy.sinks() {
         api.call("DELETE", &["connectors", &sink.name], "", None)
             .await?;

@@ -21,6 +21,10 @@ Examples:
   # after the source was restored, or has lost its slot or its log
   klamm database resync shop --restart";
 
+/// The offsets in which the sources for PostgreSQL and MySQL remember the hidden columns. Without them, a column that
+/// was renamed meanwhile would be published.
+const HIDING_PARTS: [&str; 2] = ["columns", "tables"];
+
 /// Read tables again, and delete the rows that the source no longer has
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
@@ -106,7 +110,7 @@ impl Resync {
         })?;
 
         worker::release(&self.api, copy).await?;
-        worker::forget_position(&self.api, copy).await?;
+        worker::forget_position(&self.api, copy, &HIDING_PARTS).await?;
         worker::patch(&self.api, &copy.source.name, &json!({ RELEASE: "false" })).await?;
         worker::order(&self.api, &copy.source.name, "resume").await
     }

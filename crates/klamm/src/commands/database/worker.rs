@@ -1,6 +1,6 @@
 //! Finds copies on a worker, and changes their connectors.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
@@ -95,8 +95,11 @@ pub(super) async fn rebuild(
 
     // The snapshot is requested first. If the command ends here, the targets have lost nothing.
     let mut accepted = Vec::from_iter(copy.source.settings.get("gaps.accept.list").cloned());
-    let names = Vec::from_iter(tables.iter().map(|table| table.name()));
-    request_snapshot(api, copy, &names).await?;
+    // A table that waits for another's topic takes that one's rows with it.
+    let mut emptied = copy.status(now_ms()).tables;
+    emptied.retain(|other| tables.iter().any(|table| table.topic == other.topic));
+    let names = tables.iter().copied().chain(&emptied).map(Table::name);
+    request_snapshot(api, copy, &Vec::from_iter(BTreeSet::from_iter(names))).await?;
 
     for (_, sink) in copy.sinks() {
         let is_kept = |entry: &&str| {
@@ -176,16 +179,32 @@ pub(super) async fn release(api: &Api, copy: &DatabaseCopy) -> Result<(), Failur
     .await
 }
 
-/// Stops the source, and makes it forget its position.
-pub(super) async fn forget_position(api: &Api, copy: &DatabaseCopy) -> Result<(), Failure> {
+/// Stops the source, and makes it forget its offsets, except for those of the `kept` parts.
+pub(super) async fn forget_position(
+    api: &Api,
+    copy: &DatabaseCopy,
+    kept: &[&str],
+) -> Result<(), Failure> {
     let name = &copy.source.name;
     order(api, name, "stop").await?;
     let is_stopped =
         |source: &Connector| source.state() == "STOPPED" && source.status["tasks"][0].is_null();
     wait_for(api, copy, "has not stopped", is_stopped).await?;
-    api.call("DELETE", &["connectors", name, "offsets"], "", None)
-        .await
-        .map(drop)
+
+    let path = ["connectors", name, "offsets"];
+    let stored = api.call("GET", &path, "", None).await?;
+    let entries = stored["offsets"].as_array().into_iter().flatten();
+    let (staying, going): (Vec<_>, Vec<_>) = entries
+        .map(|entry| &entry["partition"])
+        .partition(|partition| kept.iter().any(|part| partition["part"] == *part));
+    if staying.is_empty() {
+        api.call("DELETE", &path, "", None).await?;
+    } else if !going.is_empty() {
+        let removal = |partition| json!({ "partition": partition, "offset": null });
+        let body = json!({ "offsets": Vec::from_iter(going.into_iter().map(removal)) });
+        api.call("PATCH", &path, "", Some(&body)).await?;
+    }
+    Ok(())
 }
 
 async fn wait_for(
