@@ -53,6 +53,23 @@ impl User {
 }
 
 #[test]
+fn other_brokers_get_a_warning_of_the_old_registry() {
+    let user = User::new();
+    user.out("klamm profile create shop -b a:1 --registry http://a:2");
+    assert_eq!(user.run("klamm profile alter shop -b a:1,b:1").err, "");
+    let moved = user.run("klamm profile alter shop -b c:1");
+    assert!(
+        moved.err.contains("klamm profile alter shop --registry="),
+        "{moved:?}"
+    );
+    assert!(
+        !user
+            .out("klamm profile alter shop --registry=")
+            .contains("a:2")
+    );
+}
+
+#[test]
 fn an_import_keeps_addresses_and_logins_in_a_private_file_and_shows_no_secret() {
     let user = User::new();
     user.out("klamm cert dev app");

@@ -19,7 +19,7 @@ const MECHANISM: &str = "sasl.mechanism";
 const PROTOCOL: &str = "security.protocol";
 
 /// The settings of a profile that is not stored yet.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Draft {
     settings: BTreeMap<String, String>,
 }
@@ -109,6 +109,21 @@ impl Draft {
         self.settings.insert(PROTOCOL.into(), protocol.into());
         self.settings.insert(MECHANISM.into(), mechanism);
         self.settings.insert(JAAS.into(), module.to_text());
+    }
+
+    /// Returns the services that have kept their addresses, if none of the earlier brokers is left.
+    pub(crate) fn services_left_behind(&self, earlier: &Self) -> Vec<Service> {
+        let [before, now] = [earlier, self]
+            .map(|draft| brokers_of(draft.settings.get(BROKERS).map_or("", String::as_str)));
+        if before.iter().any(|broker| now.contains(broker)) {
+            return Vec::new();
+        }
+
+        let is_kept = |service: &Service| {
+            let url = self.settings.get(service.setting());
+            url.is_some() && url == earlier.settings.get(service.setting())
+        };
+        Service::ALL.into_iter().filter(is_kept).collect()
     }
 
     /// Checks the settings, without a connection, and stores them.

@@ -93,6 +93,7 @@ impl Service {
         let Some(url) = url else {
             return Ok(None);
         };
+        self.check_logins(&url)?;
 
         let is_profiles = of_profile.is_some_and(|own| is_same(&own, &url));
         let files = [profile.filter(|_| is_profiles), command_config];
@@ -155,6 +156,8 @@ impl Service {
         let Some(urls) = file.get(self.setting())? else {
             return Ok(());
         };
+        self.check_logins(&urls)?;
+
         let is_url = |url: &str| {
             Url::parse(url.trim()).is_ok_and(|url| matches!(url.scheme(), "http" | "https"))
         };
@@ -169,6 +172,25 @@ impl Service {
         if self == Self::Registry {
             let settings = file.select(|name| self.has(name))?;
             Client::from_properties(super::pairs(&settings)).context(|| self.title().to_owned())?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a password in these URLs ends their host early. A part of it would be taken for the host, and shown.
+    fn check_logins(self, urls: &str) -> Result<(), Failure> {
+        let is_cut = |rest: &str| {
+            let login = rest.rsplit_once('@').map_or("", |(login, _)| login);
+            let before_end = login.split_once(['/', '?', '#', '\\']);
+            before_end.is_some_and(|(authority, _)| {
+                let port = authority.rsplit_once(':').map(|(_, port)| port);
+                authority.contains('@') || port.is_some_and(|port| port.parse::<u16>().is_err())
+            })
+        };
+        if urls.split("://").skip(1).any(is_cut) {
+            return Err(Failure::usage(format!(
+                "in the address of the {}, a password needs %25 for %, %2F for /, %3F for ?, %23 for # and %5C for \\",
+                self.title()
+            )));
         }
         Ok(())
     }
@@ -262,7 +284,7 @@ impl Service {
         }
     }
 
-    fn profile_flag(self) -> &'static str {
+    pub(crate) fn profile_flag(self) -> &'static str {
         match self {
             Self::Registry => "--registry",
             Self::Worker => "--connect",
@@ -372,6 +394,17 @@ mod tests {
         ];
         for (urls, expected) in table {
             assert_eq!(without_login(urls), expected);
+        }
+    }
+
+    #[test]
+    fn a_password_that_would_be_taken_for_the_host_is_refused() {
+        let is_taken = |urls| Service::Registry.check_logins(urls).is_ok();
+        for urls in ["http://ann:se@cr/et@a:1", "http://a:1,http://ann:x#y@b"] {
+            assert!(!is_taken(urls), "{urls}");
+        }
+        for urls in ["http://ann:se@cr%2Fet@a:1/path", "http://a:1/team@shop"] {
+            assert!(is_taken(urls), "{urls}");
         }
     }
 

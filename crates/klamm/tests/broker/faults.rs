@@ -62,6 +62,14 @@ fn faults_are_injected_counted_and_kept_through_a_stop_of_the_node() {
     assert_eq!(fault("clear").out.lines().count(), 3);
     assert_eq!(fault("list --json").out, "[]\n");
 
+    // A copy does not skip the records that are deleted while it runs.
+    fault("error OFFSET_OUT_OF_RANGE --request Fetch --topic orders");
+    let overtaken = broker.klamm(&["topic", "copy", "orders", "again"]);
+    assert!(
+        overtaken.code == 1 && overtaken.err.contains("deleted before they were copied"),
+        "{overtaken:?}"
+    );
+
     let misspelt = fault("error NOT_ENOUGH_REPLICA");
     assert!(
         misspelt.code == 2 && misspelt.err.contains("did you mean"),

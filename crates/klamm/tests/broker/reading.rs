@@ -225,3 +225,31 @@ fn a_copy_is_created_alike_and_keeps_each_key_in_one_partition() {
     let part = broker.out(&words("topic copy t part -p 1 --from 2 --until 5 --json"));
     assert!(part.contains("\"copied\": 3"), "{part}");
 }
+
+#[test]
+fn a_filtered_copy_brings_no_deleted_key_back_and_a_look_changes_nothing() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    broker.out(&words("topic create t -c cleanup.policy=compact"));
+    let records = b"a:1\nb:2\nc:3\nd:9\na:-\nb:9\nd:-\n";
+    broker.out_with_input(&words("produce t -K : -Z -"), records);
+
+    let copied = broker.klamm(&words("topic copy t u --filter @value<5"));
+    assert!(copied.err.contains("an old value for 1 key,"), "{copied:?}");
+    assert_eq!(
+        broker.out(&words("consume u -e -K :")),
+        "a:1\nb:2\nc:3\na:NULL\n"
+    );
+
+    broker.out(&words(
+        "consume t -n 1 --from-beginning --property group.id=billing",
+    ));
+    assert!(!broker.out(&words("group list")).contains("billing"));
+
+    let tried = broker.klamm(&words("topic delete t missing --dry-run"));
+    assert_eq!((tried.code, &*tried.out), (1, "would delete t\n"));
+    assert_eq!(
+        broker.out(&words("topic delete missing --if-exists --dry-run")),
+        ""
+    );
+}

@@ -202,6 +202,10 @@ impl Consume {
             .consumer_config(&self.range.settings(time::now_ms())?)?;
         if self.range.latest {
             config = assignment::for_scanning(config);
+        } else if self.range.group.is_none() {
+            // With the group.id of an application's file, a look at a topic would move that application's offsets.
+            config.group_id = None;
+            config.enable_auto_commit = false;
         }
         let consumer =
             Consumer::new(config.clone()).map_err(|error| Failure::new(error.to_string()))?;
@@ -216,6 +220,10 @@ impl Consume {
                 assignment::ranges(&admin, &config, &partitions, position, Boundary::End).await?;
             assignment::note_open_transactions(&admin, &partitions).await?;
             return latest::print(consumer, &ranges, printer).await;
+        }
+
+        if self.range.until_end && self.range.read_committed {
+            assignment::note_open_transactions(&admin, &partitions).await?;
         }
 
         let starts = match &self.range.group {

@@ -117,7 +117,17 @@ impl Create {
 impl Alter {
     pub(super) fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let stored = Draft::of_stored(&self.name)?;
-        let profile = self.settings.applied_to(stored)?.store(&self.name)?;
+        let changed = self.settings.applied_to(stored.clone())?;
+        let profile = changed.store(&self.name)?;
+        for service in changed.services_left_behind(&stored) {
+            let flag = service.profile_flag();
+            note(&format!(
+                "warning: the brokers are others now, and {flag} is still that of the old ones; \
+                 change it, or remove it with klamm profile alter {} {flag}=",
+                self.name
+            ));
+        }
+
         output.line(format!("changed profile {}", self.name))?;
         Summary::of(&profile)?.print(output)
     }

@@ -44,12 +44,9 @@ impl Delete {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
         let topics = users_topics_matching(&admin, &self.topics).await?;
-        let mut output = Output::stdout();
         if self.dry_run {
-            for name in &topics {
-                output.line(format!("would delete {name}"))?;
-            }
-            return output.flush();
+            let found = admin.describe_topics(&topics).await?;
+            return self.report(found, "would delete");
         }
 
         self.consent.confirm(|| {
@@ -58,21 +55,29 @@ impl Delete {
                 listed(&topics)
             )
         })?;
-        let mut outcomes = admin.delete_topics(&topics).await?;
+        self.report(admin.delete_topics(&topics).await?, "deleted")
+    }
+
+    fn report<T>(
+        &self,
+        mut outcomes: Vec<(String, Result<T, Refusal>)>,
+        verb: &str,
+    ) -> Result<(), Failure> {
+        let mut output = Output::stdout();
         if self.if_exists {
             outcomes.retain(|(_, outcome)| !is_missing(outcome));
         }
 
         let (deleted, result) = sort_out(outcomes, |name| format!("topic {name}"));
-        for (name, ()) in &deleted {
-            output.line(format!("deleted {name}"))?;
+        for (name, _) in &deleted {
+            output.line(format!("{verb} {name}"))?;
         }
         output.flush()?;
         result
     }
 }
 
-fn is_missing(outcome: &Result<(), Refusal>) -> bool {
+fn is_missing<T>(outcome: &Result<T, Refusal>) -> bool {
     outcome
         .as_ref()
         .is_err_and(|refusal| refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)

@@ -4,6 +4,7 @@
 //! All that can be checked is checked before the target is created. The copy itself is no
 //! transaction, so one that is broken off says how far it came.
 
+mod copied_keys;
 mod sample;
 mod schemas;
 mod target;
@@ -12,18 +13,22 @@ mod transfer;
 use std::collections::BTreeSet;
 
 use clap::Args;
-use klamm_client::{Admin, Consumer, ConsumerConfig, IsolationLevel};
+use klamm_client::{
+    Admin, AutoOffsetReset, ConsumeError, Consumer, ConsumerConfig, ErrorCode, IsolationLevel,
+};
 use klamm_filter::Filter;
 use klamm_reader::{Boundary, Ranges};
 use klamm_registry::Client;
 use serde_json::json;
 
+use self::copied_keys::CopiedKeys;
 use self::sample::Sample;
 use self::schemas::Schemas;
 use self::target::{Target, TargetArgs};
 use self::transfer::{Counts, Route, Transfer};
 use crate::commands::consume::assignment;
 use crate::commands::consume::position::Position;
+use crate::commands::consume::reader::failure;
 use crate::commands::consume::schema::Decoding;
 use crate::commands::consume::selection::{Selection, parse_filter};
 use crate::commands::produce::placement::Partitioner;
@@ -131,6 +136,8 @@ struct Plan {
     sample: Sample,
     target: Target,
     schemas: Schemas,
+    /// Whether tombstones are copied behind the records that pass the filter.
+    follows_keys: bool,
 }
 
 impl CopyTopic {
@@ -152,7 +159,8 @@ impl CopyTopic {
             )
         });
 
-        let mut transfer = Transfer::new(filter, route);
+        let keys = plan.follows_keys.then(CopiedKeys::default);
+        let mut transfer = Transfer::new(filter, keys, route);
         let copied = tokio::select! {
             biased;
             Ok(()) = asked_to_stop() => Err(Failure::new("interrupted")),
@@ -201,6 +209,8 @@ impl CopyTopic {
             Schemas::plan(&source, &destination, &sample).await?
         };
 
+        let follows_keys = self.filter.is_some() && target::may_be_compacted(&source).await?;
+
         Ok(Plan {
             source,
             destination,
@@ -209,6 +219,7 @@ impl CopyTopic {
             sample,
             target,
             schemas,
+            follows_keys,
         })
     }
 
@@ -293,7 +304,23 @@ impl Side {
     fn consumer_config(&self) -> Result<ConsumerConfig, Failure> {
         Ok(ConsumerConfig {
             isolation_level: IsolationLevel::ReadCommitted,
+            // A reset would skip deleted records without a word.
+            auto_offset_reset: AutoOffsetReset::None,
             ..assignment::for_scanning(self.connection.consumer_config(&[])?)
         })
+    }
+}
+
+/// Returns the failure for a source that cannot be read.
+fn not_read(error: ConsumeError) -> Failure {
+    match error {
+        ConsumeError::NoOffset { partition }
+        | ConsumeError::Partition {
+            partition,
+            code: ErrorCode::OFFSET_OUT_OF_RANGE,
+        } => Failure::new(format!(
+            "{partition}: records were deleted before they were copied; a later --from keeps ahead of retention"
+        )),
+        other => failure(other),
     }
 }

@@ -5,8 +5,8 @@ use klamm_client::{Compression, Consumer};
 use klamm_reader::{Ranges, Scan};
 use klamm_registry::{Payload, SchemaId};
 
+use super::not_read;
 use super::schemas::likely_id;
-use crate::commands::consume::reader::failure;
 use crate::commands::consume::record::damaged;
 use crate::commands::produce::placement::{Partitioner, Placement};
 use crate::terminal::failure::Failure;
@@ -35,8 +35,8 @@ impl Sample {
         let mut placement = Placement::new(partition_count);
         let mut compression = None;
         let mut schemas = [None; 2];
-        let mut scan = Scan::begin(consumer, &newest).map_err(failure)?;
-        while let Some((records, end)) = scan.next(consumer).await.map_err(failure)? {
+        let mut scan = Scan::begin(consumer, &newest).map_err(not_read)?;
+        while let Some((records, end)) = scan.next(consumer).await.map_err(not_read)? {
             let codec = records.header().attributes.compression();
             compression = compression.or(codec.filter(|codec| *codec != Compression::None));
 

@@ -161,7 +161,7 @@ impl Target {
         .await?;
         if !args.append && stored.values().any(|range| !range.is_empty()) {
             return Err(Failure::new(format!(
-                "{name} has records already, and a second copy would repeat them; --append adds to them"
+                "{name} has records already, and a second copy would repeat them; delete it to begin anew, or add to them with --append"
             )));
         }
 
@@ -260,6 +260,15 @@ impl Target {
         }
         Ok(topic)
     }
+}
+
+/// Whether a topic is compacted. That is assumed if the user may not see its settings.
+pub(super) async fn may_be_compacted(side: &Side) -> Result<bool, Failure> {
+    let settings = settings(side).await?.unwrap_or_default();
+    let policy = settings
+        .get("cleanup.policy")
+        .and_then(|entry| entry.value.as_deref());
+    Ok(policy.is_none_or(|policy| policy.contains("compact")))
 }
 
 async fn describe(side: &Side) -> Result<Result<Arc<Topic>, Refusal>, Failure> {

@@ -9,9 +9,9 @@ use klamm_client::{
 use klamm_reader::{Ranges, Scan};
 use klamm_registry::{KEY_HEADER, Payload, VALUE_HEADER};
 
-use super::Plan;
+use super::copied_keys::CopiedKeys;
 use super::schemas::Schemas;
-use crate::commands::consume::reader::failure;
+use super::{Plan, not_read};
 use crate::commands::consume::record::{Consumed, damaged};
 use crate::commands::consume::schema::Decoding;
 use crate::commands::consume::selection::Selection;
@@ -26,6 +26,7 @@ const RECORD_BYTES_MAX: usize = 128 << 20;
 
 pub(super) struct Transfer {
     filter: Option<(Selection, Decoding)>,
+    keys: Option<CopiedKeys>,
     /// `None` in a dry run.
     route: Option<Route>,
     counts: Counts,
@@ -52,9 +53,14 @@ pub(super) struct Route {
 }
 
 impl Transfer {
-    pub(super) fn new(filter: Option<(Selection, Decoding)>, route: Option<Route>) -> Self {
+    pub(super) fn new(
+        filter: Option<(Selection, Decoding)>,
+        keys: Option<CopiedKeys>,
+        route: Option<Route>,
+    ) -> Self {
         Self {
             filter,
+            keys,
             route,
             counts: Counts::default(),
         }
@@ -68,16 +74,18 @@ impl Transfer {
     ) -> Result<(), Failure> {
         let total: i64 = ranges.values().map(|range| range.end - range.start).sum();
         let mut progress = ProgressLine::new(true);
-        let mut scan = Scan::begin(consumer, ranges).map_err(failure)?;
+        let mut scan = Scan::begin(consumer, ranges).map_err(not_read)?;
 
-        while let Some((records, end)) = scan.next(consumer).await.map_err(failure)? {
+        while let Some((records, end)) = scan.next(consumer).await.map_err(not_read)? {
             for record in &records {
                 let record = record.map_err(|error| damaged(&records, &error))?;
                 if record.offset >= end {
                     break;
                 }
                 self.counts.read += 1;
-                if !self.admits(&records, &record).await? {
+                let passes = self.admits(&records, &record).await?;
+                let keys = self.keys.as_mut();
+                if !keys.map_or(passes, |keys| keys.admits(&record, passes)) {
                     continue;
                 }
 
@@ -130,6 +138,9 @@ impl Transfer {
         }
         if let Some((selection, _)) = &mut self.filter {
             selection.name_unknown_fields();
+        }
+        if let Some(keys) = &self.keys {
+            keys.note_outdated();
         }
         Ok(self.counts)
     }
