@@ -40,6 +40,10 @@ pub(crate) struct Connection {
     #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
     property: Vec<(String, String)>,
 
+    /// Whether `--property` may name the settings of a producer and of a consumer. Each client takes its own.
+    #[arg(skip)]
+    has_all_clients: bool,
+
     /// Whether it waits for a broker as long as Kafka's clients do.
     #[arg(skip)]
     is_patient: bool,
@@ -132,6 +136,7 @@ impl Connection {
             bootstrap_server,
             command_config,
             property,
+            has_all_clients: false,
             is_patient: true,
             source: Source::Given,
         }
@@ -172,6 +177,14 @@ impl Connection {
     pub(crate) fn admin(&self) -> Result<Admin, Failure> {
         let properties = self.properties(&AdminConfig::names(), &[])?;
         self.admin_of(&properties)
+    }
+
+    /// Returns the connection for a command that both reads and writes.
+    pub(crate) fn for_all_clients(self) -> Self {
+        Self {
+            has_all_clients: true,
+            ..self
+        }
     }
 
     /// Returns a client, and its settings for further ones that keep trying while all addresses refuse.
@@ -255,7 +268,17 @@ impl Connection {
         properties.extend(options.iter().map(option));
         let property =
             |(name, value): &(String, String)| Property::new(name, value, Origin::Property);
-        properties.extend(self.property.iter().map(property));
+        let is_of_other_client = |name: &str| {
+            self.has_all_clients
+                && !known.contains(&name)
+                && (ProducerConfig::names().contains(&name)
+                    || ConsumerConfig::names().contains(&name))
+        };
+        let own = self
+            .property
+            .iter()
+            .filter(|(name, _)| !is_of_other_client(name));
+        properties.extend(own.map(property));
         Ok(properties)
     }
 

@@ -83,7 +83,7 @@ fn markers_and_aborted_records_are_neither_counted_nor_latest_nor_copied() {
     assert_eq!(out("consume t -e --from -3 --read-committed"), "2 3 4 ");
     assert_eq!(out("consume t -e --from -9 --read-committed"), "1 2 3 4 ");
     assert_eq!(out("consume t -e --from -0"), "");
-    out("topic copy t copy");
+    out("topic copy t copy --property max.partition.fetch.bytes=9999 --property linger.ms=1");
     assert_eq!(out("consume copy -e"), "1 2 3 4 ");
 
     broker.out_with_input(&words("produce t -K : -Z -"), b"c:-\n");
@@ -95,6 +95,8 @@ fn markers_and_aborted_records_are_neither_counted_nor_latest_nor_copied() {
     assert_eq!(rest.out, "3\n4\nNULL\n");
     assert!(rest.err.contains("t-0 begins at offset 3"), "{}", rest.err);
     assert_eq!(broker.klamm(&words("consume t -e --from 99")).out, "");
+    let gone = broker.klamm(&words("topic copy t gone --until 2"));
+    assert!(gone.err.contains("no record in this range"), "{}", gone.err);
 }
 
 #[test]
@@ -168,6 +170,34 @@ fn a_bad_record_is_passed_on_request_and_a_copy_gets_its_subject() {
         broker.out(&words(&format!("consume u -e --decode --registry {url}"))),
         "2\n3\n"
     );
+}
+
+#[test]
+fn references_are_named_before_they_fail_a_check_or_a_deletion() {
+    let folder = tempfile::tempdir().unwrap();
+    let (broker, url) = with_registry(&folder.path().join("data"));
+    let file = |name: &str, field_type: &str| {
+        let path = folder.path().join(format!("{name}.avsc"));
+        let fields = format!(r#"[{{"name": "f", "type": "{field_type}"}}]"#);
+        let schema = format!(r#"{{"type": "record", "name": "{name}", "fields": {fields}}}"#);
+        std::fs::write(&path, schema).unwrap();
+        path.to_str().unwrap().to_owned()
+    };
+    let schema = |line: &str| broker.klamm(&words(&format!("schema {line} --registry {url}")));
+    let (money, order) = (file("Money", "int"), file("Order", "Money"));
+    let reference = "--reference Money=money:1";
+    assert_eq!(schema(&format!("register money {money}")).code, 0);
+    assert_eq!(
+        schema(&format!("register order {order} {reference}")).code,
+        0
+    );
+
+    for command in ["check", "register"] {
+        let refused = schema(&format!("{command} order {order}"));
+        assert!(refused.err.contains(reference), "{}", refused.err);
+    }
+    assert_eq!(schema("delete money --dry-run").code, 1);
+    assert_eq!(schema("delete order --dry-run").code, 0);
 }
 
 #[test]

@@ -106,7 +106,11 @@ impl Check {
             ));
         }
 
-        let (is_compatible, reasons) = verdict(&client, subject, &schema).await?;
+        let verdict = verdict(&client, subject, &schema).await;
+        if !matches!(verdict, Ok((true, _))) {
+            note_missing_references(&client, subject, &schema).await;
+        }
+        let (is_compatible, reasons) = verdict?;
         let file = self.file.path.display();
         if self.json {
             output.json(&json!({
@@ -141,7 +145,10 @@ impl Register {
                 code: NO_SUBJECT | NO_SCHEMA,
                 ..
             }) => (self.register(&client, &schema).await?, true),
-            Err(error) => return Err(failure(error)),
+            Err(error) => {
+                note_missing_references(&client, subject, &schema).await;
+                return Err(failure(error));
+            }
         };
 
         if self.json {
@@ -163,6 +170,7 @@ impl Register {
             Ok(version) => return Ok(version),
             Err(error) => error,
         };
+        note_missing_references(client, &self.subject, schema).await;
 
         // The refusal has all reasons and the old schema in one text, and a check has them one by one.
         if matches!(&error, Error::Refused { code, .. } if INCOMPATIBLE.contains(code))
@@ -184,6 +192,8 @@ impl Delete {
         let subject = self.subject.as_str();
         let client = self.registry.client()?;
         let versions = self.chosen(&client).await?;
+        self.check_unreferenced(&client, &versions).await?;
+
         let word = if versions.len() == 1 {
             "version"
         } else {
@@ -224,6 +234,30 @@ impl Delete {
         output.line(format!("deleted {what} permanently"))
     }
 
+    /// The registry would refuse this too, but only after the question, and never in a dry run.
+    async fn check_unreferenced(&self, client: &Client, versions: &[i32]) -> Result<(), Failure> {
+        let subject = self.subject.as_str();
+        for version in versions {
+            let path = [
+                "subjects",
+                subject,
+                "versions",
+                &version.to_string(),
+                "referencedby",
+            ];
+            let answer = client.request("GET", &path, "", Value::Null).await;
+            let ids: Vec<i32> =
+                serde_json::from_value(answer.unwrap_or_default()).unwrap_or_default();
+            if !ids.is_empty() {
+                return Err(Failure::new(format!(
+                    "version {version} of {subject} cannot be deleted, since the schemas with these ids refer to it: {}",
+                    numbers(&ids)
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the numbers of the versions to delete, which are at least one.
     async fn chosen(&self, client: &Client) -> Result<Vec<i32>, Failure> {
         let subject = self.subject.as_str();
@@ -245,6 +279,25 @@ impl Delete {
             return explained(Err(gone), client, subject).await;
         }
         Ok(versions)
+    }
+}
+
+/// Names the options for the subject's references if a schema has none, since a file cannot carry them.
+async fn note_missing_references(client: &Client, subject: &str, schema: &Schema) {
+    if schema.references.is_empty()
+        && let Ok(latest) = client.latest(subject).await
+        && !latest.schema.references.is_empty()
+    {
+        let options = latest.schema.references.iter().map(|reference| {
+            format!(
+                "--reference {}={}:{}",
+                reference.name, reference.subject, reference.version
+            )
+        });
+        note(&format!(
+            "the latest version of {subject} refers to other subjects, so a file like it needs {}",
+            Vec::from_iter(options).join(" ")
+        ));
     }
 }
 

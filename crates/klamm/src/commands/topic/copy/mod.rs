@@ -38,7 +38,7 @@ use crate::runtime::noting_delay;
 use crate::signals::asked_to_stop;
 use crate::terminal::arguments::partition_list;
 use crate::terminal::count::counted;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 
 const EXAMPLES: &str = "\
@@ -198,6 +198,12 @@ impl CopyTopic {
         let from = self.from.unwrap_or(Position::Beginning);
         let until = self.until.unwrap_or(Boundary::End);
         let ranges = assignment::ranges(&source.admin, &config, &partitions, from, until).await?;
+        if ranges.iter().all(|(_, range)| range.is_empty()) {
+            note(&format!(
+                "{0} has no record in this range; klamm topic offsets {0} shows what is not deleted yet",
+                source.topic
+            ));
+        }
         assignment::note_open_transactions(&source.admin, &partitions).await?;
 
         let mut consumer =
@@ -280,6 +286,7 @@ impl Side {
         connection: Connection,
         registry: &RegistryAddress,
     ) -> Result<Self, Failure> {
+        let connection = connection.for_all_clients();
         let admin = connection.admin()?;
         let cluster = admin.describe_cluster(false).await?;
         let brokers = cluster.brokers.iter();

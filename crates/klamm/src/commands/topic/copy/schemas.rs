@@ -86,10 +86,15 @@ impl Schemas {
         };
 
         let mut own_versions = [Vec::new(), Vec::new()];
-        for (part, versions) in PARTS.iter().zip(&mut own_versions) {
-            let subject = format!("{}-{part}", source.topic);
+        for (part, versions) in own_versions.iter_mut().enumerate() {
+            let subject = format!("{}-{}", source.topic, PARTS[part]);
             *versions = match versions_of(&from, &subject).await {
                 Err(Error::Unreachable(_)) if !source.is_registry_named => return without(source),
+                // The registry also refuses a subject that does not exist. A later record's schema is found by its id.
+                Err(Error::Refused {
+                    code: 403 | 40300..40400,
+                    ..
+                }) if sample.schemas[part].is_none() => Vec::new(),
                 found => found.context(|| cannot_carry(&subject))?,
             };
         }
