@@ -25,7 +25,7 @@ pub struct Places {
 }
 
 /// One connection's place, which is free again when this is dropped.
-pub struct Place {
+pub struct ConnectionPlace {
     id: u64,
     table: Arc<Table>,
     eviction: Arc<Notify>,
@@ -56,7 +56,7 @@ struct Occupant {
 
 impl Places {
     /// Waits for a place for a connection that has just been accepted. It begins as idle.
-    pub async fn take(&mut self) -> Place {
+    pub async fn take(&mut self) -> ConnectionPlace {
         while self.table.is_full_and_evicts() {
             let _ = timeout(ACCEPT_PAUSE, self.table.room.notified()).await;
         }
@@ -69,7 +69,7 @@ impl Places {
             eviction: Some(eviction.clone()),
         };
         self.table.lock().by_id.insert(self.next_id, occupant);
-        Place {
+        ConnectionPlace {
             id: self.next_id,
             table: self.table.clone(),
             eviction,
@@ -77,7 +77,7 @@ impl Places {
     }
 }
 
-impl Place {
+impl ConnectionPlace {
     /// Says whether a request is being answered. A busy connection is never evicted.
     pub fn set_busy(&self, is_busy: bool) {
         let mut occupants = self.table.lock();
@@ -99,7 +99,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPlace {
     fn drop(&mut self) {
         let mut occupants = self.table.lock();
         occupants.set_share(self.id, None);

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use klamm_http::budget::Budget;
 use klamm_http::limits::{CONNECTIONS_MAX, EVICTION_AGE, IDLE_TIMEOUT};
-use klamm_http::places::{Place, Places};
+use klamm_http::places::{ConnectionPlace, Places};
 use tokio::time::timeout;
 
-async fn full() -> (Places, Vec<Place>) {
+async fn full() -> (Places, Vec<ConnectionPlace>) {
     let (mut places, mut taken) = (Places::default(), Vec::new());
     for _ in 0..CONNECTIONS_MAX {
         taken.push(places.take().await);
@@ -15,7 +15,7 @@ async fn full() -> (Places, Vec<Place>) {
     (places, taken)
 }
 
-async fn evicted(taken: &[Place]) -> Vec<usize> {
+async fn evicted(taken: &[ConnectionPlace]) -> Vec<usize> {
     let mut found = Vec::new();
     for (index, place) in taken.iter().enumerate() {
         found.extend(

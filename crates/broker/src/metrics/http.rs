@@ -9,7 +9,7 @@ use std::io;
 
 use klamm_http::guard::Guard;
 use klamm_http::limits::{HEAD_BYTES_MAX, STEP_TIMEOUT};
-use klamm_http::places::Place;
+use klamm_http::places::ConnectionPlace;
 use klamm_net::{Outbound, Stream};
 use tokio::time::timeout;
 
@@ -47,7 +47,7 @@ struct Request {
 /// Those of the stream, and a time-out.
 pub(super) async fn serve<F: Future<Output = Reply>>(
     stream: &mut Stream,
-    place: &Place,
+    place: &ConnectionPlace,
     guard: &Guard,
     reply: impl FnOnce(String) -> F,
 ) -> io::Result<()> {
@@ -64,7 +64,7 @@ pub(super) async fn serve<F: Future<Output = Reply>>(
     let answer = async {
         match parse(&head, guard) {
             Ok(Request { path, wants_body }) => send(stream, &reply(path).await, wants_body).await,
-            Err(refusal) => send(stream, &refusal, true).await,
+            Err(refusal) => send(stream, &refusal, /* with_body */ true).await,
         }
     };
     timeout(STEP_TIMEOUT, answer).await?

@@ -66,7 +66,7 @@ fn guard(metrics: &Metrics) -> Guard {
     Guard::new(&Vec::from_iter(hosts), &[])
 }
 
-async fn exchange(port: Arc<Port>, place: places::Place, accepted: Accepted) {
+async fn exchange(port: Arc<Port>, place: places::ConnectionPlace, accepted: Accepted) {
     let peer = accepted.peer;
     // A scrape keeps its turn until its page has been sent.
     let mut turn = None;

@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 use super::Handler;
 use crate::budget::{Budget, Spent};
 use crate::limits::{HEAD_BYTES_MAX, IDLE_TIMEOUT, STEP_TIMEOUT};
-use crate::places::Place;
+use crate::places::ConnectionPlace;
 
 /// What the connections of a port share.
 #[derive(Clone)]
@@ -54,12 +54,12 @@ pub fn charge_connection(request: &Extensions, user: Option<&str>) -> Result<(),
 
 struct Connection {
     port: Port,
-    place: Place,
+    place: ConnectionPlace,
     has_had_request: AtomicBool,
 }
 
 impl Port {
-    pub(super) async fn serve(self, socket: TcpStream, peer: SocketAddr, place: Place) {
+    pub(super) async fn serve(self, socket: TcpStream, peer: SocketAddr, place: ConnectionPlace) {
         let connection = Arc::new(Connection {
             port: self,
             place,
