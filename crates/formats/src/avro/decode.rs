@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use super::binary::{take_bytes, take_item_count};
 use super::logical::Logical;
-use super::resolution::{Place, Resolved, field_index};
+use super::resolution::{Resolved, TypeInSchema, field_index};
 use super::{Avro, Field, Id, Kind, Type, take_long};
 use crate::ValueError;
 use crate::footprint::{Allowance, VALUE_BYTES};
@@ -16,7 +16,7 @@ use crate::limits::Budget;
 pub(super) struct Node<'a> {
     /// The type that the schema declares here, which may be a union. The schema is the reader's, or
     /// the writer's if the types do not resolve.
-    pub declared: Place<'a>,
+    pub declared: TypeInSchema<'a>,
     /// The value's own type, one of the branches of `declared`.
     pub id: Id,
     pub origin: Origin,
@@ -89,7 +89,7 @@ impl<'a, 'l> Decoder<'a, 'l> {
         reader: Option<&'a Avro>,
     ) -> Result<Node<'a>, ValueError> {
         let size = self.rest.len();
-        let root = |avro| Place {
+        let root = |avro| TypeInSchema {
             avro,
             id: avro.root,
         };
@@ -112,8 +112,8 @@ impl<'a, 'l> Decoder<'a, 'l> {
     /// With `is_bare`, the value is bytes without a length.
     fn any(
         &mut self,
-        writer: Place<'a>,
-        reader: Option<Place<'a>>,
+        writer: TypeInSchema<'a>,
+        reader: Option<TypeInSchema<'a>>,
         is_bare: bool,
     ) -> Option<Node<'a>> {
         self.enter()?;
@@ -161,7 +161,11 @@ impl<'a, 'l> Decoder<'a, 'l> {
         Some(node)
     }
 
-    fn content(&mut self, written: Place<'a>, read: Option<Place<'a>>) -> Option<Content<'a>> {
+    fn content(
+        &mut self,
+        written: TypeInSchema<'a>,
+        read: Option<TypeInSchema<'a>>,
+    ) -> Option<Content<'a>> {
         let inner = read.and_then(|read| match read.of().kind {
             Kind::Array(id) | Kind::Map(id) => Some(read.to(id)),
             _ => None,
@@ -207,8 +211,8 @@ impl<'a, 'l> Decoder<'a, 'l> {
     /// with neither a value nor a default is left out.
     fn record(
         &mut self,
-        written: Place<'a>,
-        read: Place<'a>,
+        written: TypeInSchema<'a>,
+        read: TypeInSchema<'a>,
         is_resolved: bool,
     ) -> Option<Vec<Entry<'a>>> {
         let written_fields = written.of().fields();
@@ -249,7 +253,7 @@ impl<'a, 'l> Decoder<'a, 'l> {
     }
 
     /// Gives a node the reader's type `id`, a branch of `reader`, unless that would change its meaning.
-    fn adopt(&mut self, node: &mut Node<'a>, reader: Place<'a>, id: Id) -> Option<()> {
+    fn adopt(&mut self, node: &mut Node<'a>, reader: TypeInSchema<'a>, id: Id) -> Option<()> {
         let written = node.of();
         let read = reader.to(id).of();
         match (&read.kind, &node.content) {

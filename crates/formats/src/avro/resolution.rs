@@ -8,7 +8,7 @@ use super::{Avro, Field, Id, Kind, Type, split};
 
 /// A type of a schema.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(super) struct TypeInSchema<'a> {
     pub avro: &'a Avro,
     pub id: Id,
 }
@@ -22,7 +22,7 @@ pub(super) enum Resolved {
     Unresolved,
 }
 
-impl<'a> Place<'a> {
+impl<'a> TypeInSchema<'a> {
     pub(super) fn of(self) -> &'a Type {
         &self.avro.types[self.id]
     }

@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use super::resolution::{Place, Resolved, field_index};
+use super::resolution::{Resolved, TypeInSchema, field_index};
 use super::{Avro, Id, Kind, Type};
 
 /// A type of each schema, in the same place.
@@ -30,11 +30,11 @@ impl Avro {
             if !seen.insert([pair.own, pair.earlier]) {
                 continue;
             }
-            let own = Place {
+            let own = TypeInSchema {
                 avro: self,
                 id: pair.own,
             };
-            let earlier = Place {
+            let earlier = TypeInSchema {
                 avro: earlier,
                 id: pair.earlier,
             };
@@ -53,7 +53,7 @@ impl Avro {
 }
 
 /// Compares two types without the types of their parts.
-fn is_alike(own: Place<'_>, earlier: Place<'_>) -> bool {
+fn is_alike(own: TypeInSchema<'_>, earlier: TypeInSchema<'_>) -> bool {
     let new = own.of();
     let old = earlier.of();
     let has_same_parts = match (&new.kind, &old.kind) {
@@ -102,7 +102,7 @@ fn parts(own: &Type, earlier: &Type, place: &str) -> Vec<Pair> {
 }
 
 /// Describes all of a type that [`is_alike`] compares.
-fn outline(place: Place<'_>) -> String {
+fn outline(place: TypeInSchema<'_>) -> String {
     let of = place.of();
     let mut parts: Vec<String> = match &of.kind {
         Kind::Record { fields, .. } => fields.iter().map(|field| field.name.clone()).collect(),
