@@ -36,15 +36,15 @@ struct Subscription {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Places {
-    partitions: Option<Vec<Place>>,
-    offsets: Option<Vec<Place>>,
-    timestamps: Option<Vec<Place>>,
+    partitions: Option<Vec<PartitionInBody>>,
+    offsets: Option<Vec<PartitionInBody>>,
+    timestamps: Option<Vec<PartitionInBody>>,
 }
 
 /// A partition in a request's body, with or without a position in it. Clients send back whole
 /// records here, so other members are ignored.
 #[derive(Deserialize)]
-struct Place {
+struct PartitionInBody {
     topic: String,
     #[serde(deserialize_with = "numbers::required")]
     partition: u32,
@@ -385,7 +385,7 @@ async fn partitions(call: &Call, body: Body) -> Result<Vec<TopicPartition>> {
     places
         .ok_or_else(|| Problem::new(422, "The request needs partitions"))?
         .iter()
-        .map(Place::partition)
+        .map(PartitionInBody::partition)
         .collect()
 }
 
@@ -416,7 +416,7 @@ fn exclusive() -> Problem {
     )
 }
 
-impl Place {
+impl PartitionInBody {
     fn partition(&self) -> Result<TopicPartition> {
         let index = i32::try_from(self.partition).map_err(|_| crate::call::no_partition())?;
         Ok(TopicPartition::new(&self.topic, index))
