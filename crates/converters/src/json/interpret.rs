@@ -57,6 +57,8 @@ struct Interpreter<'a> {
 type Property<'a> = (&'a str, &'a Json, bool);
 
 impl<'a> Interpreter<'a> {
+    /// Returns the Connect schema of any part of a JSON Schema; `None` if Connect cannot express
+    /// it, or if the budget is spent.
     fn any(&mut self, json: &'a Json) -> Option<Schema> {
         self.budget.enter().ok()?;
         let mut properties = Vec::new();
@@ -67,6 +69,7 @@ impl<'a> Interpreter<'a> {
             _ if json.get("$ref").is_some() && json.get("properties").is_none() => {
                 self.any(self.addresses.target(json)?)?
             }
+            // Alternatives alone are a union, which a `null` among them makes optional.
             (Some(branches), _) if properties.is_empty() => {
                 let others: Vec<_> = branches
                     .iter()
@@ -84,6 +87,7 @@ impl<'a> Interpreter<'a> {
                 }
                 union
             }
+            // A struct of the common properties would lose those that only a branch has.
             (Some(branches), _)
                 if branches
                     .iter()
