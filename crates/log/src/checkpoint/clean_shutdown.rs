@@ -57,7 +57,12 @@ impl CleanShutdown {
     /// Writes the file into `dir`; durable on return.
     pub fn write(disk: &dyn Disk, dir: &Path, broker_epoch: i64) -> Result<(), StorageError> {
         let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
-        write_text(disk, &dir.join(CLEAN_SHUTDOWN_FILE), &text, true)
+        write_text(
+            disk,
+            &dir.join(CLEAN_SHUTDOWN_FILE),
+            &text,
+            /* sync */ true,
+        )
     }
 
     /// Renames the file, and is durable on return. A later crash is then not taken for a clean

@@ -35,7 +35,12 @@ impl MetaProperties {
 
     /// Writes the file into `dir`; durable on return.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), StorageError> {
-        write_text(disk, &dir.join(META_PROPERTIES_FILE), &self.text(), true)
+        write_text(
+            disk,
+            &dir.join(META_PROPERTIES_FILE),
+            &self.text(),
+            /* sync */ true,
+        )
     }
 
     fn parse(text: &str) -> Result<Self, String> {

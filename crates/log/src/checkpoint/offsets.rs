@@ -91,7 +91,7 @@ impl OffsetTable {
                 checksum_of(&lines)
             ),
         };
-        write_text(disk, path, &text, true)
+        write_text(disk, path, &text, /* sync */ true)
     }
 
     fn lines(&self) -> String {

@@ -44,7 +44,7 @@ pub(crate) fn replace(
     path: &Path,
     lines: impl IntoIterator<Item = String>,
 ) -> Result<(), StorageError> {
-    write_text(disk, path, &text(lines), true)
+    write_text(disk, path, &text(lines), /* sync */ true)
 }
 
 /// Replaces the file in one step, without waiting for the device. A power loss may leave it damaged.
@@ -53,7 +53,7 @@ pub(crate) fn replace_unsynced(
     path: &Path,
     lines: impl IntoIterator<Item = String>,
 ) -> Result<(), StorageError> {
-    write_text(disk, path, &text(lines), false)
+    write_text(disk, path, &text(lines), /* sync */ false)
 }
 
 /// Writes a file that does not exist, without waiting for the device. A crash may leave it damaged.

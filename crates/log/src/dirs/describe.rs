@@ -55,7 +55,7 @@ impl LogDirs {
             };
             let replicas = current.iter().filter(is_here).map(|(partition, replica)| {
                 let lag = replica.log.high_watermark() - replica.log.log_end_offset();
-                describe_replica(partition, replica, lag.max(0), false)
+                describe_replica(partition, replica, lag.max(0), /* is_future */ false)
             });
 
             let futures = futures.iter().filter(is_here).map(|(partition, future)| {
@@ -66,7 +66,7 @@ impl LogDirs {
                     partition,
                     future,
                     (end - future.log.log_end_offset()).max(0),
-                    true,
+                    /* is_future */ true,
                 )
             });
 

@@ -433,7 +433,7 @@ impl LogDirs {
 
         if let Some(topic_id) = topic_id {
             // The first append syncs it. Most partitions of a cluster that is set up get none for a while.
-            PartitionMetadata { topic_id }.write(&*self.disk, &dir, false)?;
+            PartitionMetadata { topic_id }.write(&*self.disk, &dir, /* sync */ false)?;
         }
 
         let opening = LogOpening {
@@ -495,7 +495,11 @@ impl LogDirs {
             return Ok(());
         };
 
-        let written = PartitionMetadata { topic_id }.write(&*self.disk, &replica.log.dir(), true);
+        let written = PartitionMetadata { topic_id }.write(
+            &*self.disk,
+            &replica.log.dir(),
+            /* sync */ true,
+        );
         self.on(&replica.directory, written)?;
         replica.topic_id = Some(topic_id);
         Ok(())

@@ -334,7 +334,13 @@ fn copy_once(
     cut_where_they_part(current, future, now_ms)?;
     let offset = future.log_end_offset();
     let active_base_offset = current.active_base_offset();
-    let slice = current.read_unguarded(offset, i64::MAX, bytes_max, true, None)?;
+    let slice = current.read_unguarded(
+        offset,
+        i64::MAX,
+        bytes_max,
+        /* min_one_batch */ true,
+        None,
+    )?;
     let Some(data) = slice.data else {
         // The last offsets are lost, or compacted away.
         if active_base_offset > offset && current.withdrawals() == withdrawals {

@@ -281,7 +281,7 @@ impl LogDirs {
     ) -> Result<(), StorageError> {
         let Replica { log, directory, .. } = replica;
         // A log that cannot be closed in order is still kept.
-        if let Err(error) = self.on(directory, log.close(true)) {
+        if let Err(error) = self.on(directory, log.close(/* sync */ true)) {
             tracing::warn!("{error}");
         }
 
@@ -332,7 +332,12 @@ impl LogDirs {
             to.display()
         );
         // The log has the reason too, if a full disk does not take it.
-        let _ = disk::replace_file(&*self.disk, &to.join(REASON_FILE), reason.as_bytes(), false);
+        let _ = disk::replace_file(
+            &*self.disk,
+            &to.join(REASON_FILE),
+            reason.as_bytes(),
+            /* sync */ false,
+        );
     }
 
     /// Puts a copy whose records are in another place into the trash, for its `file.delete.delay.ms`.

@@ -69,7 +69,7 @@ impl LogDirs {
         self.store_summaries(
             directory,
             &encode(validity, entries.into_iter().flatten()),
-            true,
+            /* sync */ true,
         );
     }
 
@@ -120,7 +120,7 @@ impl LogDirs {
                 .iter()
                 .filter(|(_, summary)| is_settled(summary, now_ms));
             let entries = settled.filter_map(|(name, summary)| named(name, summary));
-            self.store_summaries(directory, &encode(boot, entries), false);
+            self.store_summaries(directory, &encode(boot, entries), /* sync */ false);
         }
         Ok(summaries)
     }

@@ -173,7 +173,7 @@ impl LogDirs {
             self.doubt(&replica.log, base_offset, FOLDER_REMOVED);
         }
         if let Some(topic_id) = replica.topic_id {
-            PartitionMetadata { topic_id }.write(&*self.disk, &dir, true)?;
+            PartitionMetadata { topic_id }.write(&*self.disk, &dir, /* sync */ true)?;
         }
         Ok(())
     }

@@ -119,7 +119,7 @@ impl Log {
         self.sync_segments(from, to)?;
         self.sync_snapshots()?;
         self.home.sync_names()?;
-        self.save_epochs(true)
+        self.save_epochs(/* sync */ true)
     }
 
     pub(super) fn sync_segments(&self, from: i64, to: i64) -> Result<(), StorageError> {

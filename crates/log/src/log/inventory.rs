@@ -226,7 +226,7 @@ impl Log {
                 Some(entry) if entry.is_closed => listed.push(entry.clone()),
                 _ => {
                     unexplained.extend(self.unexplained_between(&pair[0], &pair[1])?);
-                    listed.push(Listed::of(&pair[0], true)?);
+                    listed.push(Listed::of(&pair[0], /* is_closed */ true)?);
                 }
             }
         }
@@ -325,7 +325,7 @@ impl Log {
         if seal.count == 0 || state.inventory.iter().any(is_listed) {
             return Ok(());
         }
-        let Ok(entry) = Listed::of(&active, false) else {
+        let Ok(entry) = Listed::of(&active, /* is_closed */ false) else {
             return Ok(());
         };
 

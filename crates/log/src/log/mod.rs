@@ -27,6 +27,7 @@ mod journaled;
 mod listing;
 mod offsets;
 mod open;
+mod producer_loader;
 mod purged;
 mod read;
 mod recover;

@@ -202,7 +202,7 @@ impl Log {
         Ok(Slice::empty(
             offset,
             hint.filter(|hint| hint.offset == offset),
-            false,
+            /* has_more */ false,
         ))
     }
 
@@ -380,12 +380,20 @@ fn read_segment(
             offset,
             position,
         };
-        return Ok(Some(Slice::empty(offset, Some(next), true)));
+        return Ok(Some(Slice::empty(
+            offset,
+            Some(next),
+            /* has_more */ true,
+        )));
     };
 
     let length = end.saturating_sub(position) as usize;
     if length == 0 {
-        return Ok(Some(Slice::empty(slice_end_offset, None, false)));
+        return Ok(Some(Slice::empty(
+            slice_end_offset,
+            None,
+            /* has_more */ false,
+        )));
     }
     Ok(Some(Slice {
         data: Some(FileSlice {

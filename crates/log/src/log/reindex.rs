@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::flaws::FlawKind;
-use super::recover::ProducerLoader;
+use super::producer_loader::ProducerLoader;
 use super::snapshots;
 use super::{LockedState, Log, Segments, floor};
 use crate::error::StorageError;

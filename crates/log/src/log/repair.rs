@@ -113,7 +113,13 @@ impl Log {
         let segments = self.segments.load_full();
         let segment = &segments[floor(&segments, offsets.start)];
         segment.forget_checks(0..segment.size());
-        let slice = self.read(offsets.start, offsets.end, bytes_max, true, None)?;
+        let slice = self.read(
+            offsets.start,
+            offsets.end,
+            bytes_max,
+            /* min_one_batch */ true,
+            None,
+        )?;
         if let Some(data) = &slice.data {
             offer.batches.resize(data.length, 0);
             disk::read_exact_at(&*data.file, &mut offer.batches, data.position)
@@ -248,7 +254,7 @@ impl Log {
                 self.index_transactions(&mut state, filled.clone(), now_ms)?;
             }
         }
-        self.save_epochs(true)?;
+        self.save_epochs(/* sync */ true)?;
 
         self.change_flaws(&state, |flaws| {
             let is_it = |kind: FlawKind, start| kind.is_hole() && start == filled.start;

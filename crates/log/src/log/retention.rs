@@ -61,7 +61,7 @@ impl Log {
     ) -> Result<DeletedSegments, StorageError> {
         let mut state = self.lock();
         let count = self.deletable(start, now_ms)?;
-        let result = self.delete_first(&mut state, count, false, now_ms);
+        let result = self.delete_first(&mut state, count, /* stay_remote */ false, now_ms);
         result.map_err(|error| self.failed(error))
     }
 
@@ -177,7 +177,7 @@ impl Log {
             }
             if self.config.load().is_tiered {
                 // After a crash, the first epoch tells deleted records from remote ones.
-                self.save_epochs(true)?;
+                self.save_epochs(/* sync */ true)?;
             }
             self.unlist(state, i64::MIN..kept[0].base_offset())?;
             start_mark::raise(&self.home, deleted[0].base_offset(), kept[0].base_offset())?;

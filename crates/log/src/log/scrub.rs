@@ -188,7 +188,7 @@ impl Log {
         }
 
         epochs.note_unsaved();
-        match epochs.save(self.home.disk(), &path, true) {
+        match epochs.save(self.home.disk(), &path, /* sync */ true) {
             Ok(()) => tracing::warn!("{} was damaged, and is written again", path.display()),
             Err(error) => tracing::warn!("{} is damaged, and {error}", path.display()),
         }

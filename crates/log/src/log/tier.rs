@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use thiserror::Error;
 
-use super::recover::ProducerLoader;
+use super::producer_loader::ProducerLoader;
 use super::snapshots::{self, Snapshots};
 use super::{DeletedSegments, LockedState, Log, snapshot_copy};
 use crate::disk;
@@ -386,7 +386,7 @@ impl Log {
             }
 
             evicted.bytes += self
-                .delete_first(&mut state, 1, true, now_ms)
+                .delete_first(&mut state, 1, /* stay_remote */ true, now_ms)
                 .map_err(|e| self.failed(e))?
                 .bytes;
             evicted.count += 1;
@@ -488,7 +488,7 @@ impl Log {
             epochs.truncate_from_start(log_start_offset);
             epochs.truncate_from_end(start.offset);
         }
-        self.save_epochs(true)?;
+        self.save_epochs(/* sync */ true)?;
         self.home.sync_names()?;
 
         let segment = Segment::empty(&self.home, start.offset);

@@ -356,17 +356,18 @@ impl Log {
         }
 
         self.epochs.write().note_unsaved();
-        self.save_epochs(true).map_err(|error| StorageError {
-            operation: STORE_EPOCHS,
-            ..error
-        })
+        self.save_epochs(/* sync */ true)
+            .map_err(|error| StorageError {
+                operation: STORE_EPOCHS,
+                ..error
+            })
     }
 
     /// Leaves no epoch of a removed record in the checkpoint. A full disk removes the file, and the next start takes
     /// the epochs from the batches. That does not work for a tiered log, whose first batches may be gone.
     fn replace_saved_epochs(&self) -> Result<(), StorageError> {
         let can_rebuild = !self.config.load().is_tiered || self.epochs.read().entries().is_empty();
-        match self.save_epochs(true) {
+        match self.save_epochs(/* sync */ true) {
             Err(error) if error.is_full() && can_rebuild => {
                 self.epochs.write().note_unsaved();
                 self.home.name_changed();

@@ -215,7 +215,7 @@ impl ProducerStates {
             Some(guard) if is_start && !self.verifications.is_verified(producer_id, guard) => {
                 // A marker overtook the batch. Producers recover from an old epoch, not from this error.
                 if let Some(state) = self.get(producer_id) {
-                    check_epoch(state, header, rules, false)?;
+                    check_epoch(state, header, rules, /* is_marker */ false)?;
                 }
                 let what = "the batch is not part of a transaction that the coordinator knows";
                 Err(ProducerError::InvalidTransactionState { producer_id, what })
@@ -232,7 +232,7 @@ impl ProducerStates {
     ) -> Result<(), ProducerError> {
         let number = staged.producer(self, header.producer_id);
         let producer = &mut staged.producers[number];
-        check_epoch(&producer.state, header, rules, false)?;
+        check_epoch(&producer.state, header, rules, /* is_marker */ false)?;
         if rules.origin == AppendOrigin::Client {
             self.verifications.check_sequence(header, &producer.state)?;
             check_sequence(&producer.state, header)?;
@@ -276,7 +276,7 @@ impl ProducerStates {
     ) -> Result<(), ProducerError> {
         let number = staged.producer(self, header.producer_id);
         let producer = &mut staged.producers[number];
-        check_epoch(&producer.state, header, rules, true)?;
+        check_epoch(&producer.state, header, rules, /* is_marker */ true)?;
 
         let current_epoch = producer.state.coordinator_epoch;
         if current_epoch > marker.coordinator_epoch && rules.origin != AppendOrigin::Replication {

@@ -316,13 +316,13 @@ impl Disk for SimulatedDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.run(Operation::Name, path, |machine| {
-            machine.nodes.remove(path, false)
+            machine.nodes.remove(path, /* expect_dir */ false)
         })
     }
 
     fn remove_dir(&self, dir: &Path) -> io::Result<()> {
         self.run(Operation::Name, dir, |machine| {
-            machine.nodes.remove(dir, true)
+            machine.nodes.remove(dir, /* expect_dir */ true)
         })
     }
 

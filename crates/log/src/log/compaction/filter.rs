@@ -130,7 +130,7 @@ impl Retention<'_> {
         batch: &LegacyBatch<'_>,
         limits: DecompressLimits,
     ) -> Result<Filtered, RecordError> {
-        let stays = |record: &Record<'_>| self.stays(record, false);
+        let stays = |record: &Record<'_>| self.stays(record, /* is_past */ false);
         let survey = survey(AnyBatch::Legacy(*batch), stays, limits)?;
         let Some(first_kept) = survey.first_kept else {
             return Ok(Filtered::Nothing);
