@@ -229,7 +229,13 @@ impl MetadataLog {
     }
 
     fn read(&self, offset: i64, bytes_max: usize) -> Result<Vec<u8>, MetadataLogError> {
-        let slice = self.log.read(offset, i64::MAX, bytes_max, true, None)?;
+        let slice = self.log.read(
+            offset,
+            i64::MAX,
+            bytes_max,
+            /* min_one_batch */ true,
+            None,
+        )?;
         let Some(data) = slice.data else {
             return Ok(Vec::new());
         };
@@ -276,7 +282,14 @@ impl MetadataLog {
 
     /// Replaces a file of the folder, durably. A folder that somebody has removed is made again.
     fn replace_file(&self, name: &str, bytes: &[u8]) -> Result<(), MetadataLogError> {
-        let replace = || disk::replace_file(&*self.disk, &self.dir.join(name), bytes, true);
+        let replace = || {
+            disk::replace_file(
+                &*self.disk,
+                &self.dir.join(name),
+                bytes,
+                /* sync */ true,
+            )
+        };
         let saved = match replace() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 create_folder(&*self.disk, &self.dir).and_then(|()| replace())
@@ -374,7 +387,7 @@ pub(crate) fn format(
     create_folder(disk, &dir).map_err(error)?;
     let path = dir.join(SnapshotId::BOOTSTRAP.to_string());
     if disk.open(&path, Access::Read).is_err() {
-        disk::replace_file(disk, &path, snapshot, true).map_err(error)?;
+        disk::replace_file(disk, &path, snapshot, /* sync */ true).map_err(error)?;
     }
     Ok(())
 }

@@ -116,7 +116,7 @@ impl Driver {
             }
             ReplicaRequest::RemoveVoter(key, reply) => {
                 let changed = quorum.remove_voter(now_ms, key);
-                self.change_voters(changed, true, reply).await?;
+                self.change_voters(changed, /* waits */ true, reply).await?;
             }
             ReplicaRequest::UpdateVoter(voter, epoch, reply) => {
                 let error = self.update_voter(voter, epoch).await?;

@@ -66,6 +66,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 Answer::Awaited(reply) => {
                     let mut error =
                         error_of(markers::wait(reply).await.ok_or(RequestError::Stopping)?);
+                    // The previous transaction is still ending. A retry here spares the producer
+                    // its backoff.
                     if error == ErrorCode::CONCURRENT_TRANSACTIONS {
                         let producer = producer(&transaction);
                         let added = partitions(&transaction);

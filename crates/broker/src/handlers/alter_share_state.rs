@@ -65,6 +65,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 ..AlterShareStateResponse::default()
             });
         };
+        // The group's coordinator decides first. Only then do the share coordinators get the
+        // states.
         let (altered, start) = *altered;
         let errors = match start {
             Some(start) => {

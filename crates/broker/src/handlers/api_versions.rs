@@ -46,7 +46,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
 /// Answers a version that is not served.
 pub(crate) fn handle_unknown_version(context: &RequestContext<'_>) -> HandlerResult {
-    let own = dispatch::advertised(context.peer.role, false)
+    let own = dispatch::advertised(context.peer.role, /* unstable */ false)
         .find(|served| served.api_key == ApiKey::ApiVersions.as_i16());
     context.respond(&ApiVersionsResponse {
         error_code: ErrorCode::UNSUPPORTED_VERSION,

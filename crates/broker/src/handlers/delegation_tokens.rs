@@ -220,6 +220,7 @@ pub(crate) fn describe(context: &RequestContext<'_>, mut body: Reader<'_>) -> Ha
             .collect::<Vec<_>>()
     });
     let own = context.peer.session.client().principal.to_string();
+    // A token's owner, requester and renewers may always see it. Others need an ACL.
     let is_wanted = |token: &DelegationTokenRecord<'_>| {
         let is_party = |principal: &String| {
             [&token.owner, &token.requester]

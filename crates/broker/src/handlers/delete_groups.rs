@@ -43,6 +43,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     context.respond_after(async move {
         let mut results = Vec::with_capacity(groups.len());
         for (group_id, ended) in groups {
+            // A share group's states go first, since only the group knows which ones there are.
             let ended = match ended {
                 Ok(ended) => end_states(&broker, ended).await?,
                 Err(refused) => Err(refused),

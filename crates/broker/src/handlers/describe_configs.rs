@@ -200,8 +200,8 @@ fn pieces(fact: &str, document: &str) -> Vec<DescribeConfigsResourceResult<'stat
                 value: Some(value),
                 ..version_entry()
             },
-            false,
-            false,
+            /* with_synonyms */ false,
+            /* with_documentation */ false,
         )
     };
     describe_node::settings(fact, document)

@@ -31,6 +31,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let limit = request.response_partition_limit.clamp(1, limit.max(1)) as usize;
     let image = context.broker.image();
 
+    // Topics are listed in the order of their names, so a cursor can name where the next page
+    // starts.
     let (first_topic, first_partition) = request.cursor.as_ref().map_or(("", 0), |cursor| {
         (&*cursor.topic_name, cursor.partition_index)
     });

@@ -280,7 +280,7 @@ impl Fetch {
                 if let (Ok(partition), Pass::First, Reader::Follower { .. }) =
                     (found, pass, self.reader)
                 {
-                    self.read_one(partition, wanted, 0, false, pass);
+                    self.read_one(partition, wanted, 0, /* min_one_batch */ false, pass);
                 }
                 continue;
             }

@@ -95,6 +95,7 @@ async fn run(
         ),
     };
 
+    // Sending a slice that is not in the page cache would make the worker wait for the disk.
     let cold = slices
         .iter()
         .filter(|slice| !slice.is_cached())

@@ -145,7 +145,9 @@ impl MetadataFetch {
     ) -> Result<Result<Vec<u8>, MetadataLogError>, RequestError> {
         let offset = self.fetch.offset;
         let bytes_max = self.bytes_max.min(METADATA_FETCH_BYTES_MAX);
-        let slice = log.log().read(offset, end_offset, bytes_max, true, None);
+        let slice = log.log().read(
+            offset, end_offset, bytes_max, /* min_one_batch */ true, None,
+        );
         let data = match slice.map(|slice| slice.data) {
             Ok(Some(data)) => data,
             Ok(None) => return Ok(Ok(Vec::new())),

@@ -62,6 +62,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let mut replies = Vec::with_capacity(groups.len());
     let mut asked = Vec::new();
     for mut group in groups {
+        // These versions have no field for the group's error, so each requested partition carries
+        // it.
         if context.version < GROUP_ERROR_SINCE {
             let topics = group.topics.iter().flatten();
             asked = topics

@@ -12,8 +12,9 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::produce_request::ProduceRequest;
 use klamm_records::BatchHeader;
 
-use super::produce::{self, PlaceInRequest, Refusal};
+use super::produce::{self, PlaceInRequest};
 use super::produce_later::Waiting;
+use super::produce_refusal::Refusal;
 use crate::coordinators::transactions::membership::Membership;
 use crate::replicas::partition::TransactionRules;
 use crate::requests::RequestContext;

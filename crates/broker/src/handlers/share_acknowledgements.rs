@@ -172,6 +172,8 @@ impl Requested<'_> {
 
 type Refused = (ErrorCode, Option<String>);
 
+/// Applies one partition's acknowledgements. Returns the outcome of storing them to wait for;
+/// `None` if there is nothing to wait for.
 fn acknowledge(
     context: &RequestContext<'_>,
     session: &ShareSessionKey,

@@ -84,6 +84,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let client_id = context.client_id.to_owned();
     let client_host = format!("/{}", context.peer.address.ip());
 
+    // The transaction's coordinator is asked before the append, and a later commit on this
+    // connection must not overtake this one meanwhile.
     Ok(Outcome::BlocksConnection(Box::pin(async move {
         let version = responder.version;
         let partition = broker.coordinators().group_partition(&request.group_id);

@@ -23,13 +23,13 @@ use crate::replicas::partition::{FetchedPartition, Partition, Reader};
 /// The queue of one connection.
 #[derive(Default)]
 pub(crate) struct FetchQueue {
-    state: Mutex<State>,
+    state: Mutex<QueuedFetches>,
     /// Wakes the fetch that waits for room in the window.
     changed: Notify,
 }
 
 #[derive(Default)]
-struct State {
+struct QueuedFetches {
     pipeline: Pipeline,
     /// The number of the latest fetch, counted from 1.
     last_number: u64,
@@ -162,7 +162,7 @@ impl fmt::Debug for FetchQueue {
     }
 }
 
-impl State {
+impl QueuedFetches {
     fn hurry_through(&mut self, number: u64) {
         self.hurried_through = self.hurried_through.max(number);
         if let Some((waiting_number, waiting)) = &self.waiting

@@ -121,7 +121,7 @@ impl Opening<'_> {
                 let damage = Damage::new(&dir, error.to_string());
                 kept = self.rebuild(&survey, &damage)?;
                 finding = Some(damage);
-                self.open_log(&survey, &ledger, loss, true)?
+                self.open_log(&survey, &ledger, loss, /* is_rebuilt */ true)?
             }
             opened => opened?,
         };

@@ -352,6 +352,7 @@ fn previous_epoch(dirs: &LogDirs) -> i64 {
         .unwrap_or(-1)
 }
 
+/// Starts the metadata driver on the control thread. The receiver gets its error if it fails.
 fn run_controller(
     broker: &Arc<Broker>,
     node: &NodeConfig,

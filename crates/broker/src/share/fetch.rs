@@ -219,6 +219,7 @@ impl SharedPartition {
         fetched
     }
 
+    /// Acquires records of a read for a member, and narrows the read to the batches that hold them.
     fn take_from(
         self: &Arc<Self>,
         fetch_offset: i64,
@@ -280,6 +281,7 @@ impl SharedPartition {
         if acquired.is_empty() {
             return Taken::default();
         }
+        // librdkafka never acknowledges a response that has only transaction markers.
         if let Some(write) = machine.pass_markers(&acquired, &batches, now_ms) {
             drop(self.store(wish.shares, write));
             return Taken::default();

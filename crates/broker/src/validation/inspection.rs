@@ -65,8 +65,9 @@ impl<'i> Inspection<'i> {
     #[inline]
     pub(crate) fn see(&mut self, record: &Record<'_>) {
         let is_plain = record.headers.is_empty()
-            && (!self.config.validates_values || self.is_plain(record.value, false))
-            && (!self.config.validates_keys || self.is_plain(record.key, true));
+            && (!self.config.validates_values
+                || self.is_plain(record.value, /* is_key */ false))
+            && (!self.config.validates_keys || self.is_plain(record.key, /* is_key */ true));
         if !is_plain {
             self.see_closely(record);
         }
@@ -84,9 +85,9 @@ impl<'i> Inspection<'i> {
 
     #[inline(never)]
     fn see_closely(&mut self, record: &Record<'_>) {
-        let is_faulty = self.config.validates_keys && self.refuses(record, true);
+        let is_faulty = self.config.validates_keys && self.refuses(record, /* is_key */ true);
         if !is_faulty && self.config.validates_values {
-            self.refuses(record, false);
+            self.refuses(record, /* is_key */ false);
         }
     }
 

@@ -205,7 +205,7 @@ impl LedgerFile {
         }
         self.ledger.end = Some(end);
         self.ledger.committed_offset = self.ledger.committed_offset.min(end.offset);
-        self.save(true)
+        self.save(/* is_synced */ true)
     }
 
     /// Keeps the node from voting and leading until it has caught up with a leader.
@@ -227,8 +227,13 @@ impl LedgerFile {
     pub(crate) fn replace(&mut self) -> Result<(), MetadataLogError> {
         self.file = None;
         let path = self.log_dir.join(LEDGER_FILE);
-        disk::replace_file(&*self.disk, &path, self.ledger.text().as_bytes(), true)
-            .map_err(|source| MetadataLogError::File { path, source })
+        disk::replace_file(
+            &*self.disk,
+            &path,
+            self.ledger.text().as_bytes(),
+            /* sync */ true,
+        )
+        .map_err(|source| MetadataLogError::File { path, source })
     }
 
     fn save(&mut self, is_synced: bool) -> Result<(), MetadataLogError> {

@@ -42,7 +42,12 @@ pub(crate) fn keep_aside(
                 .or_else(|_| disk.rename(&path, &kept))?;
         }
 
-        disk::replace_file(disk, &folder.join(REASON_FILE), reason.as_bytes(), true)?;
+        disk::replace_file(
+            disk,
+            &folder.join(REASON_FILE),
+            reason.as_bytes(),
+            /* sync */ true,
+        )?;
         disk.sync_dir(folder.parent().unwrap_or(&folder))
     };
     keep().map_err(|source| MetadataLogError::file(&folder, source))?;
@@ -101,7 +106,7 @@ impl Contents {
         files.push((file_name(self.offsets.end, FileKind::Log), &[]));
         for (name, bytes) in &files {
             let path = dir.join(name);
-            disk::replace_file(disk, &path, bytes, true)
+            disk::replace_file(disk, &path, bytes, /* sync */ true)
                 .map_err(|source| MetadataLogError::File { path, source })?;
         }
 

@@ -226,13 +226,16 @@ impl Partition {
         reader: Reader,
     ) -> Stopped<FetchedPartition> {
         let bytes_max = wanted.max_bytes.max(0) as usize;
-        let fetched = without_waiting(|| self.fetch(&wanted, bytes_max, true, reader));
+        let fetched = without_waiting(|| {
+            self.fetch(&wanted, bytes_max, /* min_one_batch */ true, reader)
+        });
         if !fetched.is_cold {
             return Ok(fetched);
         }
 
         let partition = Arc::clone(self);
-        let fetch = move || partition.fetch(&wanted, bytes_max, true, reader);
+        let fetch =
+            move || partition.fetch(&wanted, bytes_max, /* min_one_batch */ true, reader);
         self.environment.helped(Help::Read, fetch).await
     }
 
@@ -515,7 +518,13 @@ impl Partition {
         };
 
         // A fetch that ends where it begins checks the position, and touches no file.
-        let checked = self.fetch_below(Some(wanted.fetch_offset), wanted, 0, false, reader);
+        let checked = self.fetch_below(
+            Some(wanted.fetch_offset),
+            wanted,
+            0,
+            /* min_one_batch */ false,
+            reader,
+        );
         if checked.is_urgent() {
             return None;
         }

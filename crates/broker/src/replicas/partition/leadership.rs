@@ -223,7 +223,7 @@ impl Partition {
         };
         self.leadership.store(Arc::new(gone));
         // No epoch is higher, so this fences appends that have already passed the leadership check.
-        self.log.load().begin_epoch(i32::MAX, false);
+        self.log.load().begin_epoch(i32::MAX, /* is_alone */ false);
         drop(leader);
         self.wake_all();
     }

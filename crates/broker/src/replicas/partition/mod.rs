@@ -401,7 +401,13 @@ impl Partition {
                 log.forget_checks(offset, &part);
             }
 
-            let slice = log.read(offset, i64::MAX, bytes_max, true, None)?;
+            let slice = log.read(
+                offset,
+                i64::MAX,
+                bytes_max,
+                /* min_one_batch */ true,
+                None,
+            )?;
             let Some(data) = slice.data else {
                 return Ok(Vec::new());
             };

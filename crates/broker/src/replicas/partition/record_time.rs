@@ -22,7 +22,11 @@ impl Partition {
             if offset >= end_offset {
                 break;
             }
-            let Some(data) = log.read(offset, end_offset, 1, true, None).ok()?.data else {
+            let Some(data) = log
+                .read(offset, end_offset, 1, /* min_one_batch */ true, None)
+                .ok()?
+                .data
+            else {
                 break;
             };
             let mut bytes = [0; BatchHeader::SIZE];

@@ -83,7 +83,13 @@ pub(super) fn pieces(tail: &Tail, bytes_max: usize) -> Vec<Piece> {
     let mut pieces = Vec::new();
     let mut start_offset = offsets.start;
     while start_offset < offsets.end {
-        let Ok(slice) = log.read(start_offset, offsets.end, bytes_max, true, None) else {
+        let Ok(slice) = log.read(
+            start_offset,
+            offsets.end,
+            bytes_max,
+            /* min_one_batch */ true,
+            None,
+        ) else {
             break;
         };
         let Some(batches) = slice.data else { break };

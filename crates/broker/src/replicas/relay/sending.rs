@@ -285,9 +285,11 @@ impl Sender {
             objects::read(pieces, bounds.relay_object_bytes_max).unwrap_or_else(|error| {
                 tracing::debug!("a beat of the relay goes directly: {error}");
                 if permit == Permit::Probe {
-                    self.breaker
-                        .lock()
-                        .ended(permit, false, self.relay.now_ms());
+                    self.breaker.lock().ended(
+                        permit,
+                        /* has_succeeded */ false,
+                        self.relay.now_ms(),
+                    );
                 }
                 Vec::new()
             });

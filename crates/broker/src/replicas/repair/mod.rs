@@ -135,7 +135,7 @@ pub(crate) fn tell_of_repair(
         .fetch_add((end - start) as u64, Relaxed);
 
     let text = format!("offsets {start} to {} are repaired from {source}", end - 1);
-    tell(replicas, partition, false, &text);
+    tell(replicas, partition, /* is_warning */ false, &text);
     partition.note_repair();
 }
 
@@ -150,7 +150,7 @@ pub(super) fn tell_of_loss(replicas: &Replicas, partition: &Partition, loss: &Fl
     tell(
         replicas,
         partition,
-        true,
+        /* is_warning */ true,
         &format!("{loss}. No replica has them; see `klamm manual disasters`"),
     );
 }
@@ -325,7 +325,7 @@ impl Repair<'_> {
             }
             Outcome::Refetch => {
                 self.tell_once(
-                    true,
+                    /* is_warning */ true,
                     "the leader has nothing that fits its hole, or serves no repairs, so it fetches again"
                         .to_owned(),
                 );
@@ -354,7 +354,12 @@ impl Repair<'_> {
                 "a segment has all its records, and its indexes are rebuilt ({})",
                 inspected.doubt.cause
             );
-            tell(self.replicas, self.partition, true, &text);
+            tell(
+                self.replicas,
+                self.partition,
+                /* is_warning */ true,
+                &text,
+            );
         }
     }
 
@@ -372,7 +377,7 @@ impl Repair<'_> {
                 tell(
                     self.replicas,
                     self.partition,
-                    true,
+                    /* is_warning */ true,
                     &format!("this copy is suspect: {flaw}"),
                 );
             }
@@ -402,7 +407,10 @@ impl Repair<'_> {
             Ok(done) => Ok(Some(done)),
             Err(error) => {
                 note_error(self.replicas, &log, &error);
-                self.tell_once(true, format!("its repair is tried again: {error}"));
+                self.tell_once(
+                    /* is_warning */ true,
+                    format!("its repair is tried again: {error}"),
+                );
                 Ok(None)
             }
         }

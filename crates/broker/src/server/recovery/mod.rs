@@ -309,7 +309,13 @@ impl Target<'_> {
             },
             ..Ledger::new(self.cluster_id, self.directory_id())
         };
-        LedgerFile::new(disk.clone(), log_dir, unfinished.clone(), true).replace()?;
+        LedgerFile::new(
+            disk.clone(),
+            log_dir,
+            unfinished.clone(),
+            /* is_short */ true,
+        )
+        .replace()?;
 
         let unique = self.environment.random.next_u128();
         let kept = keep_aside(
@@ -324,7 +330,7 @@ impl Target<'_> {
 
         let path = dir.join(QUORUM_STATE_FILE);
         let text = unfinished.election.to_json(kraft_version, &recovery.voters);
-        disk::replace_file(&**disk, &path, text.as_bytes(), true)
+        disk::replace_file(&**disk, &path, text.as_bytes(), /* sync */ true)
             .map_err(|source| MetadataLogError::File { path, source })?;
 
         let finished = Ledger {
@@ -335,7 +341,7 @@ impl Target<'_> {
             committed_offset,
             ..unfinished
         };
-        LedgerFile::new(disk.clone(), log_dir, finished, false).replace()?;
+        LedgerFile::new(disk.clone(), log_dir, finished, /* is_short */ false).replace()?;
         Ok(kept)
     }
 

@@ -78,12 +78,12 @@ impl Disks {
 
         let mut all = vec![Watched {
             has_replicas: !same.is_empty(),
-            ..Watched::new(first, true)
+            ..Watched::new(first, /* has_metadata */ true)
         }];
         all.extend(
             others
                 .into_iter()
-                .map(|directory| Watched::new(directory.clone(), false)),
+                .map(|directory| Watched::new(directory.clone(), /* has_metadata */ false)),
         );
         Self(all)
     }
@@ -298,15 +298,19 @@ impl Watched {
         let before = std::mem::replace(&mut self.told, state);
         match state {
             _ if state == before => return false,
-            DiskState::Well => tell(broker, false, &format!("the disk of {path} is well again")),
+            DiskState::Well => tell(
+                broker,
+                /* is_warning */ false,
+                &format!("the disk of {path} is well again"),
+            ),
             // A silent disk counts as slow for a moment when it comes back.
             DiskState::Slow if before == DiskState::Silent => {}
             _ if is_alone || !self.has_replicas || !broker.config().klamm_step_down_enable => {
-                tell(broker, true, &self.trouble())
+                tell(broker, /* is_warning */ true, &self.trouble())
             }
             _ => tell(
                 broker,
-                true,
+                /* is_warning */ true,
                 &format!(
                     "{}; its leaders move to healthier replicas, if there are any",
                     self.trouble()

@@ -111,8 +111,12 @@ fn is_alone(broker: &Broker) -> bool {
 
 fn tell_changes(broker: &Broker, before: &Verdicts, after: &Verdicts) {
     match (before.is_stuck(), after.is_stuck()) {
-        (false, true) => tell(broker, true, condition::STUCK),
-        (true, false) => tell(broker, false, "all threads of this node run again"),
+        (false, true) => tell(broker, /* is_warning */ true, condition::STUCK),
+        (true, false) => tell(
+            broker,
+            /* is_warning */ false,
+            "all threads of this node run again",
+        ),
         _ => {}
     }
 
@@ -122,9 +126,13 @@ fn tell_changes(broker: &Broker, before: &Verdicts, after: &Verdicts) {
                 "{}. Check its firewall and its advertised.listeners",
                 condition::UNREACHABLE
             );
-            tell(broker, true, &text);
+            tell(broker, /* is_warning */ true, &text);
         }
-        (true, false) => tell(broker, false, "this broker no longer counts as unreachable"),
+        (true, false) => tell(
+            broker,
+            /* is_warning */ false,
+            "this broker no longer counts as unreachable",
+        ),
         _ => {}
     }
 }

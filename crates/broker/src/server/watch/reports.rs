@@ -195,7 +195,7 @@ impl<'b> Reporter<'b> {
             } else {
                 "the controller has moved leaders from this broker, which sends its clients on"
             };
-            tell(broker, true, text);
+            tell(broker, /* is_warning */ true, text);
             broker.condition().set_closed(closes);
             if verdicts.is_stuck() {
                 broker.open_connections().cut_all();
@@ -257,7 +257,7 @@ impl<'b> Reporter<'b> {
                     if !self.has_warned.replace(true) {
                         let text = "this broker cannot step down while the active controller is Apache Kafka or an \
                                     older Klamm";
-                        tell(self.broker, true, text);
+                        tell(self.broker, /* is_warning */ true, text);
                     }
                     return std::future::pending().await;
                 }
