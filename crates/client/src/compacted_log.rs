@@ -164,8 +164,11 @@ erased!(
         pub async fn check_compacted(&self, topic: &str) -> Result<(), CompactedLogError> {
             let entries = only(
                 topic,
-                self.describe_configs(&[ConfigResource::topic(topic)], false)
-                    .await?,
+                self.describe_configs(
+                    &[ConfigResource::topic(topic)],
+                    /* include_documentation */ false,
+                )
+                .await?,
             )?;
             match entries
                 .into_iter()
@@ -413,7 +416,7 @@ async fn create(admin: &Admin, mut topic: NewTopic) -> Result<(), CompactedLogEr
     if topic.replication_factor.is_none() && topic.assignment.is_empty() {
         topic.replication_factor = Some(
             admin
-                .describe_cluster(false)
+                .describe_cluster(/* include_fenced */ false)
                 .await?
                 .brokers
                 .len()
@@ -421,7 +424,11 @@ async fn create(admin: &Admin, mut topic: NewTopic) -> Result<(), CompactedLogEr
         );
     }
 
-    match admin.create_topics(&[topic], false).await?.pop() {
+    match admin
+        .create_topics(&[topic], /* validate_only */ false)
+        .await?
+        .pop()
+    {
         Some((_, Err(refusal))) if refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
             Err(CompactedLogError::NotCreated(refusal))
         }

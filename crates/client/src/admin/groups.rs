@@ -79,7 +79,10 @@ erased!(
             states: &[&str],
             kinds: &[&str],
         ) -> Result<Vec<GroupListing>, AdminError> {
-            let brokers = self.describe_cluster(false).await?.brokers;
+            let brokers = self
+                .describe_cluster(/* include_fenced */ false)
+                .await?
+                .brokers;
             let request = ListGroupsRequest {
                 states_filter: states.iter().map(|state| (*state).into()).collect(),
                 types_filter: kinds.iter().map(|kind| (*kind).into()).collect(),
@@ -330,7 +333,9 @@ impl Admin {
             || async {
                 // A client that only watches offsets has no other way to learn that their coordinator is fenced.
                 if cluster.metadata().generation > 0 && cluster.is_stale() {
-                    cluster.refresh(Topics::None, false).await?;
+                    cluster
+                        .refresh(Topics::None, /* allow_auto_topic_creation */ false)
+                        .await?;
                 }
                 offsets::fetch(cluster, group, member, partitions, pending).await
             },

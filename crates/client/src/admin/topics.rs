@@ -84,7 +84,10 @@ erased!(
             let metadata = self
                 .cluster
                 .retrying(self.cluster.api_deadline(), retriable, || async {
-                    Ok(self.cluster.refresh(Topics::All, false).await?)
+                    Ok(self
+                        .cluster
+                        .refresh(Topics::All, /* allow_auto_topic_creation */ false)
+                        .await?)
                 })
                 .await?;
 

@@ -103,8 +103,14 @@ erased!(
 
             let mut listed = Vec::new();
             // The refresh brings the addresses of the brokers.
-            self.cluster.refresh(Topics::None, false).await?;
-            for node in self.describe_cluster(false).await?.brokers {
+            self.cluster
+                .refresh(Topics::None, /* allow_auto_topic_creation */ false)
+                .await?;
+            for node in self
+                .describe_cluster(/* include_fenced */ false)
+                .await?
+                .brokers
+            {
                 listed.extend(self.list_at(node.broker.id, &request).await?);
             }
             listed.sort_by(|one, other| one.transactional_id.cmp(&other.transactional_id));

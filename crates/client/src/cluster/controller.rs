@@ -28,7 +28,8 @@ impl Cluster {
         let is_in_doubt = Mutex::new(false);
         self.retrying(self.api_deadline(), RequestError::is_retriable, || async {
             if std::mem::take(&mut *is_in_doubt.lock()) {
-                self.refresh(Topics::None, false).await?;
+                self.refresh(Topics::None, /* allow_auto_topic_creation */ false)
+                    .await?;
             }
             let result = self.ask_controller(request, &code).await;
             *is_in_doubt.lock() = result.is_err();
@@ -72,7 +73,8 @@ impl Cluster {
 
     async fn controller(&self) -> Result<Connection, RequestError> {
         if self.metadata().generation == 0 {
-            self.refresh(Topics::None, false).await?;
+            self.refresh(Topics::None, /* allow_auto_topic_creation */ false)
+                .await?;
         }
 
         let metadata = self.metadata();

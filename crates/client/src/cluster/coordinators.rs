@@ -148,7 +148,7 @@ impl Cluster {
     async fn has_broker(&self, node: i32) -> Result<bool, RequestError> {
         Ok(self.metadata().brokers.contains_key(&node)
             || self
-                .refresh(Topics::None, false)
+                .refresh(Topics::None, /* allow_auto_topic_creation */ false)
                 .await?
                 .brokers
                 .contains_key(&node))
@@ -224,7 +224,8 @@ erased!(
             // The broker that knows of the move also knows whether the former coordinator is fenced. Its
             // metadata takes that one out of the turn, so that it is not asked the next time.
             if doubted.is_some_and(|doubted| doubted != node) {
-                self.fetch_from(&connection, Topics::None, false).await?;
+                self.fetch_from(&connection, Topics::None, /* auto_create */ false)
+                    .await?;
             }
             // Called for its refresh: the coordinator cannot be dialled without its address.
             self.has_broker(node).await?;

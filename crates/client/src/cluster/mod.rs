@@ -207,8 +207,12 @@ impl Cluster {
         names: &[Arc<str>],
     ) -> Result<Arc<Metadata>, RequestError> {
         let _turn = self.refreshing.lock().await;
-        self.fetch_from(&self.any_broker().await?, Topics::Named(names), false)
-            .await
+        self.fetch_from(
+            &self.any_broker().await?,
+            Topics::Named(names),
+            /* auto_create */ false,
+        )
+        .await
     }
 
     /// Replaces the metadata by its successor, and returns that.
@@ -295,7 +299,8 @@ impl Cluster {
         };
         self.retrying(self.api_deadline(), retriable, || async {
             if !self.metadata().brokers.contains_key(&id) {
-                self.refresh(Topics::None, false).await?;
+                self.refresh(Topics::None, /* allow_auto_topic_creation */ false)
+                    .await?;
             }
             self.broker(id).await?.call(request).await
         })

@@ -48,7 +48,12 @@ impl Consumer {
         let mut committed = Ok(());
         if commits {
             // Taken first, since a failed commit may end with the loss of the partitions.
-            let offsets = self.shared.state.lock().positions.to_commit(false);
+            let offsets = self
+                .shared
+                .state
+                .lock()
+                .positions
+                .to_commit(/* only_processed */ false);
             let offsets = offsets
                 .into_iter()
                 .map(|(partition, at)| (partition, at.offset))

@@ -88,7 +88,7 @@ pub(super) async fn commit_positions(
     done: Done,
 ) -> Result<(), CommitError> {
     let _turn = shared.committing.lock().await;
-    if shared.state.lock().dispatch.is_some() {
+    if shared.state.lock().has_dispatcher() {
         commit_acknowledged(shared).await
     } else {
         commit_current(shared, done).await
@@ -263,7 +263,7 @@ async fn commit_with_retries(
     commit: Commit<'_>,
     committer: &Committer,
 ) -> Result<TopicIds, CommitError> {
-    let is_dispatched = shared.state.lock().dispatch.is_some();
+    let is_dispatched = shared.state.lock().has_dispatcher();
     let is_retriable = |error: &OffsetsError| match error {
         // A rebalance would wait for this commit, with all partitions of the other topics.
         OffsetsError::Refused(code) if is_dispatched && offsets::is_unknown_topic(*code) => false,

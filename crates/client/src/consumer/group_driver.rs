@@ -284,7 +284,7 @@ impl GroupDriver {
         let revocation = state.revocation;
         // A dispatcher still collects acknowledgements after it has taken the event.
         let is_taken = revocation == Revocation::Done
-            || (revocation == Revocation::Taken && state.dispatch.is_none());
+            || (revocation == Revocation::Taken && !state.has_dispatcher());
         drop(state);
 
         let is_late = now >= self.give_up_deadline_ms;
@@ -295,7 +295,7 @@ impl GroupDriver {
             && !self.is_committing
             && !is_late
         {
-            self.commit(shared, events, true);
+            self.commit(shared, events, /* before_revocation */ true);
         }
 
         let is_committed = !auto_commit || self.is_committed_before_revocation;
@@ -345,7 +345,7 @@ impl GroupDriver {
         }
         if now >= self.auto_commit_at_ms && !self.is_committing {
             self.auto_commit_at_ms = now + shared.config.auto_commit_interval_ms.max(1);
-            self.commit(shared, events, false);
+            self.commit(shared, events, /* before_revocation */ false);
         }
         Some(self.auto_commit_at_ms.max(now + 1))
     }
@@ -356,7 +356,13 @@ impl GroupDriver {
         events: &mut JoinSet<DriverEvent>,
         before_revocation: bool,
     ) {
-        if shared.state.lock().positions.to_commit(true).is_empty() {
+        if shared
+            .state
+            .lock()
+            .positions
+            .to_commit(/* only_processed */ true)
+            .is_empty()
+        {
             self.is_committed_before_revocation |= before_revocation;
             return;
         }
@@ -408,9 +414,11 @@ impl GroupDriver {
             }
             GroupEvent::Beaten(answer) => self.beaten(answer, now),
             GroupEvent::Joined(Err(_)) | GroupEvent::Synced(Err(_)) => {
-                self.classic(|member| member.unanswered(false, now));
+                self.classic(|member| member.unanswered(/* is_heartbeat */ false, now));
             }
-            GroupEvent::Heartbeat(Err(_)) => self.classic(|member| member.unanswered(true, now)),
+            GroupEvent::Heartbeat(Err(_)) => {
+                self.classic(|member| member.unanswered(/* is_heartbeat */ true, now))
+            }
             GroupEvent::Committed {
                 result,
                 before_revocation,

@@ -240,7 +240,7 @@ impl Consumer {
         let mut state = self.shared.state.lock();
         if let Some(notice) = state.notices.pop_front() {
             // A revocation that has timed out is over, and nothing would end it again.
-            let is_awaited = state.dispatch.is_none() || state.revocation != Revocation::None;
+            let is_awaited = !state.has_dispatcher() || state.revocation != Revocation::None;
             if is_awaited && matches!(notice, Ok(Event::Revoked(_))) {
                 state.revocation = Revocation::Taken;
             }
@@ -253,7 +253,9 @@ impl Consumer {
         if state.has_ended {
             return Some(Err(self.shared.runtime_ended()));
         }
-        if state.revocation != Revocation::None && state.dispatch.is_none() {
+        // A revocation stops all deliveries, except to the dispatcher of partition streams, which
+        // goes on serving the partitions that stay.
+        if state.revocation != Revocation::None && !state.has_dispatcher() {
             return None;
         }
 
@@ -269,6 +271,8 @@ impl Consumer {
 
         let bytes_max = state.decompressed_bytes_max;
         let delivery = delivery?;
+        // Each seek gives the position a new version. The records carry theirs, so that they cannot
+        // be marked as processed after a seek.
         let version = delivery
             .partition_of_records()
             .and_then(|partition| state.positions.version(partition));

@@ -59,7 +59,13 @@ pub(super) fn act(
     let due_ms = &mut state.pattern.as_mut()?.due_ms;
     if due_ms.take_if(|due_ms| *due_ms <= now).is_some() {
         let cluster = Arc::clone(&shared.cluster);
-        events.spawn(async move { Event::TopicsListed(cluster.refresh(Topics::All, false).await) });
+        events.spawn(async move {
+            Event::TopicsListed(
+                cluster
+                    .refresh(Topics::All, /* allow_auto_topic_creation */ false)
+                    .await,
+            )
+        });
     }
     *due_ms
 }

@@ -69,6 +69,12 @@ pub(super) struct ConsumerState {
 }
 
 impl ConsumerState {
+    /// Returns whether a dispatcher reads the consumer, for a stream of each partition. It keeps
+    /// polling during a revocation, so its polls do not end one.
+    pub(super) fn has_dispatcher(&self) -> bool {
+        self.dispatch.is_some()
+    }
+
     /// Removes partitions that the group gave. Returns false if the application has switched to a
     /// manual assignment meanwhile.
     pub(super) fn remove_group_partitions(&mut self, partitions: &[TopicPartition]) -> bool {
@@ -168,7 +174,7 @@ impl ConsumerShared {
     pub(super) fn note_poll(&self, state: &mut ConsumerState) {
         state.last_poll_ms = now_ms();
         state.positions.note_processed();
-        let is_done = state.revocation == Revocation::Taken && state.dispatch.is_none();
+        let is_done = state.revocation == Revocation::Taken && !state.has_dispatcher();
         if is_done {
             state.revocation = Revocation::Done;
         }
@@ -202,7 +208,7 @@ impl ConsumerShared {
 
     /// Returns whether processed records are committed without a call of the application.
     pub(super) fn commits_by_itself(&self) -> bool {
-        self.config.enable_auto_commit || self.state.lock().dispatch.is_some()
+        self.config.enable_auto_commit || self.state.lock().has_dispatcher()
     }
 
     /// A topic that matched a pattern must not be created again after its deletion.

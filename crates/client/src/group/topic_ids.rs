@@ -89,10 +89,13 @@ impl CommitTopics<'_> {
         }
         let names = names_of(self.read_from.keys());
         let response = coordinator
-            .call(&metadata_request(Topics::Named(&names), false))
+            .call(&metadata_request(
+                Topics::Named(&names),
+                /* allow_auto_topic_creation */ false,
+            ))
             .await?;
 
-        let now = Metadata::default().updated(&response, false, 0);
+        let now = Metadata::default().updated(&response, /* all_topics */ false, 0);
         let other_id = |(partition, id): (&TopicPartition, &Uuid)| {
             let current = now.topic(&partition.topic)?.id;
             (current != *id && !current.is_zero()).then(|| (partition.clone(), current))

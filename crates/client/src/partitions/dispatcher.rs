@@ -239,7 +239,7 @@ impl Dispatcher {
         turn.change(|window| window.set_bounds(self.bounds));
         self.feeds
             .insert(partition.clone(), Feed::new(turn.clone()));
-        self.consumer.hold(partition, false);
+        self.consumer.hold(partition, /* is_held */ false);
         // Without a receiver the dispatcher is about to close.
         let _ = self.streams.send(PartitionStream(turn));
     }

@@ -34,7 +34,7 @@ pub enum DeliveryError {
         partition: i32,
         /// The broker's answer.
         code: ErrorCode,
-        /// What the broker says about it.
+        /// The broker's error message.
         message: Option<String>,
     },
     /// No acknowledgement came within `delivery.timeout.ms`, or all retries are used up. The record may be in

@@ -124,7 +124,7 @@ pub enum SendError {
     UnknownTopic {
         /// The topic.
         topic: String,
-        /// What the cluster says of it.
+        /// The cluster's answer about the topic.
         code: ErrorCode,
     },
     /// The topic has fewer partitions.

@@ -590,7 +590,10 @@ async fn refresh_topics(shared: &ProducerShared) -> Result<Arc<Metadata>, Reques
     let topics = shared.accumulator.lock().topics();
     let metadata = shared
         .cluster
-        .refresh(Topics::Named(&topics), false)
+        .refresh(
+            Topics::Named(&topics),
+            /* allow_auto_topic_creation */ false,
+        )
         .await?;
 
     let mut missing = shared.accumulator.lock().waiting_topics();
@@ -598,7 +601,13 @@ async fn refresh_topics(shared: &ProducerShared) -> Result<Arc<Metadata>, Reques
     if missing.is_empty() {
         Ok(metadata)
     } else {
-        shared.cluster.refresh(Topics::Named(&missing), true).await
+        shared
+            .cluster
+            .refresh(
+                Topics::Named(&missing),
+                /* allow_auto_topic_creation */ true,
+            )
+            .await
     }
 }
 

@@ -255,7 +255,7 @@ erased!(
                 }
             }
 
-            let reason = match self.shared.end_transaction(true).await {
+            let reason = match self.shared.end_transaction(/* committed */ true).await {
                 Err(TransactionError::MustAbort { reason }) => reason,
                 Err(TransactionError::Refused {
                     code: ErrorCode::INVALID_TXN_STATE,
@@ -303,7 +303,7 @@ erased!(
 
             // Batches in flight must be answered first, or they could land behind the abort's marker.
             self.flush().await;
-            self.shared.end_transaction(false).await
+            self.shared.end_transaction(/* committed */ false).await
         }
     }
 );

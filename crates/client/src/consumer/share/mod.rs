@@ -260,7 +260,9 @@ impl ShareConsumer {
                 .iter_mut()
                 .filter(|(_, session)| !session.is_busy);
             let due: Vec<_> = idle
-                .filter_map(|(node, session)| Some((*node, session.acknowledge(false)?)))
+                .filter_map(|(node, session)| {
+                    Some((*node, session.acknowledge(/* is_last */ false)?))
+                })
                 .collect();
             for (node, request) in due {
                 self.send_acknowledgements(node, request);
@@ -301,7 +303,7 @@ impl ShareConsumer {
 
         let open = self.sessions.iter_mut();
         let last: Vec<_> = open
-            .filter_map(|(node, session)| Some((*node, session.acknowledge(true)?)))
+            .filter_map(|(node, session)| Some((*node, session.acknowledge(/* is_last */ true)?)))
             .collect();
         for (node, request) in last {
             self.send_acknowledgements(node, request);
@@ -381,7 +383,14 @@ impl ShareConsumer {
             .iter()
             .map(|topic| topic.as_str().into())
             .collect();
-        match self.cluster.refresh(Topics::Named(&topics), false).await {
+        match self
+            .cluster
+            .refresh(
+                Topics::Named(&topics),
+                /* allow_auto_topic_creation */ false,
+            )
+            .await
+        {
             Ok(metadata) => {
                 self.wants_refresh = false;
                 if self

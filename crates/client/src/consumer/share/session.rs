@@ -161,7 +161,7 @@ impl Session {
         self.add(partition_id, batches);
         Some(ShareAcknowledgeRequest {
             is_renew_ack: true,
-            ..self.acknowledge(false)?
+            ..self.acknowledge(/* is_last */ false)?
         })
     }
 
