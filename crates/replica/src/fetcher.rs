@@ -307,7 +307,7 @@ impl Fetcher {
 
         if session_id == NO_SESSION {
             // The leader has no room for a session, so each request names all partitions.
-            self.renew(true);
+            self.renew(/* is_gone */ true);
         } else if is_full {
             self.session_id = session_id;
             self.session_epoch = INITIAL_EPOCH + 1;
@@ -318,7 +318,7 @@ impl Fetcher {
     /// Notes that the latest request got no answer. The state of the leader's session is then
     /// unknown.
     pub fn unanswered(&mut self) {
-        self.renew(false);
+        self.renew(/* is_gone */ false);
     }
 
     /// Panics if the module's invariants do not hold; for tests and simulation.

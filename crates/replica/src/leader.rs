@@ -223,7 +223,7 @@ impl Leader {
         // to join, or the high watermark would wait for it.
         for id in self.isr.iter().filter(|id| !partition.isr.contains(id)) {
             if let Some(state) = self.followers.get_mut(id) {
-                state.start_epoch(false, moment);
+                state.start_epoch(/* is_in_sync */ false, moment);
             }
         }
 

@@ -45,7 +45,7 @@ pub enum Way {
 pub struct Backlog {
     /// Fewer bytes in a window are too few to compare rates.
     bytes_min: u64,
-    state: State,
+    state: ProbePhase,
     /// The beginning of the present window, and the bytes since then.
     since_ms: i64,
     window: BTreeMap<FetchKey, Produced>,
@@ -56,7 +56,7 @@ pub struct Backlog {
 }
 
 #[derive(Debug)]
-enum State {
+enum ProbePhase {
     Watching,
     Probing {
         suspects: Vec<FetchKey>,
@@ -74,7 +74,7 @@ impl Backlog {
     pub fn new(bytes_min: u64, now_ms: i64) -> Self {
         Self {
             bytes_min,
-            state: State::Watching,
+            state: ProbePhase::Watching,
             since_ms: now_ms,
             window: BTreeMap::new(),
             direct_ms: 0,
@@ -97,15 +97,15 @@ impl Backlog {
         let is_window_over = now_ms - self.since_ms >= WINDOW_MS;
 
         match &self.state {
-            State::Holding { way, until_ms } if now_ms < *until_ms => {
+            ProbePhase::Holding { way, until_ms } if now_ms < *until_ms => {
                 self.window.clear();
                 *way
             }
-            State::Holding { .. } => self.enter(State::Watching, now_ms),
-            State::Watching if !was_withheld => self.enter(State::Watching, now_ms),
-            State::Watching if is_window_over => self.look_for_suspects(now_ms),
-            State::Watching => Way::Store,
-            State::Probing {
+            ProbePhase::Holding { .. } => self.enter(ProbePhase::Watching, now_ms),
+            ProbePhase::Watching if !was_withheld => self.enter(ProbePhase::Watching, now_ms),
+            ProbePhase::Watching if is_window_over => self.look_for_suspects(now_ms),
+            ProbePhase::Watching => Way::Store,
+            ProbePhase::Probing {
                 suspects,
                 bytes_per_second,
             } if is_window_over => {
@@ -113,7 +113,7 @@ impl Backlog {
                 let is_throttled = direct * 100 >= bytes_per_second * THROTTLED_PERCENT;
                 self.hold(is_throttled, now_ms)
             }
-            State::Probing { .. } => Way::Direct,
+            ProbePhase::Probing { .. } => Way::Direct,
         }
     }
 
@@ -127,10 +127,10 @@ impl Backlog {
             }
         }
         if suspects.is_empty() || bytes < self.bytes_min {
-            return self.enter(State::Watching, now_ms);
+            return self.enter(ProbePhase::Watching, now_ms);
         }
 
-        let probing = State::Probing {
+        let probing = ProbePhase::Probing {
             bytes_per_second: self.bytes_per_second(&suspects, now_ms),
             suspects,
         };
@@ -150,7 +150,7 @@ impl Backlog {
             self.trust_ms = 0;
             let way = Way::Direct;
             let until_ms = now_ms + self.direct_ms;
-            self.enter(State::Holding { way, until_ms }, now_ms);
+            self.enter(ProbePhase::Holding { way, until_ms }, now_ms);
             Way::Throttled {
                 hold_ms: self.direct_ms,
             }
@@ -159,19 +159,19 @@ impl Backlog {
             self.direct_ms = 0;
             let way = Way::Store;
             let until_ms = now_ms + self.trust_ms;
-            self.enter(State::Holding { way, until_ms }, now_ms)
+            self.enter(ProbePhase::Holding { way, until_ms }, now_ms)
         }
     }
 
     /// Begins a window in this state, and returns the state's way.
-    fn enter(&mut self, state: State, now_ms: i64) -> Way {
+    fn enter(&mut self, state: ProbePhase, now_ms: i64) -> Way {
         self.since_ms = now_ms;
         self.window.clear();
         self.state = state;
         match self.state {
-            State::Watching => Way::Store,
-            State::Probing { .. } => Way::Direct,
-            State::Holding { way, .. } => way,
+            ProbePhase::Watching => Way::Store,
+            ProbePhase::Probing { .. } => Way::Direct,
+            ProbePhase::Holding { way, .. } => way,
         }
     }
 }

@@ -17,13 +17,13 @@ const HOLD_MS_MAX: i64 = 600_000;
 pub struct Gate {
     /// The size of the smallest beat that is stored.
     bytes_min: u64,
-    state: State,
+    state: GatePosition,
     /// The last hold; 0 if the last trial has not failed.
     hold_ms: i64,
 }
 
 #[derive(Debug)]
-enum State {
+enum GatePosition {
     Open {
         /// `None` if it has never been closed.
         since_ms: Option<i64>,
@@ -41,7 +41,7 @@ impl Gate {
     pub fn new(bytes_min: u64) -> Self {
         Self {
             bytes_min,
-            state: State::Open {
+            state: GatePosition::Open {
                 since_ms: None,
                 small_beats: 0,
             },
@@ -53,9 +53,11 @@ impl Gate {
     pub fn beat(&mut self, produced_bytes: u64, now_ms: i64) -> bool {
         match &mut self.state {
             // An empty beat has withheld nothing.
-            State::Open { .. } if produced_bytes == 0 => {}
-            State::Open { small_beats, .. } if produced_bytes >= self.bytes_min => *small_beats = 0,
-            State::Open {
+            GatePosition::Open { .. } if produced_bytes == 0 => {}
+            GatePosition::Open { small_beats, .. } if produced_bytes >= self.bytes_min => {
+                *small_beats = 0
+            }
+            GatePosition::Open {
                 since_ms,
                 small_beats,
             } => {
@@ -65,12 +67,12 @@ impl Gate {
                     self.close(has_failed, now_ms);
                 }
             }
-            State::Closed { until_ms, .. } if now_ms < *until_ms => {}
-            State::Closed { beats, bytes, .. } => {
+            GatePosition::Closed { until_ms, .. } if now_ms < *until_ms => {}
+            GatePosition::Closed { beats, bytes, .. } => {
                 *beats += 1;
                 *bytes += produced_bytes;
                 if *bytes >= BEATS * self.bytes_min {
-                    self.state = State::Open {
+                    self.state = GatePosition::Open {
                         since_ms: Some(now_ms),
                         small_beats: 0,
                     };
@@ -80,7 +82,7 @@ impl Gate {
                 }
             }
         }
-        matches!(self.state, State::Open { .. })
+        matches!(self.state, GatePosition::Open { .. })
     }
 
     fn close(&mut self, has_failed: bool, now_ms: i64) {
@@ -89,7 +91,7 @@ impl Gate {
         } else {
             0
         };
-        self.state = State::Closed {
+        self.state = GatePosition::Closed {
             until_ms: now_ms + self.hold_ms,
             beats: 0,
             bytes: 0,

@@ -102,7 +102,7 @@ impl SharePartition {
             }
         }
         self.begin_waits(&changes.batches, now_ms);
-        Ok(self.write(changes, true))
+        Ok(self.write(changes, /* is_provisional */ true))
     }
 
     /// Finishes what a member has just acquired if it is nothing but markers, and returns the write. The member then
@@ -141,14 +141,14 @@ impl SharePartition {
                 &mut changes,
             );
         }
-        self.write(changes, true)
+        self.write(changes, /* is_provisional */ true)
     }
 
     /// Makes the records of a member that has left available again. They did not fail, so they get
     /// no back-off.
     pub fn release(&mut self, member_id: &str) -> Option<StateWrite> {
         let changes = self.take_back(member_id);
-        self.write(changes, true)
+        self.write(changes, /* is_provisional */ true)
     }
 
     /// Releases the records of a member whose connection has ended without a goodbye. One of them may have made it
@@ -156,7 +156,7 @@ impl SharePartition {
     pub fn abandon(&mut self, member_id: &str, now_ms: i64) -> Option<StateWrite> {
         let changes = self.take_back(member_id);
         self.begin_waits(&changes.batches, now_ms);
-        self.write(changes, true)
+        self.write(changes, /* is_provisional */ true)
     }
 
     fn take_back(&mut self, member_id: &str) -> Changes {

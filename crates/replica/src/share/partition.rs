@@ -288,7 +288,7 @@ impl SharePartition {
         self.may_have_available = true;
         self.timer_ms = next_ms;
         self.begin_waits(&changes.batches, now_ms);
-        self.write(changes, false)
+        self.write(changes, /* is_provisional */ false)
     }
 
     /// Returns the number of records whose locks have expired since the last call.

@@ -93,14 +93,14 @@ impl ShareSessions {
                 }
 
                 let mut session = Session::new(connection_id);
-                session.add(partitions, false);
+                session.add(partitions, /* is_due */ false);
                 let all = session.all();
                 self.sessions.insert(key.clone(), session);
                 Ok(all)
             }
             _ => {
                 let session = self.next(key, epoch)?;
-                session.add(partitions, true);
+                session.add(partitions, /* is_due */ true);
                 for partition in forgotten {
                     session.forget(partition);
                 }

@@ -139,7 +139,7 @@ impl SharePartition {
         }
 
         self.delivery_complete_count += count as i32;
-        self.write(changes, false)
+        self.write(changes, /* is_provisional */ false)
     }
 
     /// Returns the write that stores the changes; `None` if there are none. With `is_provisional`
@@ -150,7 +150,7 @@ impl SharePartition {
 
     /// Returns a write that stores only the start offset.
     pub fn write_start(&mut self) -> StateWrite {
-        self.begin_write(Changes::default(), false)
+        self.begin_write(Changes::default(), /* is_provisional */ false)
     }
 
     fn begin_write(&mut self, changes: Changes, is_provisional: bool) -> StateWrite {
