@@ -151,7 +151,7 @@ impl Controller {
         let is_empty = |log: &KlammLog| log.end_offset == 0;
         let topic = self.image.topics.by_id(id.topic_id);
         self.reported_log(id, broker_id).is_some_and(is_empty)
-            && !self.may_lead(partition, broker_id, true)
+            && !self.may_lead(partition, broker_id, /* is_active */ true)
             && topic.is_some_and(|topic| self.effective_min_isr(topic) > 1)
     }
 
@@ -178,7 +178,7 @@ impl Controller {
             (None, None) => is_within(*first_ms, UNHEARD_MS),
         };
         let is_running = self.is_active(broker_id) || self.has_contact(broker_id);
-        has_returned || is_running && self.may_lead(partition, broker_id, true)
+        has_returned || is_running && self.may_lead(partition, broker_id, /* is_active */ true)
     }
 }
 
@@ -215,7 +215,7 @@ impl Logs for Controller {
         let log_of = |broker_id: i32| {
             let log = self.reported_log(id, broker_id)?;
             let is_current = log.leader_epoch == partition.leader_epoch && !partition.has_leader();
-            (is_current && self.may_lead(partition, broker_id, true)).then_some(log)
+            (is_current && self.may_lead(partition, broker_id, /* is_active */ true)).then_some(log)
         };
 
         let mut best: Option<(i32, &KlammLog)> = None;

@@ -96,7 +96,8 @@ impl Controller {
             .map(|(name, value)| (name.clone(), Some(value.clone())))
             .collect();
         let resource = ConfigResource::topic(wanted.name.as_ref());
-        let mut config_records = self.config_records(&resource, changes, true)?;
+        let mut config_records =
+            self.config_records(&resource, changes, /* forwarded */ true)?;
         config_records.extend(self.clear_elr_records(&config_records));
 
         let partitions = self.initial_partitions(step, wanted)?;

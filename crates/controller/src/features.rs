@@ -159,6 +159,7 @@ impl Controller {
             return invalid(reason);
         }
 
+        // The quorum keeps its own level; all others are in the metadata image.
         let is_kraft_version = name == KRAFT_VERSION.name;
         let current = if is_kraft_version {
             quorum.level

@@ -126,7 +126,7 @@ impl Controller {
     ) -> Self {
         let mut heartbeats = Heartbeats::default();
         for broker in image.cluster.brokers() {
-            heartbeats.begin(broker.id, broker.epoch, now_ms, false);
+            heartbeats.begin(broker.id, broker.epoch, now_ms, /* is_alive */ false);
         }
 
         let mut controller = Self {
@@ -400,7 +400,7 @@ impl Controller {
                 .is_none_or(|old| old.epoch != broker.epoch)
             {
                 self.heartbeats
-                    .begin(id, broker.epoch, appended.now_ms, true);
+                    .begin(id, broker.epoch, appended.now_ms, /* is_alive */ true);
             }
             if matches!(record, MetadataRecord::RegisterBroker(_)) {
                 self.registration_offsets.insert(id, appended.offset);

@@ -64,8 +64,11 @@ impl Controller {
             .configs
             .iter()
             .map(|config| ((*config.name).into(), Some((*config.value).into())));
-        let config_records =
-            self.config_records(&ConfigResource::topic(name), settings.collect(), true)?;
+        let config_records = self.config_records(
+            &ConfigResource::topic(name),
+            settings.collect(),
+            /* forwarded */ true,
+        )?;
 
         let topic = TopicRecord {
             name: name.to_owned().into(),
