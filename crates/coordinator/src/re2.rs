@@ -359,7 +359,7 @@ impl<'p> Translation<'p> {
     }
 
     fn unicode_class(&mut self, is_negated: bool) -> Result<(String, bool), PatternError> {
-        self.count_wide_class(true)?;
+        self.count_wide_class(/* is_wide */ true)?;
 
         let mut name = String::new();
         match self.rest.next().ok_or(PatternError::Escape)? {

@@ -173,6 +173,8 @@ pub(crate) fn tombstones(
     records
 }
 
+/// Converts a member of a classic group, and returns it with its partitions. The generation becomes
+/// its epoch, so it keeps them without a rebalance.
 fn upgraded(
     member: &MigratedMember<'_>,
     generation: i32,

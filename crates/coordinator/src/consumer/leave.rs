@@ -109,7 +109,7 @@ impl Draft<'_> {
         }
 
         if had_consumers && self.may_downgrade(surroundings) {
-            return Departure::Downgrade(self.downgrade(surroundings, true));
+            return Departure::Downgrade(self.downgrade(surroundings, /* rebalances */ true));
         }
 
         let metadata_hash = surroundings

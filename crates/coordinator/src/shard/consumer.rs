@@ -71,6 +71,7 @@ impl Shard {
             .regex_refreshes
             .iter()
             .any(|refresh| *refresh.group_id == *group_id);
+        // No regular expression is resolved while an earlier result waits to be written.
         let may_see = Some(may_see).filter(|_| !is_refreshing);
 
         let changes = self.cluster.changes();
@@ -81,6 +82,8 @@ impl Shard {
         };
 
         let group = self.groups.get(group_id);
+        // Only a join may create a group, replace an empty classic one, or convert one with
+        // members.
         let draft = match group {
             Some(Group::Consumer(group)) => group.draft(),
             Some(Group::Share(_) | Group::Streams(_)) => return Err(Refusal::NoSuchGroup),

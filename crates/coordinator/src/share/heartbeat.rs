@@ -289,7 +289,7 @@ impl Draft<'_> {
         self.write(record::current_tombstone(self.group_id, member_id));
         self.write(record::target_tombstone(self.group_id, member_id));
         self.write(record::subscription_tombstone(self.group_id, member_id));
-        self.advance_epoch(cluster, true);
+        self.advance_epoch(cluster, /* is_asked_for */ true);
         if self.state.members.is_empty() {
             // The next member to join need not wait for the assignment interval.
             self.write(record::target_epoch(self.group_id, self.state.epoch, 0));
