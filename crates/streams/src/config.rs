@@ -124,7 +124,7 @@ enum Handler {
     Own(Arc<dyn ErrorHandler>),
 }
 
-/// What `topology.optimization` allows.
+/// The optimizations that `topology.optimization` allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Optimization {
     /// Tables use their source topic as changelog.

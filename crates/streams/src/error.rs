@@ -279,7 +279,7 @@ impl<E: Error + Send + Sync + 'static> From<E> for ProcessError {
     }
 }
 
-/// What processors and the closures of `try_` operators return.
+/// The result of a processor, or of the closure of a `try_` operator.
 pub type ProcessResult<T = ()> = Result<T, ProcessError>;
 
 /// Returns the text that a panic was raised with.

@@ -5,7 +5,7 @@ use std::any::Any;
 use crate::error::BoxError;
 use crate::record::Headers;
 
-/// What a handler decides.
+/// An error handler's decision about a record that has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// Skip the record and go on.

@@ -96,7 +96,12 @@ impl StreamsBuilder {
 
         let id = graph.add_source(&name, Kind::Source(source), Traits::default());
         let place = GraphPlace::new(self.graph.clone(), id, name.clone(), [name].into());
-        KStream::new(place, Some(key), Some(value), false)
+        KStream::new(
+            place,
+            Some(key),
+            Some(value),
+            /* needs_repartition */ false,
+        )
     }
 
     /// Reads a topic as a table: each record is the newest value of its key.

@@ -126,7 +126,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
             other,
             move |key, value| Ok(foreign_key(key, value)),
             join,
-            false,
+            /* is_left */ false,
             unnamed(),
         )
     }
@@ -149,7 +149,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
             other,
             move |key, value| Ok(foreign_key(key, value)),
             join,
-            true,
+            /* is_left */ true,
             unnamed(),
         )
     }
@@ -168,8 +168,8 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         V2: HasSerde + Clone,
         R: HasSerde,
     {
-        other.view.send_old_values(true);
-        self.view.send_old_values(true);
+        other.view.send_old_values(/* force */ true);
+        self.view.send_old_values(/* force */ true);
 
         let names = Names::new(&self.place);
         let key = self.key.clone().unwrap_or_else(K::serde);

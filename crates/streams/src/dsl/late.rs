@@ -19,7 +19,12 @@ impl LateBranch {
         build: impl Fn(&KStream<K, V>) + 'static,
     ) -> Self {
         Self(Rc::new(move |place| {
-            build(&KStream::new(place, key.clone(), value.clone(), false));
+            build(&KStream::new(
+                place,
+                key.clone(),
+                value.clone(),
+                /* needs_repartition */ false,
+            ));
         }))
     }
 

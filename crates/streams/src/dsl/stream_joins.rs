@@ -27,11 +27,11 @@ pub(crate) type SharedRepartition = Rc<RefCell<Option<GraphPlace>>>;
 /// Which records of a stream-stream join give a result without a partner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JoinType {
-    /// None.
+    /// Only records with a partner give a result.
     Inner,
-    /// Those of the left stream.
+    /// A record of the left stream gives a result even without a partner.
     Left,
-    /// Those of both.
+    /// A record of either stream gives a result even without a partner.
     Outer,
 }
 
@@ -321,7 +321,12 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             .graph()
             .add(&[this.id, other.id], &names.merge, node, traits);
         let place = this.at(id, names.merge).with_sources(sources);
-        KStream::new(place, self.key.clone(), None, false)
+        KStream::new(
+            place,
+            self.key.clone(),
+            None,
+            /* needs_repartition */ false,
+        )
     }
 
     /// Returns this stream's place, behind a repartition topic if its keys have changed.
@@ -371,7 +376,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         let join = move |_: Option<&K>, value: Option<&V>, found: Option<&V2>| {
             Ok(value.zip(found).map(|(value, found)| join(value, found)))
         };
-        self.try_join_table(table, join, false, None)
+        self.try_join_table(table, join, /* is_left */ false, None)
     }
 
     /// Joins each record with its key's value in the table, or nothing.
@@ -383,7 +388,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         let join = move |_: Option<&K>, value: Option<&V>, found: Option<&V2>| {
             Ok(value.map(|value| join(value, found)))
         };
-        self.try_join_table(table, join, true, None)
+        self.try_join_table(table, join, /* is_left */ true, None)
     }
 
     /// The general form of a join with a table. With a grace period, records wait that much stream
@@ -433,7 +438,12 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         let place = this
             .add(name, Kind::Processor(spec), traits)
             .with_sources(sources);
-        KStream::new(place, self.key.clone(), None, false)
+        KStream::new(
+            place,
+            self.key.clone(),
+            None,
+            /* needs_repartition */ false,
+        )
     }
 
     fn buffered_spec<V2: 'static, R: 'static>(
@@ -480,7 +490,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         let join = move |_: Option<&K>, _: Option<&K2>, value: Option<&V>, found: Option<&V2>| {
             Ok(value.zip(found).map(|(value, found)| join(value, found)))
         };
-        self.try_join_global(table, select, join, false)
+        self.try_join_global(table, select, join, /* is_left */ false)
     }
 
     /// Joins each record with the global table's value of the key that `select` makes, or nothing.
@@ -495,7 +505,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         let join = move |_: Option<&K>, _: Option<&K2>, value: Option<&V>, found: Option<&V2>| {
             Ok(value.map(|value| join(value, found)))
         };
-        self.try_join_global(table, select, join, true)
+        self.try_join_global(table, select, join, /* is_left */ true)
     }
 
     /// The general form of a join with a global table. The joiner gets the record's key, the

@@ -92,7 +92,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         let place = self
             .place
             .process(self.place.next(prefix), supplier, CHANGES_KEY());
-        KStream::new(place, None, None, true)
+        KStream::new(place, None, None, /* needs_repartition */ true)
     }
 
     /// Keeps the records that match.
@@ -212,7 +212,13 @@ impl<K: 'static, V: 'static> KStream<K, V> {
     {
         let stream = self.try_select_key(select);
         let (key, value) = stream.serdes();
-        KGroupedStream::new(stream.place, self.place.next_name.clone(), key, value, true)
+        KGroupedStream::new(
+            stream.place,
+            self.place.next_name.clone(),
+            key,
+            value,
+            /* needs_repartition */ true,
+        )
     }
 
     /// Calls the closure for each record, and passes it on.
@@ -316,7 +322,12 @@ impl<K: 'static, V: 'static> KStream<K, V> {
             Kind::Repartition(repartition),
             Traits::default(),
         );
-        Self::new(place.with_sources([source]), Some(key), Some(value), false)
+        Self::new(
+            place.with_sources([source]),
+            Some(key),
+            Some(value),
+            /* needs_repartition */ false,
+        )
     }
 
     /// Gives each record to a processor of your own. Whatever is grouped or joined behind it is
@@ -328,7 +339,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         let place = self.add_processor("KSTREAM-PROCESSOR-", processor, |processor| {
             Box::new(ProcessorNode::<P, K, V>::new(processor))
         });
-        KStream::new(place, None, None, true)
+        KStream::new(place, None, None, /* needs_repartition */ true)
     }
 
     /// Gives each record to a processor of your own that keeps its key.

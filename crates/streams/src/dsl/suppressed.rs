@@ -67,9 +67,16 @@ impl<K: HasSerde, V: HasSerde> KTable<K, V> {
     /// Holds updates back for some time: of several updates of a key, the newest is sent.
     pub fn suppress_for(&self, limit: Duration, buffer: Buffer) -> Self {
         let time = Arc::new(|_: &K, timestamp| timestamp);
-        self.suppress_with(buffer, |_| Some(millis(limit)), time, false)
+        self.suppress_with(
+            buffer,
+            |_| Some(millis(limit)),
+            time,
+            /* drops_deletes */ false,
+        )
     }
 
+    /// Adds the operator and its buffer. `wait_ms` gets the grace period of the table's windows, if
+    /// it has any, and returns `None` if it needs one that is missing.
     fn suppress_with(
         &self,
         buffer: Buffer,
@@ -99,7 +106,7 @@ impl<K: HasSerde, V: HasSerde> KTable<K, V> {
             self.place.fail(TopologyError::NotWindowed(name));
             return self.clone();
         };
-        self.view.send_old_values(true);
+        self.view.send_old_values(/* force */ true);
 
         let key = self.key.clone().unwrap_or_else(K::serde);
         let value = self.value.clone().unwrap_or_else(V::serde);
@@ -160,7 +167,7 @@ impl<K: HasSerde, V: HasSerde> KTable<Windowed<K>, V> {
             },
             |grace_ms| grace_ms,
             time,
-            true,
+            /* drops_deletes */ true,
         )
     }
 }

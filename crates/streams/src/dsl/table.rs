@@ -138,7 +138,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         });
         // A filter asks for old values if they are available, to know which deletes matter.
         let sends_old = Switch::default();
-        if self.view.send_old_values(false) {
+        if self.view.send_old_values(/* force */ false) {
             sends_old.set();
         }
         let value = self.value.clone();
@@ -329,7 +329,12 @@ impl<K: 'static, V: 'static> KTable<K, V> {
             ..Traits::default()
         };
         let place = self.place.process(name, supplier, traits);
-        KStream::new(place, self.key.clone(), self.value.clone(), false)
+        KStream::new(
+            place,
+            self.key.clone(),
+            self.value.clone(),
+            /* needs_repartition */ false,
+        )
     }
 
     /// Groups the rows by a new key, with new values, to aggregate them.
@@ -370,7 +375,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
             ..Traits::default()
         };
         let place = self.place.process(name, supplier, traits);
-        self.view.send_old_values(true);
+        self.view.send_old_values(/* force */ true);
         KGroupedTable::new(place, self.place.next_name.clone())
     }
 }

@@ -70,10 +70,10 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         let sources = self.place.copartition(&[&other.place.sources]);
 
         if kind != JoinType::Inner {
-            self.view.send_old_values(true);
+            self.view.send_old_values(/* force */ true);
         }
         if kind == JoinType::Outer {
-            other.view.send_old_values(true);
+            other.view.send_old_values(/* force */ true);
         }
 
         let (this_kind, other_kind) = match kind {

@@ -71,7 +71,12 @@ impl<K: 'static, V: 'static, U: 'static, R: 'static> Node for SelfJoin<K, V, U, 
             |before: i64, after: i64| ((time - before).max(0), time.saturating_add(after).max(0));
 
         // First the record is the left side of the join, then the right side.
-        for found in window::fetch(slot, &key, times(before_ms, after_ms), false)? {
+        for found in window::fetch(
+            slot,
+            &key,
+            times(before_ms, after_ms),
+            /* backwards */ false,
+        )? {
             let other = value_serde.deserialize(&found.row)?;
             self.forward(context, flow.at(time.max(found.start)), value, &other)?;
         }
@@ -79,7 +84,12 @@ impl<K: 'static, V: 'static, U: 'static, R: 'static> Node for SelfJoin<K, V, U, 
         // The record meets itself once, at its place in the order of time.
         let mut meets_itself =
             time > context.closing_time(self.stream_time) - self.windows.retention_ms() + 1;
-        for found in window::fetch(slot, &key, times(after_ms, before_ms), false)? {
+        for found in window::fetch(
+            slot,
+            &key,
+            times(after_ms, before_ms),
+            /* backwards */ false,
+        )? {
             if found.start > time && meets_itself {
                 meets_itself = false;
                 self.forward(context, flow, value, value)?;

@@ -93,7 +93,7 @@ impl<K: 'static, A: 'static> Rows<K, A> {
     ) -> ProcessResult {
         let old = old.filter(|_| self.sends_old);
         let flow = flow.with_key(Some(windowed)).with_change(new, old);
-        context.forward(flow.at(windowed.window.end).latest(true))
+        context.forward(flow.at(windowed.window.end).latest(/* is_latest */ true))
     }
 }
 
@@ -355,7 +355,7 @@ impl<K: 'static, A: 'static> Getter<Windowed<K>, A> for SessionGetter<K, A> {
             context,
             &self.store,
             EmitStrategy::OnWindowUpdate,
-            false,
+            /* sends_old */ false,
         )?);
         Ok(())
     }

@@ -136,7 +136,12 @@ where
         let mut has_right = false;
         let mut previous = None;
 
-        for found in window::fetch(&self.output.rows.slot, self.key_bytes, (0, time + 1), false)? {
+        for found in window::fetch(
+            &self.output.rows.slot,
+            self.key_bytes,
+            (0, time + 1),
+            /* backwards */ false,
+        )? {
             let (value, timestamp) = self.output.rows.decode(&found.row)?;
             starts.push(found.start);
             if found.start == 0 {
@@ -184,7 +189,12 @@ where
             previous: None,
         };
 
-        for found in window::fetch(&self.output.rows.slot, self.key_bytes, times, true)? {
+        for found in window::fetch(
+            &self.output.rows.slot,
+            self.key_bytes,
+            times,
+            /* backwards */ true,
+        )? {
             let (value, timestamp) = self.output.rows.decode(&found.row)?;
             let end = found.start.saturating_add(self.difference_ms);
             around.starts.push(found.start);

@@ -320,7 +320,12 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         };
 
         if let Contents::Rows(table, _) = &*slot.contents.borrow() {
-            let result = table.scan(Bound::Unbounded, Bound::Unbounded, false, &mut visit);
+            let result = table.scan(
+                Bound::Unbounded,
+                Bound::Unbounded,
+                /* backwards */ false,
+                &mut visit,
+            );
             result.map_err(|error| OperatorError::Storage(error.to_string()))?;
         }
         Ok(closed)
@@ -461,7 +466,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
         let from = (time - before).max(0);
         let to = time.saturating_add(after).max(0);
         let key = open.scratch.serialize(&*open.key, key)?;
-        let partners = window::fetch(&open.other, &key, (from, to), false)?;
+        let partners = window::fetch(&open.other, &key, (from, to), /* backwards */ false)?;
         for partner in &partners {
             self.join_partner(context, flow, open, partner)?;
         }

@@ -50,8 +50,8 @@ impl<K, T, U, R> Clone for JoinView<K, T, U, R> {
 
 impl<K: 'static, T: 'static, U: 'static, R: 'static> TableView<K, R> for JoinView<K, T, U, R> {
     fn send_old_values(&self, _: bool) -> bool {
-        self.this.send_old_values(true);
-        self.other.send_old_values(true);
+        self.this.send_old_values(/* force */ true);
+        self.other.send_old_values(/* force */ true);
         self.sends_old.set();
         true
     }
@@ -198,8 +198,8 @@ pub(crate) struct JoinMergeView<K, R> {
 
 impl<K: 'static, R: 'static> TableView<K, R> for JoinMergeView<K, R> {
     fn send_old_values(&self, _: bool) -> bool {
-        self.this.send_old_values(true);
-        self.other.send_old_values(true);
+        self.this.send_old_values(/* force */ true);
+        self.other.send_old_values(/* force */ true);
         self.sends_old.set();
         true
     }

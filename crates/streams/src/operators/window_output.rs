@@ -133,7 +133,7 @@ impl<K: Clone + 'static, A: 'static> WindowOutput<K, A> {
         context.forward(
             flow.with_key(Some(&windowed))
                 .with_change(new, old)
-                .latest(true),
+                .latest(/* is_latest */ true),
         )
     }
 
@@ -149,7 +149,7 @@ impl<K: Clone + 'static, A: 'static> WindowOutput<K, A> {
         let flow = flow
             .with_key(Some(&windowed))
             .with_change(Some(&value), None);
-        context.forward(flow.at(timestamp).latest(true))
+        context.forward(flow.at(timestamp).latest(/* is_latest */ true))
     }
 }
 

@@ -50,7 +50,7 @@ impl Lookup {
         tasks: BTreeMap<TaskId, Role>,
         is_stale: bool,
     ) -> Result<Self, StreamsError> {
-        let topics = admin.list_topics(false).await?;
+        let topics = admin.list_topics(/* include_internal */ false).await?;
         let mut lookup = Self {
             counts: Arc::new(
                 topics
@@ -238,7 +238,10 @@ async fn tombstone_times(
 ) -> Result<BTreeMap<String, i64>, AdminError> {
     let topics: BTreeSet<_> = partitions.map(|partition| &*partition.topic).collect();
     let topics: Vec<_> = topics.into_iter().map(ConfigResource::topic).collect();
-    let described = admin.describe_configs(&topics, false).await?.into_iter();
+    let described = admin
+        .describe_configs(&topics, /* include_documentation */ false)
+        .await?
+        .into_iter();
     Ok(described
         .filter_map(|(topic, settings)| Some((topic.name, tombstone_ms(&settings.ok()?)?)))
         .collect())

@@ -251,6 +251,8 @@ struct Planner<'p> {
 }
 
 impl Planner<'_> {
+    /// Plans the subtopology whose nodes have the indexes `members`: its topics, stores and
+    /// pipelines.
     fn part(&self, id: i32, members: Vec<usize>) -> Part {
         let mut inputs = BTreeMap::new();
         let mut sinks = BTreeSet::new();

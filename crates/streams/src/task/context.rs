@@ -198,10 +198,13 @@ impl<'t> Context<'t> {
             PunctuationType::StreamTime => 0,
             PunctuationType::WallClockTime => self.graph.wall_clock.get() + interval_ms,
         };
-        self.graph
-            .punctuations
-            .borrow_mut()
-            .schedule(self.node, kind, first, interval_ms, false)
+        self.graph.punctuations.borrow_mut().schedule(
+            self.node,
+            kind,
+            first,
+            interval_ms,
+            /* is_anchored */ false,
+        )
     }
 
     /// Schedules calls on the grid that starts at `start`.
@@ -220,10 +223,13 @@ impl<'t> Context<'t> {
         } else {
             start
         };
-        self.graph
-            .punctuations
-            .borrow_mut()
-            .schedule(self.node, kind, first, interval_ms, true)
+        self.graph.punctuations.borrow_mut().schedule(
+            self.node,
+            kind,
+            first,
+            interval_ms,
+            /* is_anchored */ true,
+        )
     }
 
     /// Returns this context with the timestamp and headers of an earlier record.

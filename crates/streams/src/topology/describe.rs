@@ -7,7 +7,7 @@ use std::fmt::{self, Write as _};
 use super::hash_order::{ShapedSet, hash_order};
 use super::{NodeKind, Topics, Topology, TopologyNode};
 
-/// What [`Topology::describe`] returns; print it with `{}`.
+/// A topology's nodes and their links, from [`Topology::describe`]; print it with `{}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopologyDescription {
     subtopologies: Vec<Subtopology>,

@@ -27,7 +27,7 @@ use crate::error::TopologyError;
 use crate::task::state::{StoreBuilder, StoreKind};
 use crate::task::{Reader, Supplier};
 
-/// What a source reads.
+/// The topics that a source reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Topics {
     /// These topics.

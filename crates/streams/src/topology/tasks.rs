@@ -90,6 +90,8 @@ impl Topology {
         }
     }
 
+    /// Makes a task's operators from the topology's nodes at the indexes `members`, and links each
+    /// to its children by their indexes in the result.
     fn make_nodes(&self, members: &[usize], config: &StreamsConfig) -> Vec<NodeSlot> {
         let position: BTreeMap<_, _> = members
             .iter()

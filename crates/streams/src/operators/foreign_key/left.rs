@@ -95,6 +95,7 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
         let row = (key, &hash);
         let quietly = Instruction::DeleteQuietly;
 
+        // A left join has a result even without a right row, so it always needs an answer.
         if self.is_left {
             if value.is_none() && flow.old::<V>().is_none() {
                 return Ok(());
@@ -115,6 +116,8 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
         if value.is_some() && new.is_none() {
             context.drop_record("its value has no foreign key");
         }
+        // An inner join needs an answer without a right row only to delete the result of an old
+        // foreign key.
         match (&old, &new) {
             (Some(old), None) => self.send(
                 context,

@@ -106,7 +106,10 @@ fn refuse(config: &StreamsConfig, store: &str, conflict: &str) -> Result<(), Str
 
 impl Earlier {
     async fn read(admin: &Admin, group: &str) -> Result<Self, StreamsError> {
-        let topics = admin.list_topics(false).await?.into_iter();
+        let topics = admin
+            .list_topics(/* include_internal */ false)
+            .await?
+            .into_iter();
         let topics = topics.map(|topic| (topic.name.to_string(), topic.partitions.len() as i32));
         let mut earlier = Self {
             topics: topics.collect(),

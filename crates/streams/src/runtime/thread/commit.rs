@@ -32,7 +32,11 @@ async fn deletion(
 ) -> StreamsError {
     loop {
         sleep(DELETION_CHECK_INTERVAL).await;
-        let Ok(topics) = consumer.admin().list_topics(false).await else {
+        let Ok(topics) = consumer
+            .admin()
+            .list_topics(/* include_internal */ false)
+            .await
+        else {
             continue;
         };
 
@@ -261,7 +265,7 @@ impl StreamThread {
         self.own_commits.note(offsets);
         self.retry_pause = Duration::ZERO;
         self.transaction_size.note_sent(self.sender.produced_bytes);
-        self.transaction_size.end(true);
+        self.transaction_size.end(/* is_committed */ true);
         self.totals.commits += 1;
         self.totals.committing += began.elapsed();
     }
@@ -382,7 +386,7 @@ impl StreamThread {
     pub(super) async fn roll_back(&mut self) -> Result<(), StreamsError> {
         self.totals.rollbacks += 1;
         self.transaction_size.note_sent(self.sender.produced_bytes);
-        self.transaction_size.end(false);
+        self.transaction_size.end(/* is_committed */ false);
         self.drop_active_tasks();
         if let Err(error) = self.sender.abandon().await
             && !self.application.config.wants_retry(&error)

@@ -50,7 +50,7 @@ pub(super) async fn prepare(
         .collect();
     if has_patterns && known.is_empty() {
         existing = admin
-            .list_topics(false)
+            .list_topics(/* include_internal */ false)
             .await?
             .iter()
             .map(|topic| topic.name.to_string())
@@ -122,7 +122,10 @@ async fn warn_of_short_retention(admin: &Admin, plan: &Plan) {
 
             // The topic may not exist yet, or its settings may be hidden from the application.
             let described = admin
-                .describe_configs(&[ConfigResource::topic(&topic.name)], false)
+                .describe_configs(
+                    &[ConfigResource::topic(&topic.name)],
+                    /* include_documentation */ false,
+                )
                 .await;
             let entries = described
                 .into_iter()
@@ -151,7 +154,10 @@ async fn ask_for_standbys(admin: &Admin, group: &str, count: u16) {
         change: ConfigChange::Set(count.to_string()),
     };
     let error = match admin
-        .alter_configs(&[(ConfigResource::group(group), vec![change])], false)
+        .alter_configs(
+            &[(ConfigResource::group(group), vec![change])],
+            /* validate_only */ false,
+        )
         .await
     {
         Ok(outcomes) => outcomes

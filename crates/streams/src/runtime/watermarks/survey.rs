@@ -207,6 +207,8 @@ impl Questions {
         Ok(readings)
     }
 
+    /// Sums up the times of a pipeline's inputs, without its repartition topics; `None` if there is
+    /// no reading of one.
     fn front(&self, pipeline: usize, readings: &[Reading]) -> Option<Front> {
         let readings = || {
             readings

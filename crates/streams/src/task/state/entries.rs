@@ -66,7 +66,12 @@ impl StoreSlot {
                 true
             };
             table
-                .scan(Bound::Unbounded, Bound::Unbounded, false, &mut visit)
+                .scan(
+                    Bound::Unbounded,
+                    Bound::Unbounded,
+                    /* backwards */ false,
+                    &mut visit,
+                )
                 .map_err(storage)?;
         }
         rows.into_iter().collect()

@@ -164,17 +164,17 @@ impl<'c, K: 'static, V: 'static> KeyValueStore<'c, K, V> {
 
     /// Returns the entries from one key to another, both included, in the order of the keys' bytes.
     pub fn range(&self, from: Option<&K>, to: Option<&K>) -> ProcessResult<Scan<'_, K, V>> {
-        self.scan(from, to, false)
+        self.scan(from, to, /* backwards */ false)
     }
 
     /// Like [`Self::range`], but backwards.
     pub fn reverse_range(&self, from: Option<&K>, to: Option<&K>) -> ProcessResult<Scan<'_, K, V>> {
-        self.scan(from, to, true)
+        self.scan(from, to, /* backwards */ true)
     }
 
     /// Returns all entries in the order of the keys' bytes.
     pub fn all(&self) -> ProcessResult<Scan<'_, K, V>> {
-        self.scan(None, None, false)
+        self.scan(None, None, /* backwards */ false)
     }
 
     /// Returns the number of entries. It is exact in memory, and may be too high on disk.
@@ -185,7 +185,12 @@ impl<'c, K: 'static, V: 'static> KeyValueStore<'c, K, V> {
     /// Returns the entries whose keys start with these bytes.
     pub fn prefix_scan(&self, prefix: &[u8]) -> Scan<'_, K, V> {
         let end = increment(prefix).map_or(Bound::Unbounded, Bound::Excluded);
-        Scan::new(&self.0, Bound::Included(prefix.to_vec()), end, false)
+        Scan::new(
+            &self.0,
+            Bound::Included(prefix.to_vec()),
+            end,
+            /* backwards */ false,
+        )
     }
 
     fn scan(
@@ -423,7 +428,12 @@ impl<K: 'static, V: 'static> WindowStore<'_, K, V> {
 
     /// Returns the key's windows that start within the times, in order.
     pub fn fetch(&self, key: &K, from: i64, to: i64) -> ProcessResult<Vec<(i64, Stamped<V>)>> {
-        let found = window::fetch(self.0.slot, &self.0.key_bytes(key)?, (from, to), false)?;
+        let found = window::fetch(
+            self.0.slot,
+            &self.0.key_bytes(key)?,
+            (from, to),
+            /* backwards */ false,
+        )?;
         found
             .iter()
             .map(|found| Ok((found.start, self.0.stamped(&found.row)?)))

@@ -120,7 +120,7 @@ fn scan(
             }
         };
         segments
-            .scan((from, to), keys, false, &mut visit)
+            .scan((from, to), keys, /* backwards */ false, &mut visit)
             .map_err(storage)?;
     }
     Ok(found)

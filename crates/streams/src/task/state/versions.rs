@@ -207,7 +207,7 @@ pub(crate) fn all(slot: &StoreSlot) -> Result<Vec<KeyVersion>, OperatorError> {
         .scan(
             std::ops::Bound::Unbounded,
             std::ops::Bound::Unbounded,
-            false,
+            /* backwards */ false,
             &mut visit,
         )
         .map_err(storage)?;

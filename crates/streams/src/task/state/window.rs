@@ -94,7 +94,7 @@ fn by_start(
         slot,
         times,
         (Bound::Unbounded, Bound::Unbounded),
-        false,
+        /* backwards */ false,
         earliest,
     )?;
     found.sort_by(|a, b| (a.start, &a.key).cmp(&(b.start, &b.key)));
