@@ -57,7 +57,7 @@ pub(crate) fn partitions_of(topic: &Topic) -> Vec<Led> {
 
 pub(crate) async fn topics(admin: &Admin) -> Result<BTreeMap<Arc<str>, Arc<Topic>>, Error> {
     Ok(admin
-        .list_topics(false)
+        .list_topics(/* include_internal */ false)
         .await?
         .into_iter()
         .map(|topic| (topic.name.clone(), topic))

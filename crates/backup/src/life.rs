@@ -29,10 +29,13 @@ pub(crate) struct Life {
 impl Life {
     pub(crate) async fn of_cluster(admin: &Admin) -> Result<Self, Error> {
         let mut life = Self {
-            cluster_id: admin.describe_cluster(false).await?.cluster_id,
+            cluster_id: admin
+                .describe_cluster(/* include_fenced */ false)
+                .await?
+                .cluster_id,
             ..Self::default()
         };
-        for topic in admin.list_topics(true).await? {
+        for topic in admin.list_topics(/* include_internal */ true).await? {
             if topic.is_internal || &*topic.name == backups::TOPIC {
                 life.own_topic_ids.push(topic.id.to_string());
             } else {

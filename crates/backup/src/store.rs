@@ -443,14 +443,14 @@ impl Store {
             let status = klamm_remote::http_status(&error);
             if matches!(status, Some(400 | 401 | 403))
                 && !replace(&mut has_reopened, true)
-                && self.open_again(false)
+                && self.open_again(/* wants_checksums */ false)
             {
                 continue;
             }
             if status == Some(400)
                 && verb == WRITE
                 && !replace(&mut has_added_checksums, true)
-                && self.open_again(true)
+                && self.open_again(/* wants_checksums */ true)
             {
                 continue;
             }

@@ -50,7 +50,12 @@ impl Restore {
                 .filter(|target| target.step == Step::Create)
                 .map(|target| target.topic.clone());
             for topics in new.collect::<Vec<_>>().chunks(TOPICS_PER_REQUEST_MAX) {
-                all("topic", self.admin.create_topics(topics, false).await?)?;
+                all(
+                    "topic",
+                    self.admin
+                        .create_topics(topics, /* validate_only */ false)
+                        .await?,
+                )?;
             }
 
             let copies: Vec<_> = self
@@ -122,7 +127,10 @@ impl Restore {
                 all(
                     "",
                     self.admin
-                        .alter_configs(&[(ConfigResource::topic(name), changes)], false)
+                        .alter_configs(
+                            &[(ConfigResource::topic(name), changes)],
+                            /* validate_only */ false,
+                        )
                         .await?,
                 )?;
             }
@@ -270,8 +278,13 @@ impl Restore {
                 .collect();
             if !changes.is_empty() {
                 // A broker that is behind makes this a repeat, which the controller refuses.
-                all("", self.admin.alter_configs(&changes, false).await?)
-                    .map_err(|error| error.retriable_on(ErrorCode::INVALID_CONFIG))?;
+                all(
+                    "",
+                    self.admin
+                        .alter_configs(&changes, /* validate_only */ false)
+                        .await?,
+                )
+                .map_err(|error| error.retriable_on(ErrorCode::INVALID_CONFIG))?;
             }
         }
 

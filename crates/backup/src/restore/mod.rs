@@ -236,7 +236,12 @@ impl Restore {
                 plan,
             };
 
-            let brokers = restore.admin.describe_cluster(false).await?.brokers.len() as i16;
+            let brokers = restore
+                .admin
+                .describe_cluster(/* include_fenced */ false)
+                .await?
+                .brokers
+                .len() as i16;
             let restored = states
                 .values()
                 .filter(|state| state.peer_cluster_id == RESTORE_PEER && state.role.is_writable());
@@ -438,7 +443,11 @@ impl Restore {
             .collect();
 
         for topics in new.chunks(TOPICS_PER_REQUEST_MAX) {
-            for (name, outcome) in self.admin.create_topics(topics, true).await? {
+            for (name, outcome) in self
+                .admin
+                .create_topics(topics, /* validate_only */ true)
+                .await?
+            {
                 let Err(refusal) = outcome else {
                     continue;
                 };

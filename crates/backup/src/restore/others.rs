@@ -12,6 +12,7 @@ use crate::format::Manifest;
 use crate::{Error, users};
 
 impl Restore {
+    /// Plans the groups' offsets for the topics that are not restored yet, under their new names.
     pub(super) async fn plan_groups(
         &mut self,
         manifest: &mut Manifest,
@@ -44,6 +45,8 @@ impl Restore {
                 .any(|topic| names.get(topic) == Some(topic));
             group.rename_topics(|topic| names.get(topic).cloned());
 
+            // A group with members accepts no offsets from outside. That stops the restore only if
+            // a topic keeps its name, since the members would read it from the wrong offsets.
             match (group.offsets.is_empty(), active.contains(&name)) {
                 (true, _) => {}
                 (_, true) if keeps_a_name => self.plan.obstacles.push(format!(

@@ -65,23 +65,40 @@ pub(super) struct Piece {
 impl Source {
     pub(super) async fn of_backup(store: &Store, moment: Moment) -> Result<Self, Error> {
         let time_ms = match moment {
-            Moment::Newest => return Ok(Self::of_point(points::newest(store).await?, true)),
+            Moment::Newest => {
+                return Ok(Self::of_point(
+                    points::newest(store).await?,
+                    /* is_past */ true,
+                ));
+            }
             Moment::Point(number) => {
-                return Ok(Self::of_point(points::numbered(store, number).await?, true));
+                return Ok(Self::of_point(
+                    points::numbered(store, number).await?,
+                    /* is_past */ true,
+                ));
             }
             Moment::Time(ms) => ms,
         };
 
         let (mut source, warning) = match points::around(store, time_ms).await? {
-            (Some(before), Some(after)) => (Self::of_point(before, true).extended(after), None),
-            (Some(before), None) => (Self::of_point(before, true), Some("has nothing later than")),
+            (Some(before), Some(after)) => (
+                Self::of_point(before, /* is_past */ true).extended(after),
+                None,
+            ),
+            (Some(before), None) => (
+                Self::of_point(before, /* is_past */ true),
+                Some("has nothing later than"),
+            ),
             (None, Some(after)) => (
-                Self::of_point(after, false),
+                Self::of_point(after, /* is_past */ false),
                 Some(
                     "has only the topics, records and group offsets that the cluster still had at",
                 ),
             ),
-            (None, None) => (Self::of_point(points::newest(store).await?, true), None),
+            (None, None) => (
+                Self::of_point(points::newest(store).await?, /* is_past */ true),
+                None,
+            ),
         };
 
         let taken = format_time(source.manifest.taken_ms);
@@ -132,7 +149,7 @@ impl Source {
 
     /// Adds the records of the next point that continue this one's.
     fn extended(mut self, next: Manifest) -> Self {
-        let next = Self::of_point(next, false);
+        let next = Self::of_point(next, /* is_past */ false);
         self.next_ms = Some(next.manifest.taken_ms);
         self.stages.extend(next.stages);
 
@@ -191,7 +208,7 @@ impl Source {
 
 /// Fails unless the catalogs have every offset of a manifest, and all their objects have their sizes.
 pub(crate) async fn check_coverage(store: &Store, manifest: &Manifest) -> Result<(), Error> {
-    let mut source = Source::of_point(manifest.clone(), true);
+    let mut source = Source::of_point(manifest.clone(), /* is_past */ true);
     let mut spans: Vec<_> = source
         .topics
         .values_mut()

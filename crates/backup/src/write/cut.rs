@@ -139,7 +139,7 @@ impl Hold {
     /// nothing.
     async fn begin(admin: &Admin) -> Option<Self> {
         let all: Vec<_> = admin
-            .describe_cluster(false)
+            .describe_cluster(/* include_fenced */ false)
             .await
             .ok()?
             .brokers

@@ -102,7 +102,10 @@ impl Backup {
     /// the backup that it held. It also fails if the cluster or the location cannot be reached.
     pub fn open(admin: Admin, store: Store, options: BackupOptions) -> Work<'static, Self> {
         Box::pin(async move {
-            let cluster_id = admin.describe_cluster(false).await?.cluster_id;
+            let cluster_id = admin
+                .describe_cluster(/* include_fenced */ false)
+                .await?
+                .cluster_id;
             if options.reports && !options.is_anew {
                 report::check_history(&admin, &store).await?;
             }
@@ -298,7 +301,13 @@ impl Backup {
     }
 
     async fn check_cluster(&self) -> Result<(), Error> {
-        self.check_cluster_id(&self.admin.describe_cluster(false).await?.cluster_id)
+        self.check_cluster_id(
+            &self
+                .admin
+                .describe_cluster(/* include_fenced */ false)
+                .await?
+                .cluster_id,
+        )
     }
 
     fn check_cluster_id(&self, now: &str) -> Result<(), Error> {
@@ -391,7 +400,7 @@ impl Backup {
                         .entry(name.clone())
                         .or_insert_with(|| cluster::partitions_of(now));
                 }
-                None if known.is_some() => draft.remove_topic(name, false),
+                None if known.is_some() => draft.remove_topic(name, /* is_made_again */ false),
                 None => {}
             }
         }

@@ -193,7 +193,10 @@ async fn check_rights(
     visible: &BTreeMap<String, Surveyed>,
     draft: &mut Manifest,
 ) -> Result<(), Error> {
-    let brokers = admin.describe_cluster(false).await?.brokers;
+    let brokers = admin
+        .describe_cluster(/* include_fenced */ false)
+        .await?
+        .brokers;
     let asked = brokers
         .iter()
         .map(|node| timeout(LEADER_PATIENCE, admin.describe_log_dirs(node.broker.id)));
