@@ -99,12 +99,18 @@ impl Client {
 
     /// Registers a schema, unless the subject has it already.
     pub async fn register(&self, subject: &str, schema: &Schema) -> Result<Registered, Error> {
-        self.submit(subject, schema, true, false).await
+        self.submit(
+            subject, schema, /* registers */ true, /* normalizes */ false,
+        )
+        .await
     }
 
     /// Returns the version of a subject that has this schema.
     pub async fn look_up(&self, subject: &str, schema: &Schema) -> Result<Registered, Error> {
-        self.submit(subject, schema, false, false).await
+        self.submit(
+            subject, schema, /* registers */ false, /* normalizes */ false,
+        )
+        .await
     }
 
     /// Returns the latest version of a subject.

@@ -181,7 +181,7 @@ impl<'a> Comparison<'a> {
                             self.kind(0, read, location),
                             self.kind(1, written, location),
                         ],
-                        false,
+                        /* is_relabeled */ false,
                         location,
                     );
                 }
