@@ -92,7 +92,10 @@ impl Mirror {
 
         let surveys = self.surveys().await?;
         let topics = self.copied_topics(&surveys);
-        let mut groups = self.source.groups(&surveys.source.brokers, false).await?;
+        let mut groups = self
+            .source
+            .groups(&surveys.source.brokers, /* require_stable */ false)
+            .await?;
         let is_copied = |topic: &str| topics.binary_search(&topic).is_ok();
         groups.retain(|group| {
             self.flow.groups.allows(&group.name)

@@ -116,7 +116,11 @@ impl Mirror {
             });
             let changes: Vec<_> = new.chain(gone.map(|(name, _)| unset(name))).collect();
             if !changes.is_empty() {
-                outcome = outcome.and(self.target.alter(topic, changes, false).await);
+                outcome = outcome.and(
+                    self.target
+                        .alter(topic, changes, /* validate_only */ false)
+                        .await,
+                );
             }
         }
         outcome

@@ -42,7 +42,10 @@ impl Mirror {
         }
 
         let draining = async {
-            let (_, ends) = retry(timeout, async || self.source_ends(false).await).await?;
+            let (_, ends) = retry(timeout, async || {
+                self.source_ends(/* are_final */ false).await
+            })
+            .await?;
             retry(timeout, async || self.has_reached(&ends)).await?;
 
             if self.flow.settings.configs_interval.is_some()
@@ -60,7 +63,7 @@ impl Mirror {
             let fenced = async {
                 let fence = async || {
                     self.fence_all().await?;
-                    self.source_ends(true).await
+                    self.source_ends(/* are_final */ true).await
                 };
                 let (surveys, ends) = retry(timeout, fence).await?;
                 retry(timeout, async || self.has_reached(&ends))
@@ -116,7 +119,9 @@ impl Mirror {
             .filter(|pair| pair.source.takes_writes());
         stream::iter(writable)
             .map(Ok)
-            .try_for_each_concurrent(CONCURRENCY_MAX, |pair| self.fence(surveys, pair, false))
+            .try_for_each_concurrent(CONCURRENCY_MAX, |pair| {
+                self.fence(surveys, pair, /* validate_only */ false)
+            })
             .await
     }
 

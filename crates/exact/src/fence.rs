@@ -84,7 +84,9 @@ impl Mirror {
                 // The new epoch fails a promotion that is still running.
                 self.set_role(&surveys, Pair { source, copy }, MirrorRole::Copy)
                     .await?;
-                self.source.alter(name, changes, false).await?;
+                self.source
+                    .alter(name, changes, /* validate_only */ false)
+                    .await?;
                 lifted.push(name.to_owned());
             }
             Ok(lifted)

@@ -95,7 +95,11 @@ impl Site {
 
     pub(super) async fn offsets_of(&self, coordinator: i32, group: &str) -> Result<Offsets, Error> {
         let mut fetched = self
-            .fetch_offsets(coordinator, &[group.to_owned()], false)
+            .fetch_offsets(
+                coordinator,
+                &[group.to_owned()],
+                /* require_stable */ false,
+            )
             .await?;
         fetched.remove(group).ok_or_else(|| self.silent())?
     }

@@ -75,7 +75,7 @@ impl Mirror {
         let cluster = self
             .source
             .admin
-            .describe_cluster(false)
+            .describe_cluster(/* include_fenced */ false)
             .await
             .context(self.source.name())?;
         let lists = join_all(
@@ -122,9 +122,10 @@ impl Mirror {
             }
         }
 
-        let fetches = names
-            .iter()
-            .map(|(coordinator, names)| self.source.fetch_offsets(*coordinator, names, false));
+        let fetches = names.iter().map(|(coordinator, names)| {
+            self.source
+                .fetch_offsets(*coordinator, names, /* require_stable */ false)
+        });
         let mut outcome = Ok(());
         for (coordinator, fetched) in names.keys().zip(join_all(fetches).await) {
             let fetched = match fetched {
@@ -199,7 +200,10 @@ impl Mirror {
         source_brokers: &[i32],
         ends: &Ends,
     ) -> Result<(), Error> {
-        let mut groups = self.source.groups(source_brokers, false).await?;
+        let mut groups = self
+            .source
+            .groups(source_brokers, /* require_stable */ false)
+            .await?;
         let shares = self.copy_share_groups(&groups, ends).await;
         groups.retain(|group| {
             self.flow.groups.allows(&group.name)
@@ -212,7 +216,11 @@ impl Mirror {
         let copying = stream::iter(groups).map(async |group| {
             let mut stable = self
                 .source
-                .fetch_offsets(group.coordinator, std::slice::from_ref(&group.name), true)
+                .fetch_offsets(
+                    group.coordinator,
+                    std::slice::from_ref(&group.name),
+                    /* require_stable */ true,
+                )
                 .await?;
             let stable = stable
                 .remove(&group.name)
@@ -233,7 +241,11 @@ impl Mirror {
         target_brokers: &[i32],
         ends: &Ends,
     ) -> Result<(), Error> {
-        for group in self.target.groups(target_brokers, false).await? {
+        for group in self
+            .target
+            .groups(target_brokers, /* require_stable */ false)
+            .await?
+        {
             if group.is_share_group {
                 self.pull_back_share_group(&group.name, ends).await?;
                 continue;

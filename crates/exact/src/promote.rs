@@ -130,7 +130,10 @@ impl Mirror {
             return Ok(());
         };
 
-        match self.fence_by_role(surveys, pair, true).await {
+        match self
+            .fence_by_role(surveys, pair, /* validate_only */ true)
+            .await
+        {
             Err(error) if error.is_lack_of_exact_mirrors() => Err(Error::new(format!(
                 "the direction cannot be reversed: {} has no exact mirrors; leave out --reverse",
                 self.source.name()

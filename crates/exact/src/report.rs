@@ -139,9 +139,13 @@ impl Mirror {
                 };
 
                 let change = set(MIRROR_STATE, state.then(MirrorRole::Promoting));
-                outcomes.push(self.target.alter(copy.name(), vec![change], true).await);
+                outcomes.push(
+                    self.target
+                        .alter(copy.name(), vec![change], /* validate_only */ true)
+                        .await,
+                );
                 if let Some(pair) = surveys.pair(copy).filter(|pair| pair.source.takes_writes()) {
-                    outcomes.push(self.fence(&surveys, pair, true).await);
+                    outcomes.push(self.fence(&surveys, pair, /* validate_only */ true).await);
                 }
                 let views: Vec<_> = copy.partitions().collect();
                 outcomes.push(self.target.probe_all(&views).await.map(drop));
@@ -381,14 +385,17 @@ impl Mirror {
             skip(name, reason.clone());
         }
 
-        for (name, step) in surveys.steps(true) {
+        for (name, step) in surveys.steps(/* is_enabled */ true) {
             match step {
                 Step::Refuse(reason) => skip(name, reason),
                 Step::Create(_) if !self.flow.settings.is_enabled => {
                     skip(name, format!("{}.enabled is not true", self.flow))
                 }
                 Step::Create(source) => {
-                    let refusal = self.create_copy(surveys, source, true).await.err();
+                    let refusal = self
+                        .create_copy(surveys, source, /* validate_only */ true)
+                        .await
+                        .err();
                     skip(
                         name,
                         refusal.map_or_else(
@@ -458,8 +465,14 @@ impl Mirror {
                 .any(|name| readings.copy_ends.contains_key(name))
         };
 
-        let sources = self.source.groups(&surveys.source.brokers, false).await?;
-        let on_target = self.target.groups(&surveys.target.brokers, false).await?;
+        let sources = self
+            .source
+            .groups(&surveys.source.brokers, /* require_stable */ false)
+            .await?;
+        let on_target = self
+            .target
+            .groups(&surveys.target.brokers, /* require_stable */ false)
+            .await?;
         let active = on_target.iter().filter(|group| group.has_members);
         let active: Vec<_> = active.map(|group| group.name.clone()).collect();
         let copies = on_target.into_iter().filter(reads_copies);

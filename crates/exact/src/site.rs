@@ -93,10 +93,14 @@ impl Site {
 
     /// Reads the flow's topics, with their roles as `broker` or any broker has them.
     pub(super) async fn survey(&self, flow: &Flow, broker: Option<i32>) -> Result<Survey, Error> {
-        let topics = self.admin.list_topics(true).await.context(self.name())?;
+        let topics = self
+            .admin
+            .list_topics(/* include_internal */ true)
+            .await
+            .context(self.name())?;
         let cluster = self
             .admin
-            .describe_cluster(false)
+            .describe_cluster(/* include_fenced */ false)
             .await
             .context(self.name())?;
         let brokers = cluster.brokers.iter().map(|node| node.broker.id).collect();
@@ -181,8 +185,12 @@ impl Site {
 
     /// Changes a topic's role. The controller refuses a change that is based on a stale state.
     pub(super) async fn set_state(&self, topic: &str, state: &MirrorState) -> Result<(), Error> {
-        self.alter(topic, vec![set(MIRROR_STATE, state)], false)
-            .await
+        self.alter(
+            topic,
+            vec![set(MIRROR_STATE, state)],
+            /* validate_only */ false,
+        )
+        .await
     }
 
     pub(super) async fn alter(

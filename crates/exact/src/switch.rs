@@ -33,7 +33,7 @@ impl Mirror {
         surveys: &'s Surveys,
     ) -> impl Iterator<Item = &'s str> + use<'s> {
         surveys
-            .steps(true)
+            .steps(/* is_enabled */ true)
             .into_iter()
             .filter(|(_, step)| matches!(step, Step::Delete(_)))
             .map(|(name, _)| name)
@@ -128,8 +128,15 @@ impl Mirror {
     /// A mirror commits without a leader epoch, and a consumer that has read in the target with one. A consumer that
     /// sends none is lowered too, and reads records again instead of skipping some.
     async fn follow_resets(&self, surveys: &Surveys, ends: &Ends) -> Result<(), Error> {
-        let sources = self.source.groups(&surveys.source.brokers, false).await?;
-        for copy in self.target.groups(&surveys.target.brokers, false).await? {
+        let sources = self
+            .source
+            .groups(&surveys.source.brokers, /* require_stable */ false)
+            .await?;
+        for copy in self
+            .target
+            .groups(&surveys.target.brokers, /* require_stable */ false)
+            .await?
+        {
             let source = sources
                 .binary_search_by(|source| source.name.cmp(&copy.name))
                 .ok()

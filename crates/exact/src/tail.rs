@@ -193,7 +193,7 @@ impl Mirror {
                 ..self.shaped_like(topic, &surveys.target)
             },
             &state,
-            false,
+            /* validate_only */ false,
         )
         .await?;
 

@@ -120,7 +120,8 @@ impl Mirror {
             Step::Leave => return Ok(None),
             Step::Refuse(reason) => return Err(Error::new(reason)),
             Step::Create(source) => (
-                self.create_copy(surveys, source, false).await,
+                self.create_copy(surveys, source, /* validate_only */ false)
+                    .await,
                 "created its copy",
             ),
             Step::Delete(_) if removals == Removals::Ignored => return Ok(None),
@@ -129,7 +130,7 @@ impl Mirror {
                 "deleted the copy of the deleted topic",
             ),
             Step::FenceSource(pair) => (
-                self.fence(surveys, pair, false).await,
+                self.fence(surveys, pair, /* validate_only */ false).await,
                 "fenced it, because its copy was promoted",
             ),
             Step::Reverse(pair) => (
@@ -276,7 +277,7 @@ impl Mirror {
         let outcomes = self
             .target
             .admin
-            .create_partitions(&topics, false)
+            .create_partitions(&topics, /* validate_only */ false)
             .await
             .context(self.target.name())?;
         outcomes

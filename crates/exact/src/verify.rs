@@ -328,13 +328,19 @@ impl Mirror {
         comparison: &mut Comparison,
     ) -> Result<(), Error> {
         let source_ends = all_of(self.source.bounds(sources, Bound::HighWatermark).await)?;
-        let copies = self.target.groups(&surveys.target.brokers, false).await?;
+        let copies = self
+            .target
+            .groups(&surveys.target.brokers, /* require_stable */ false)
+            .await?;
         let copies: BTreeMap<_, _> = copies
             .into_iter()
             .map(|group| (group.name, group.offsets))
             .collect();
 
-        let groups = self.source.groups(&surveys.source.brokers, false).await?;
+        let groups = self
+            .source
+            .groups(&surveys.source.brokers, /* require_stable */ false)
+            .await?;
         let known: BTreeSet<_> = groups.iter().map(|group| &group.name).collect();
         let own = copies.iter().filter(|(name, offsets)| {
             !known.contains(name) && offsets.keys().any(|partition| ends.contains_key(partition))
