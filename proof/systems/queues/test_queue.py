@@ -62,6 +62,28 @@ class Queues(Case):
         self.scheduler()
         self.has(problems=[], partitions=2, delayed=0)
 
+    def test_a_queue_is_deleted_under_dev_and_comes_back_empty(self):
+        self.dev()
+        for _ in range(2):
+            self.sh("klamm queue create mails --inbox")
+            self.schedule(Job("later", {DELAY: HOUR_MS}), Job("now", {DELAY: 0}))
+            self.delivers("now")
+            self.has(problems=[], delayed=1)
+            self.sh("klamm queue delete mails --execute")
+            until(lambda: "mails" not in self.sh("klamm topic list; klamm group list"))
+
+    def test_a_job_that_the_scheduler_refuses_is_a_problem_until_it_is_given_up(self):
+        self.sh("klamm queue create mails --inbox")
+        self.scheduler()
+        self.schedule(Job("with a unit", {DELAY: "1m"}))
+        self.describes(state="ok", dead_letters=1)
+
+        [problem] = self.has(delayed=0)["problems"]
+        show, give_up = re.findall(r"`(.*?)`", problem)
+        self.assertIn("with a unit", self.sh(show))
+        self.sh(give_up)
+        self.has(problems=[])
+
     def test_an_ordinary_topic_is_no_queue(self):
         self.sh("klamm topic create mails")
         for command in ["delete mails --execute", "grow mails --partitions 3", "retry mails --dead"]:

@@ -1,14 +1,24 @@
 //! Deletes all parts of a queue.
 
+use std::time::Duration;
+
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode};
+use tokio::time::{Instant, sleep};
 
 use super::Queue;
 use super::describe::workers;
 use super::queue::own_settings;
 use crate::error::all;
 use crate::schedules::reading::find_topic;
-use crate::schedules::schedulers;
+use crate::schedules::{Inbox, count_schedulers, schedulers};
 use crate::{Error, Operation};
+
+/// The client id of the schedulers in `klamm dev`. A user cannot stop one of them alone, so it stops by itself when
+/// its queue's topic is deleted.
+pub const DEV_SCHEDULER_CLIENT_ID: &str = "klamm-dev-scheduler";
+
+const SCHEDULER_STOP_PATIENCE: Duration = Duration::from_secs(60);
+const SCHEDULER_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The plan to delete a queue with all its jobs.
 #[derive(Clone, Debug)]
@@ -35,11 +45,8 @@ impl Deletion {
                 obstacles.push(has_workers(queue));
             }
             if queue.has_inbox(admin).await? {
-                if schedulers(admin, &inbox).await? > 0 {
-                    obstacles.push(format!(
-                        "a scheduler serves {}; stop it first",
-                        inbox.name()
-                    ));
+                if count_schedulers(admin, &inbox, is_stopped_by_user).await? > 0 {
+                    obstacles.push(has_scheduler(&inbox));
                 }
                 candidates.extend([inbox.name().to_owned(), inbox.dead_letters()]);
                 candidates.extend(inbox.changelogs());
@@ -86,6 +93,11 @@ impl Deletion {
             let (of_jobs, others): (Vec<_>, Vec<_>) = self.topics.iter().partition(is_of_jobs);
             delete_topics(admin, &of_jobs).await?;
 
+            // The coordinator would create the changelogs again for a scheduler that still runs.
+            if self.queue.has_inbox(admin).await? {
+                until_unserved(admin, &self.queue.inbox()).await?;
+            }
+
             let mut deleted = admin.delete_groups(&self.groups).await?;
             deleted.retain(|(_, outcome)| {
                 !matches!(outcome, Err(refusal) if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND)
@@ -116,6 +128,25 @@ impl Deletion {
 
 fn has_workers(queue: &Queue) -> String {
     format!("queue {} has workers; stop them first", queue.name())
+}
+
+fn has_scheduler(inbox: &Inbox) -> String {
+    format!("a scheduler serves {}; stop it first", inbox.name())
+}
+
+fn is_stopped_by_user(client_id: &str) -> bool {
+    !client_id.starts_with(DEV_SCHEDULER_CLIENT_ID)
+}
+
+async fn until_unserved(admin: &Admin, inbox: &Inbox) -> Result<(), Error> {
+    let deadline = Instant::now() + SCHEDULER_STOP_PATIENCE;
+    while schedulers(admin, inbox).await? > 0 {
+        if Instant::now() >= deadline {
+            return Err(Error::Obstacles(vec![has_scheduler(inbox)]));
+        }
+        sleep(SCHEDULER_LOOK_INTERVAL).await;
+    }
+    Ok(())
 }
 
 async fn delete_topics(admin: &Admin, names: &[&String]) -> Result<(), Error> {

@@ -47,16 +47,9 @@ pub fn describe<'a>(admin: &'a Admin, queue: &'a Queue, now_ms: i64) -> Operatio
                 .map(|(oldest_ms, age_ms)| oldest_ms.max(age_ms));
         }
 
-        let mut dead = 0;
-        match find_topic(admin, &queue.dead_letters()).await? {
-            Some(letters) => {
-                dead = unbegun(admin, &letters)
-                    .await?
-                    .values()
-                    .map(|state| state.counts().ready)
-                    .sum()
-            }
-            None => problems.push(format!("the topic {} is missing", queue.dead_letters())),
+        let dead = count_offsets(admin, &queue.dead_letters()).await?;
+        if dead.is_none() {
+            problems.push(format!("the topic {} is missing", queue.dead_letters()));
         }
 
         let mut schedule = None;
@@ -69,6 +62,9 @@ pub fn describe<'a>(admin: &'a Admin, queue: &'a Queue, now_ms: i64) -> Operatio
                     described.state().name()
                 ));
             }
+            if described.dead_letters > 0 {
+                problems.extend(refused_jobs(admin, queue).await?);
+            }
             schedule = Some(described);
         }
 
@@ -76,12 +72,36 @@ pub fn describe<'a>(admin: &'a Admin, queue: &'a Queue, now_ms: i64) -> Operatio
             workers: workers(admin, queue).await?,
             counts: states.values().map(PartitionState::counts).sum(),
             ready_age_ms,
-            dead,
+            dead: dead.unwrap_or(0),
             states,
             schedule,
             problems,
         })
     })
+}
+
+/// Returns a problem while the inbox has dead letters. Their jobs never reached the queue, so no count shows them.
+async fn refused_jobs(admin: &Admin, queue: &Queue) -> Result<Option<String>, Error> {
+    let letters = queue.inbox().dead_letters();
+    if count_offsets(admin, &letters).await?.unwrap_or(0) == 0 {
+        return Ok(None);
+    }
+
+    Ok(Some(format!(
+        "the scheduler has refused delayed jobs; `klamm consume {letters} --from-beginning --until-end --json` shows \
+         them with their reasons, and `klamm topic delete-records {letters} --before end --execute` gives them up"
+    )))
+}
+
+/// Returns how many offsets a topic holds; `None` if it does not exist.
+async fn count_offsets(admin: &Admin, name: &str) -> Result<Option<i64>, Error> {
+    let Some(topic) = find_topic(admin, name).await? else {
+        return Ok(None);
+    };
+    let states = unbegun(admin, &topic).await?;
+    Ok(Some(
+        states.values().map(|state| state.counts().ready).sum(),
+    ))
 }
 
 /// Returns the group's state in each partition of the topic, also in those that it has not begun.

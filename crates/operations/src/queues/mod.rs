@@ -15,6 +15,8 @@ mod queue;
 mod retry;
 
 pub use self::create::{NewQueue, create, grow};
+#[doc(hidden)]
+pub use self::delete::DEV_SCHEDULER_CLIENT_ID;
 pub use self::delete::Deletion;
 pub use self::describe::{Jobs, describe};
 pub use self::queue::{Queue, list};

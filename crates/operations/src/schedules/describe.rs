@@ -196,10 +196,20 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
 
 /// Returns the number of schedulers that serve an inbox.
 pub async fn schedulers(admin: &Admin, inbox: &Inbox) -> Result<usize, Error> {
+    count_schedulers(admin, inbox, |_| true).await
+}
+
+/// Returns the number of an inbox's schedulers whose client id `counts`.
+pub(crate) async fn count_schedulers(
+    admin: &Admin,
+    inbox: &Inbox,
+    counts: fn(&str) -> bool,
+) -> Result<usize, Error> {
     match admin.describe_streams_application(inbox.name()).await {
         Ok(group) => Ok(group
             .members
             .iter()
+            .filter(|member| counts(&member.client_id))
             .map(|member| &member.process_id)
             .collect::<BTreeSet<_>>()
             .len()),

@@ -15,6 +15,7 @@ pub(crate) mod reading;
 pub use self::cancel::{Cancellation, Cancelled, cancel};
 pub use self::create::{NewInbox, check, check_names, create};
 pub(crate) use self::create::{TOPIC_NAME_BYTES_MAX, group_settings, new_topics};
+pub(crate) use self::describe::count_schedulers;
 pub use self::describe::{Schedule, State, describe, schedulers};
 pub use self::inbox::{Inbox, list};
 pub use self::pending::{Listing, Pending, Position, Selection, pending};

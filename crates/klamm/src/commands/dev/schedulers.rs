@@ -7,10 +7,11 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use klamm_client::{Admin, AdminConfig};
+use klamm_operations::queues::{DEV_SCHEDULER_CLIENT_ID, Queue};
 use klamm_operations::schedules::{self, Inbox, NewInbox};
 use klamm_scheduler::Config;
 use tokio::sync::SetOnce;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// A record of a new inbox is late by up to this time, plus the start of its scheduler.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -43,7 +44,7 @@ pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
             _ = stop.wait() => break,
             Some((inbox, error)) = running.next() => {
                 served.remove(&inbox);
-                if last_errors.get(&inbox) != Some(&error) {
+                if let Some(error) = error && last_errors.get(&inbox) != Some(&error) {
                     tracing::warn!(
                         target: "klamm::dev::schedulers",
                         "nothing is delivered from {}: {error}",
@@ -67,36 +68,61 @@ pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
     while running.next().await.is_some() {}
 }
 
-/// Returns the inbox with the reason why its scheduler has ended.
+/// Returns the inbox when its scheduler has ended, with the reason if that has failed.
 async fn serve(
     admin: &Admin,
     broker: &str,
     state_dir: PathBuf,
     inbox: Inbox,
     stop: &SetOnce<()>,
-) -> (Inbox, String) {
+) -> (Inbox, Option<String>) {
     let target = inbox.usual_target().unwrap_or_default();
     let mut config = Config::new(target, broker);
     config.settings.push((
         "state.dir".to_owned(),
         state_dir.to_string_lossy().into_owned(),
     ));
+    config
+        .settings
+        .push(("client.id".to_owned(), DEV_SCHEDULER_CLIENT_ID.to_owned()));
+
+    // `klamm queue delete` deletes the queue's topic first, and then waits for this scheduler to leave.
+    let queue = Queue::named(target);
+    let stopped = async {
+        while timeout(LOOK_INTERVAL, stop.wait()).await.is_err() {
+            tokio::select! {
+                _ = stop.wait() => break,
+                is_deleted = is_being_deleted(admin, &queue) => {
+                    if is_deleted {
+                        break;
+                    }
+                }
+            }
+        }
+    };
 
     let served = async {
+        if is_being_deleted(admin, &queue).await {
+            return Ok(());
+        }
+
         // A prepared inbox is left as it is, so that a target which was deleted stays deleted.
         if !schedules::check(admin, &inbox).await?.is_empty() {
             schedules::create(admin, &NewInbox::of(target)).await?;
         }
-        klamm_scheduler::run(config, async { _ = stop.wait().await }).await
+        klamm_scheduler::run(config, stopped).await
     };
 
-    let error = served
-        .await
-        .err()
-        .map(|error| error.to_string())
-        .unwrap_or_default();
-    let _ = tokio::time::timeout(RETRY_PAUSE, stop.wait()).await;
+    let error = served.await.err().map(|error| error.to_string());
+    let _ = timeout(RETRY_PAUSE, stop.wait()).await;
     (inbox, error)
+}
+
+/// Returns whether a queue still has its dead letters, and no longer its topic.
+async fn is_being_deleted(admin: &Admin, queue: &Queue) -> bool {
+    let topics = admin.list_topics(false).await.unwrap_or_default();
+    let names: BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).collect();
+    names.contains(&*queue.dead_letters()) && !names.contains(queue.name())
 }
 
 fn state_dir(data: &Path) -> PathBuf {

@@ -14,7 +14,7 @@ Examples:
   klamm queue delete mails
   klamm queue delete mails --execute
 
-It is refused while a worker or a scheduler runs.";
+It is refused while a worker or `klamm schedule run` serves the queue.";
 
 /// Delete a queue with its jobs, its dead letters, its inbox and its groups
 #[derive(Args, Debug)]
