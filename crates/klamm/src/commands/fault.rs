@@ -33,7 +33,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(660);
 const ANSWER_BYTES_MAX: usize = 128 << 20;
 
-/// Make a test broker fail: errors, delays, rebalances, stopped nodes
+/// Make a test broker fail: errors, delays, rebalances, lost nodes
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct FaultCommand {
