@@ -45,7 +45,10 @@ pub(crate) fn admit(mut command: &Command, mut matches: &ArgMatches) -> Result<(
     }
 
     match row.reach {
-        Reach::Cluster(_) => choice::choose(Connection::among(matches), profile, flag.is_some()),
+        Reach::Cluster(rights) => {
+            let options = Connection::among(matches, !rights.is_empty());
+            choice::choose(options, profile, flag.is_some())
+        }
         Reach::Named(_) | Reach::Local => Ok(()),
     }
 }

@@ -70,6 +70,24 @@ fn other_brokers_get_a_warning_of_the_old_registry() {
 }
 
 #[test]
+fn a_login_in_librdkafkas_words_replaces_one_in_javas() {
+    let user = User::new();
+    fs::write(user.path("password"), "before").unwrap();
+    user.out("klamm profile create shop -b localhost:1 --user ann --password-file password");
+    fs::write(user.path("new"), "sasl.username=bob\nsasl.password=after\n").unwrap();
+
+    assert!(
+        user.out("klamm profile alter shop --from new")
+            .contains(" bob\n")
+    );
+    let stored = fs::read_to_string(user.path(".config/klamm/profiles/shop.properties")).unwrap();
+    assert!(
+        stored.contains("after") && !stored.contains("before"),
+        "{stored}"
+    );
+}
+
+#[test]
 fn an_import_keeps_addresses_and_logins_in_a_private_file_and_shows_no_secret() {
     let user = User::new();
     user.out("klamm cert dev app");

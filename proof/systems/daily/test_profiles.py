@@ -224,6 +224,17 @@ class TwoOnOneMachine(Case):
         self.assertIn("set schema.registry.url", proxy)
         self.assertFalse(json.loads(schemas) or json.loads(connectors))
 
+    def test_a_default_service_does_not_serve_another_cluster_on_the_default_port(self):
+        (self.folder / "order.avsc").write_text(json.dumps(ORDER))
+        said = self.isolated("""
+            klamm start --data other >other.log 2>&1 &
+            dev beside --port 19092
+            ready klamm connect list; ready klamm topic create orders
+            echo '{"id": 1}' | klamm produce orders --schema order.avsc --property linger.ms=1 2>&1 || true
+            klamm schema list --json
+        """)
+        self.assertRegex(said, r"^klamm: no schema registry is named for 127.0.0.1:9092.*\n\[\]\n$")
+
     def test_a_default_service_serves_its_own_cluster_on_any_port(self):
         said = self.isolated("""
             dev only --port 19092

@@ -132,10 +132,10 @@ impl RegistryAddress {
         }
     }
 
-    /// Returns a client of the named registry, or of the default one beside the default broker. It opens no connection.
+    /// Returns a client of the named registry, or of the default one beside the default broker.
     pub(crate) fn client_if_known(&self) -> Result<Option<Client>, Failure> {
         match self.client_if_named(true)? {
-            None if self.cluster().is_default()? => self
+            None if Service::Registry.is_beside_default(&self.cluster())? => self
                 .connect(&Address::at(Service::Registry.default_url()))
                 .map(Some),
             named => Ok(named),

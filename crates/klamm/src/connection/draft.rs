@@ -5,7 +5,7 @@ use std::fmt::Write;
 use std::path::{self, Path};
 
 use klamm_client::{AdminConfig, ClientConfig};
-use klamm_security::jaas::LoginModule;
+use klamm_security::jaas::{self, LoginModule};
 
 use super::client_file::{ClientFile, pass_over};
 use super::profile::{self, Profile, READ_ONLY};
@@ -151,6 +151,10 @@ impl Draft {
             "sasl.mechanisms" => MECHANISM,
             other => other,
         };
+        if self.change_login_module(name, value) {
+            return Ok(true);
+        }
+
         let is_kept = (AdminConfig::names().contains(&name) && name != "bootstrap.controllers")
             || name.starts_with("config.providers")
             || name == READ_ONLY
@@ -176,6 +180,27 @@ impl Draft {
             }
         }
         Ok(true)
+    }
+
+    /// Writes librdkafka's user or password into a stored login module, which would override it.
+    /// Returns whether it did.
+    fn change_login_module(&mut self, name: &str, value: &str) -> bool {
+        let Some(option @ ("username" | "password")) = name.strip_prefix("sasl.") else {
+            return false;
+        };
+        let stored = self
+            .settings
+            .get(JAAS)
+            .and_then(|text| jaas::parse(text).ok()?.pop());
+        let Some(mut module) = stored.filter(|module| module.option(option).is_some()) else {
+            return false;
+        };
+
+        module
+            .options
+            .insert(option.to_owned(), value.trim().to_owned());
+        self.settings.insert(JAAS.into(), module.to_text());
+        true
     }
 
     fn to_text(&self) -> String {

@@ -48,6 +48,10 @@ pub(crate) struct Connection {
     #[arg(skip)]
     is_patient: bool,
 
+    /// Whether the command uses the brokers, and not only a service beside them.
+    #[arg(skip)]
+    asks_brokers: bool,
+
     #[arg(skip)]
     source: Source,
 }
@@ -94,7 +98,7 @@ impl Connection {
     }
 
     /// Returns those of these options that a command has.
-    pub(crate) fn among(matches: &ArgMatches) -> Self {
+    pub(crate) fn among(matches: &ArgMatches, asks_brokers: bool) -> Self {
         let properties = matches.try_get_many("property").ok().flatten();
         Self {
             bootstrap_server: matches
@@ -108,6 +112,7 @@ impl Connection {
                 .flatten()
                 .cloned(),
             property: properties.into_iter().flatten().cloned().collect(),
+            asks_brokers,
             ..Self::default()
         }
     }
@@ -138,6 +143,7 @@ impl Connection {
             property,
             has_all_clients: false,
             is_patient: true,
+            asks_brokers: true,
             source: Source::Given,
         }
     }
@@ -168,7 +174,7 @@ impl Connection {
     }
 
     /// Whether this is the cluster of `klamm dev` on this machine, whose services have default addresses.
-    pub(crate) fn is_default(&self) -> Result<bool, Failure> {
+    fn is_default(&self) -> Result<bool, Failure> {
         let default_port = format!(":{DEFAULT_PORT}");
         let is_local = |broker: &String| is_loopback(broker) && broker.ends_with(&default_port);
         Ok(self.profile().is_none() && brokers_of(&self.brokers()?).iter().any(is_local))

@@ -3,8 +3,8 @@
 //! An address comes from the first of these: its flag, `--command-config`, the profile, its variable. A profile's login
 //! goes only to the profile's own addresses.
 //!
-//! The default address is that of `klamm dev`. It is used for the default broker. For any other cluster, the service
-//! there must first name that cluster as its own.
+//! The default address is that of `klamm dev`. It is used for the default broker, unless the service there names
+//! another cluster. For any other broker, it must first name that cluster as its own.
 
 use std::path::Path;
 use std::time::Duration;
@@ -122,13 +122,21 @@ impl Service {
         variable(self.variable()).filter(|_| matches!(connection.source(), Source::Environment))
     }
 
+    /// Whether the brokers are the default ones, and nothing speaks against the default address. `klamm dev --port`
+    /// keeps that address while another cluster has the brokers' port.
+    pub(crate) fn is_beside_default(self, connection: &Connection) -> Result<bool, Failure> {
+        let is_foreign =
+            || connection.asks_brokers && self.default_serves(connection) == Some(false);
+        Ok(connection.is_default()? && !is_foreign())
+    }
+
     /// Returns the default address, or fails if it may be another cluster's. `flag` would name the right one.
     pub(crate) fn own_default(
         self,
         flag: &str,
         connection: &Connection,
     ) -> Result<&'static str, Failure> {
-        if connection.is_default()? || self.default_serves(connection) {
+        if self.is_beside_default(connection)? || self.default_serves(connection) == Some(true) {
             return Ok(self.default_url());
         }
 
@@ -219,8 +227,9 @@ impl Service {
         }
     }
 
-    /// Whether the service at the default address says that it belongs to this cluster. It gets no login.
-    fn default_serves(self, connection: &Connection) -> bool {
+    /// Whether the service at the default address says that it belongs to this cluster; `None` if that stays open.
+    /// It gets no login.
+    fn default_serves(self, connection: &Connection) -> Option<bool> {
         let proof = async {
             let url = self.default_url();
             let named = match self {
@@ -237,13 +246,11 @@ impl Service {
                 // A catalog does not know a cluster.
                 Self::Catalog => return None,
             };
-            let cluster = connection
-                .admin()
-                .ok()?
-                .describe_cluster(false)
-                .await
-                .ok()?;
-            Some(named == cluster.cluster_id && named != IMAGES_CLUSTER_ID)
+            let named = named.as_str()?;
+            let admin = connection.clone().for_all_clients().admin().ok()?;
+            let cluster = admin.describe_cluster(false).await.ok()?;
+            let is_same = named == cluster.cluster_id;
+            (!is_same || named != IMAGES_CLUSTER_ID).then_some(is_same)
         };
 
         // The caller may be inside a runtime, where no other can be entered.
@@ -255,7 +262,7 @@ impl Service {
             runtime.shutdown_background();
             proven.ok()?
         };
-        std::thread::scope(|scope| matches!(scope.spawn(prove).join(), Ok(Some(true))))
+        std::thread::scope(|scope| scope.spawn(prove).join().ok().flatten())
     }
 
     fn has(self, name: &str) -> bool {
