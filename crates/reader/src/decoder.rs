@@ -9,6 +9,9 @@ use klamm_serdes::{Client, Deserializer, Error, Payload};
 use crate::Content;
 use crate::envelope::Envelopes;
 
+/// Confluent's code for an unknown id.
+const NO_SCHEMA: u32 = 40403;
+
 /// What a decoder may spend.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
@@ -103,7 +106,7 @@ impl Decoder {
         let decoded = decoded.unwrap_or_else(|late| Err(Error::Unreachable(late.to_string())));
         decoded.map_err(|error| {
             self.remember(id, &error);
-            error.to_string()
+            reason(&error)
         })
     }
 
@@ -124,10 +127,20 @@ impl Decoder {
         };
 
         if is_of_schema && self.unknown_schemas.len() < self.bounds.unknown_schemas_max {
-            self.unknown_schemas.insert(id.to_vec(), error.to_string());
+            self.unknown_schemas.insert(id.to_vec(), reason(error));
         } else {
             self.registry = Err(error.to_string());
             self.outage = Some(error.to_string());
         }
+    }
+}
+
+/// A registry does not admit that it has a schema which the user may not see.
+fn reason(error: &Error) -> String {
+    match error {
+        Error::Refused {
+            code: NO_SCHEMA, ..
+        } => format!("{error}, or you lack DESCRIBE on its subject"),
+        _ => error.to_string(),
     }
 }

@@ -7,10 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use klamm_serdes::unstable::{LocalAnswer, LocalRequest};
-use klamm_serdes::{
-    Client, Deserializer, Error, Payload, Reference, Schema, SchemaType, Serializer,
+use klamm_serdes::unstable::{
+    LocalAnswer, LocalRequest, Parsed, decode_message, decoded_bytes_max, take_message,
 };
+use klamm_serdes::{
+    Client, Deserializer, Error, Payload, Reference, Schema, SchemaId, SchemaType, Serializer,
+};
+use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage, Value};
 use serde_json::json;
 
 use crate::Content;
@@ -25,6 +28,9 @@ pub struct SchemaFile {
     deserializer: Deserializer,
     /// Stands for the schema's id, which bare records lack. For Protobuf it also names the message.
     prefix: Vec<u8>,
+    /// A `.proto` file's messages, until a record has had a field that they lack.
+    watched: Option<FileDescriptor>,
+    omission: Option<String>,
 }
 
 /// Why a file cannot be used.
@@ -59,7 +65,14 @@ impl SchemaFile {
             Box::pin(std::future::ready(answer(&schemas, &request)))
         }))?;
 
-        let mut serializer = Serializer::new(&client, &client.version("0", 1).await?).await?;
+        let version = client.version("0", 1).await?;
+        let imports = client.imports("0", &version.schema).await?;
+        let watched = match Parsed::new(&version.schema, &imports).map_err(Error::Schema)? {
+            Parsed::Protobuf(protobuf) => Some(protobuf.link().map_err(Error::Schema)?),
+            Parsed::Avro(_) | Parsed::Json(_) => None,
+        };
+
+        let mut serializer = Serializer::new(&client, &version).await?;
         if let Some(message) = message {
             serializer = serializer.with_message(message)?;
         }
@@ -67,7 +80,15 @@ impl SchemaFile {
             name: path.display().to_string(),
             prefix: serializer.id_prefix(),
             deserializer: Deserializer::new(client),
+            watched,
+            omission: None,
         })
+    }
+
+    /// Returns a sentence, once, after a record has had a field that the file lacks. Protobuf skips
+    /// such fields, so a wrong message decodes to its defaults.
+    pub fn take_omission(&mut self) -> Option<String> {
+        self.omission.take()
     }
 
     /// Decodes a key or value, whether it is bare or names a schema of a registry.
@@ -102,11 +123,48 @@ impl SchemaFile {
         };
 
         let reason = match decoded {
-            Ok(json) => return Content::Decoded(json),
+            Ok(json) => {
+                if let Some(omission) = self.omission_in(if has_id { payload } else { bare }) {
+                    self.omission = Some(omission);
+                    self.watched = None;
+                }
+                return Content::Decoded(json);
+            }
             Err(Error::Value(_, problem)) => format!("it does not fit {}: {problem}", self.name),
             Err(other) => other.to_string(),
         };
         Content::Bytes(payload.bytes, Some(reason))
+    }
+
+    fn omission_in(&self, mut payload: Payload<'_>) -> Option<String> {
+        let file = self.watched.as_ref()?;
+        let prefix = payload.header.as_mut().unwrap_or(&mut payload.bytes);
+        SchemaId::take(prefix)?;
+        let descriptor = take_message(file, prefix)?;
+
+        let bytes_max = decoded_bytes_max(payload.bytes.len());
+        unknown_field(&decode_message(descriptor, payload.bytes, bytes_max).ok()?)
+    }
+}
+
+/// Names a field that has no definition, in this message or in one within it.
+fn unknown_field(message: &DynamicMessage) -> Option<String> {
+    fn within(value: &Value) -> Option<String> {
+        match value {
+            Value::Message(message) => unknown_field(message),
+            Value::List(items) => items.iter().find_map(within),
+            Value::Map(entries) => entries.values().find_map(within),
+            _ => None,
+        }
+    }
+
+    match message.unknown_fields().next() {
+        Some(field) => Some(format!(
+            "the message {} has no field {}",
+            message.descriptor().full_name(),
+            field.number()
+        )),
+        None => message.fields().find_map(|(_, value)| within(value)),
     }
 }
 

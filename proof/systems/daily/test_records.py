@@ -16,6 +16,8 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 from grpc_tools import protoc
 
 from daily.case import Case, password
+from harness.launcher import KLAMM, address
+from harness.waiting import until
 
 FIELDS = [{"name": "id", "type": "long"}, {"name": "country", "type": "string"}]
 ORDER = {"type": "record", "name": "Order", "fields": FIELDS}
@@ -94,7 +96,8 @@ class Records(Case):
 
         self.api = self.compiled_api()
         self.fill_staging()
-        for step in [self.reading, self.terminal, self.schema_files, self.copy_to_klamm, self.copy_back, self.refusals]:
+        copies = [self.copy_to_klamm, self.copy_back, self.deletions]
+        for step in [self.reading, self.terminal, self.schema_files, *copies, self.refusals]:
             with self.subTest(step.__name__):
                 step()
 
@@ -205,12 +208,35 @@ class Records(Case):
         original, copy = (messages(self.staging, topic)[0] for topic in ["apis", "apis-2"])
         self.assertEqual((copy.value(), copy.timestamp()), (original.value(), original.timestamp()))
 
+    def deletions(self):
+        """A quota holds each copy up until its source or its target is deleted."""
+        for side in ["dev", "staging"]:
+            topic = f"doomed-on-{side}"
+            self.sh(f"seq 300000 | klamm produce {topic} --create --profile dev --property batch.size=4000")
+            self.sh(f"klamm quota set --client-id {topic} consumer_byte_rate=10000 --profile dev")
+            slowly = [f"--property=client.id={topic}", "--property=max.partition.fetch.bytes=4000"]
+            copy = self.spawn(topic, KLAMM, "topic", "copy", topic, "--profile=dev", "--to-profile=staging", *slowly)
+            until(lambda topic=topic: self.sh(f"klamm consume {topic} -e -n 1", None) == "1\n", what="the copy")
+            self.sh(f"klamm topic delete {topic} --profile {side}")
+            copy.wait_for("was deleted meanwhile")
+        self.assertNotIn("doomed-on-staging", self.sh("klamm topic list"))
+
     def refusals(self):
+        self.sh(r"printf '\0\0\0\7\7unknown' | klamm produce strangers --create")
+        for command in ["consume strangers -e --schema", "topic copy strangers never --to-profile dev"]:
+            self.assertIn("lack DESCRIBE on its subject", self.sh(f"klamm {command}", 1))
+        self.assertIn("swap", self.sh("klamm topic copy visits never --from 1h --until 2h", 2))
         self.sh("klamm profile create locked --from staging-client.properties --read-only")
         self.assertIn("read-only", self.sh("klamm topic copy visits never --profile dev --to-profile locked", 1))
         self.assertIn("into itself", self.sh("klamm topic copy visits --to-profile locked --dry-run", 2))
         self.assertIn("AUTHORIZATION_FAILED", self.sh("klamm topic copy visits never --to-profile dev-nobody", 1))
         self.sh("klamm profile create bare --from dev-admin.properties")
         self.assertIn("--no-schemas", self.sh("klamm topic copy visits never --to-profile bare", 1))
+        # This record has eight bytes, as a number has.
+        (self.folder / "short.avsc").write_text('"long"')
+        self.sh("echo 100000 | klamm produce short --create --schema short.avsc")
+        self.assertIn("--no-schemas", self.sh("klamm topic copy short never --to-profile bare", 1))
+        self.sh(f"klamm profile alter bare --registry http://{address()}")
+        self.assertIn("profile bare", self.sh("klamm topic copy visits never --to-profile bare --dry-run", 1))
         self.assertNotIn("never", self.sh("klamm topic list; klamm topic list --profile dev"))
         self.sh("klamm topic copy visits visits-2 --profile locked --to-profile dev")

@@ -152,8 +152,22 @@ fn a_bad_record_is_passed_on_request_and_a_copy_gets_its_subject() {
             passed.err
         );
     }
-    let outage = "consume t -e --schema --skip-bad-records --registry http://127.0.0.1:1";
-    assert_eq!(broker.klamm(&words(outage)).code, 1);
+    for options in [
+        "--schema --skip-bad-records",
+        "--decode",
+        "--filter @value=2 --group billing",
+    ] {
+        let outage = format!("consume t -e {options} --registry http://127.0.0.1:1");
+        let stopped = broker.klamm(&words(&outage));
+        assert_eq!((stopped.code, &*stopped.out), (1, ""), "{options}");
+    }
+    assert!(
+        broker
+            .out(&words("group describe billing"))
+            .contains("Empty")
+    );
+    let again = format!("consume t -e --decode --group billing --registry {url}");
+    assert_eq!(broker.out(&words(&again)), "1\n{}\n2\n");
 
     let copied = broker.out(&words(&format!(
         "topic copy t u --filter @value=2 --registry {url}"
@@ -242,6 +256,10 @@ fn a_copy_is_created_alike_and_keeps_each_key_in_one_partition() {
     let placed = placement(&broker, "wide");
     assert!(placed.len() == 30 && placed.values().all(|partitions| partitions.len() == 1));
 
+    broker.out(&words("topic copy t single --to-partitions 1"));
+    let guessed = broker.klamm(&words("topic copy single spread --to-partitions 3"));
+    assert!(guessed.err.contains("--partitioner crc32"), "{guessed:?}");
+
     let json = broker.out(&words("consume t -e --json"));
     broker.out_with_input(&words("produce same --json"), json.as_bytes());
     let piped = broker.klamm_with_input(&words("produce wide --json"), json.as_bytes());
@@ -281,5 +299,59 @@ fn a_filtered_copy_brings_no_deleted_key_back_and_a_look_changes_nothing() {
     assert_eq!(
         broker.out(&words("topic delete missing --if-exists --dry-run")),
         ""
+    );
+}
+
+#[test]
+fn a_field_that_a_proto_file_lacks_is_named_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(&folder.path().join("data"));
+    let file = folder.path().join("order.proto");
+    let messages = "syntax = 'proto3'; message Empty {} message Old { Empty sum = 2; }
+        message Money { int64 cents = 1; } message Order { Money sum = 2; }";
+    std::fs::write(&file, messages).unwrap();
+    broker.klamm_with_input(&words("produce t"), &b"\x12\x02\x08\x05\n".repeat(2));
+
+    let read = |message: &str| {
+        let file = file.display();
+        broker.klamm(&words(&format!(
+            "consume t -e --schema-file {file} --message {message}"
+        )))
+    };
+    assert_eq!(read("Order").err, "");
+    assert_eq!(read("Empty").err.matches("Empty has no field 2").count(), 1);
+    assert_eq!(read("Old").err.matches("Empty has no field 1").count(), 1);
+}
+
+#[test]
+fn a_copy_carries_a_history_that_breaks_the_compatibility_level() {
+    let folder = tempfile::tempdir().unwrap();
+    let (broker, url) = with_registry(&folder.path().join("data"));
+    let out = |line: &str| broker.out(&words(&format!("{line} --registry {url}")));
+    let produce = |field: &str| {
+        let file = folder.path().join("avro.json");
+        let fields = format!(r#"[{{"name": "{field}", "type": "int"}}]"#);
+        let schema = format!(r#"{{"type": "record", "name": "R", "fields": {fields}}}"#);
+        std::fs::write(&file, schema).unwrap();
+        let line = format!(
+            "produce t --create --registry {url} --schema {}",
+            file.display()
+        );
+        broker.out_with_input(&words(&line), format!(r#"{{"{field}":1}}"#).as_bytes());
+    };
+    produce("old");
+    out("schema delete t-value");
+    produce("new");
+
+    out("topic copy t u");
+    out("topic copy t u --append");
+    assert_eq!(
+        out("consume u -e --schema"),
+        "{\"old\":1}\n{\"new\":1}\n".repeat(2)
+    );
+    let subject = out("schema show u-value --json");
+    assert!(
+        subject.contains("new") && subject.contains("BACKWARD"),
+        "{subject}"
     );
 }

@@ -287,7 +287,7 @@ impl Consume {
         let selection = self.selection.selection(self.range.has_end());
         let decoding = self
             .schema
-            .decoding(is_for_people, selection.is_some())
+            .decoding(is_for_people, selection.as_ref())
             .await?;
         let printer = Printer::new(style, decoding, Output::stdout(), self.range.max_count);
         Ok(printer.selecting(selection).awaiting(self.range.awaited()))

@@ -17,6 +17,8 @@ use crate::terminal::output::stdout_closed;
 use crate::terminal::progress_line::ProgressLine;
 
 const LOG_TARGET: &str = "klamm::consume::reader";
+/// The longest wait of a failed member for its group.
+const LEAVING_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A subscribed or assigned consumer, with the printer for its records.
 pub(crate) struct Reader {
@@ -30,11 +32,33 @@ pub(crate) struct Reader {
     pub(crate) timeout: Option<Duration>,
 }
 
+/// Why reading has failed.
+enum Stop {
+    /// A member could not print a batch, and has gone back to its start. So it may commit.
+    Rewound(Failure),
+    Failed(Failure),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
 impl Reader {
     /// Reads until there are enough records, the timeout passes or a signal arrives. Then it leaves
     /// the group.
     pub(crate) async fn read(mut self) -> Result<(), Failure> {
-        self.read_until_done().await?;
+        match self.read_until_done().await {
+            Ok(()) => {}
+            Err(Stop::Failed(failure)) => return Err(failure),
+            // The next try would otherwise wait for this member's session to end.
+            Err(Stop::Rewound(failure)) => {
+                drop(self.consumer.close_within(LEAVING_PATIENCE).await);
+                return Err(failure);
+            }
+        }
+
         self.printer.finish()?;
         self.consumer
             .close()
@@ -42,8 +66,13 @@ impl Reader {
             .context(|| "cannot commit offsets".to_owned())
     }
 
-    async fn read_until_done(&mut self) -> Result<(), Failure> {
-        let mut stop = pin!(asked_to_stop());
+    async fn read_until_done(&mut self) -> Result<(), Stop> {
+        let mut stop = pin!(async {
+            asked_to_stop()
+                .await
+                .context(|| "cannot wait for signals".to_owned())
+                .map_err(Stop::Failed)
+        });
         let mut closed = pin!(stdout_closed());
         let mut waiting = ProgressLine::new(true);
         let mut is_pause_noted = false;
@@ -56,8 +85,8 @@ impl Reader {
                     self.printer.flush()?;
                     tokio::select! {
                         event = self.consumer.next() => event,
-                        stopped = &mut stop => return stopped.context(|| "cannot wait for signals".to_owned()),
-                        () = &mut closed => return Err(Failure::OutputClosed),
+                        stopped = &mut stop => return stopped,
+                        () = &mut closed => return Err(Failure::OutputClosed.into()),
                         () = idle(quiet_since, self.timeout) => return Ok(()),
                         () = tokio::time::sleep(DELAY_NOTED), if !is_pause_noted => {
                             is_pause_noted = self.note_pause(&mut waiting);
@@ -76,7 +105,7 @@ impl Reader {
             // here too.
             tokio::select! {
                 biased;
-                stopped = &mut stop => return stopped.context(|| "cannot wait for signals".to_owned()),
+                stopped = &mut stop => return stopped,
                 () = std::future::ready(()) => {}
             }
             // The consumer fetches ahead on this same thread.
@@ -113,9 +142,12 @@ impl Reader {
         }
     }
 
-    async fn take(&mut self, event: Result<Event, ConsumeError>) -> Result<(), Failure> {
+    async fn take(&mut self, event: Result<Event, ConsumeError>) -> Result<(), Stop> {
         match event {
-            Ok(Event::Records(records)) => self.print(&records).await,
+            Ok(Event::Records(records)) => self
+                .print(&records)
+                .await
+                .map_err(|failure| self.rewind(&records, failure)),
             Ok(Event::EndOfPartition { partition, offset }) => {
                 if let Some(progress) = &mut self.progress {
                     progress.reached(&partition, offset);
@@ -134,8 +166,23 @@ impl Reader {
                 tracing::warn!(target: LOG_TARGET, "{error}");
                 Ok(())
             }
-            Err(error) => Err(failure(error)),
+            Err(error) => Err(failure(error).into()),
         }
+    }
+
+    /// A closed pipe may have lost earlier batches too, so nothing is committed after it.
+    fn rewind(&self, records: &Records, failure: Failure) -> Stop {
+        if self.is_member
+            && !matches!(failure, Failure::OutputClosed)
+            && let Some(Ok(first)) = records.iter().next()
+            && self
+                .consumer
+                .seek(records.partition(), StartAt::Offset(first.offset))
+                .is_ok()
+        {
+            return Stop::Rewound(failure);
+        }
+        Stop::Failed(failure)
     }
 
     async fn print(&mut self, records: &Records) -> Result<(), Failure> {

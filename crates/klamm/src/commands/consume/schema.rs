@@ -8,6 +8,7 @@ use klamm_reader::{Bounds, Content, Decoder, SchemaFile};
 use klamm_registry::{Client, Error, KEY_HEADER, Payload, VALUE_HEADER};
 
 use crate::commands::consume::record::Consumed;
+use crate::commands::consume::selection::Selection;
 use crate::commands::registry::RegistryAddress;
 use crate::commands::schema::read_file;
 use crate::terminal::count::counted;
@@ -74,24 +75,27 @@ pub(super) struct SchemaArgs {
 
 /// Decodes the records of one command.
 pub(crate) struct Decoding {
-    decoder: Decoder,
     key: Part,
     value: Part,
-    /// Whether a filter looks at the decoded data, whatever is printed.
-    is_filtered: bool,
     /// The number of skipped records, if bad ones are skipped.
     skipped: Option<u64>,
-    has_noted_bytes: bool,
 }
 
 /// The treatment of keys, or of values.
-#[derive(Default)]
 struct Part {
+    name: &'static str,
+    /// Binary keys can look as if they named schemas, and must not make the values' decoder give up.
+    decoder: Decoder,
     file: Option<SchemaFile>,
     /// Whether data without a schema is a fault.
     is_required: bool,
     /// Whether it is printed as it was decoded.
     is_shown: bool,
+    /// Whether a filter looks at it, whatever is printed.
+    is_filtered: bool,
+    /// Whether a failing registry ends the command, whose result would be wrong without it.
+    stops_at_outage: bool,
+    has_noted_bytes: bool,
 }
 
 /// A record's key and value.
@@ -105,42 +109,38 @@ impl SchemaArgs {
     pub(super) async fn decoding(
         &self,
         is_for_people: bool,
-        is_filtered: bool,
+        selection: Option<&Selection>,
     ) -> Result<Option<Decoding>, Failure> {
+        let key_file = open(self.key_schema_file.as_deref(), self.key_message.as_deref()).await?;
+        let value_file = open(self.schema_file.as_deref(), self.message.as_deref()).await?;
         let shows_all = self.decode || is_for_people;
-        let part = |needs_schema: bool, file: Option<SchemaFile>| {
-            let is_required = needs_schema || file.is_some();
-            Part {
-                file,
-                is_required,
-                is_shown: shows_all || is_required,
-            }
-        };
-        let key = part(
-            self.key_schema,
-            open(self.key_schema_file.as_deref(), self.key_message.as_deref()).await?,
-        );
-        let value = part(
-            self.schema,
-            open(self.schema_file.as_deref(), self.message.as_deref()).await?,
-        );
-        if !key.is_shown && !value.is_shown && !is_filtered {
-            return Ok(None);
-        }
 
-        let needs_registry = |part: &Part| part.is_required && part.file.is_none();
-        let registry = if needs_registry(&key) || needs_registry(&value) {
+        let needs_registry =
+            self.key_schema && key_file.is_none() || self.schema && value_file.is_none();
+        let registry = if needs_registry {
             Some(self.address.client()?)
-        } else {
+        } else if shows_all || selection.is_some() {
             self.address.client_if_known()?
+        } else if key_file.is_some() || value_file.is_some() {
+            None
+        } else {
+            return Ok(None);
         };
-        Ok(Some(Decoding {
-            key,
-            value,
-            is_filtered,
-            skipped: self.skip_bad_records.then_some(0),
-            ..Decoding::for_filter(registry)
-        }))
+
+        let is_named = self.address.is_named();
+        let mut decoding = Decoding::new(registry.as_ref(), is_named, selection);
+        decoding.skipped = self.skip_bad_records.then_some(0);
+        decoding.value.stops_at_outage |= is_named && self.decode;
+        for (part, needs_schema, file) in [
+            (&mut decoding.key, self.key_schema, key_file),
+            (&mut decoding.value, self.schema, value_file),
+        ] {
+            part.is_required = needs_schema || file.is_some();
+            part.is_shown = shows_all || part.is_required;
+            part.stops_at_outage |= part.is_required;
+            part.file = file;
+        }
+        Ok(Some(decoding))
     }
 }
 
@@ -153,15 +153,30 @@ async fn open(path: Option<&Path>, message: Option<&str>) -> Result<Option<Schem
 }
 
 impl Decoding {
-    /// Returns a decoding whose results only a filter looks at.
-    pub(crate) fn for_filter(registry: Option<Client>) -> Self {
+    /// Returns a decoding whose results only a filter looks at. A registry that is a default, and
+    /// not named, need not run.
+    pub(crate) fn new(
+        registry: Option<&Client>,
+        is_named: bool,
+        selection: Option<&Selection>,
+    ) -> Self {
+        let part = |name: &'static str, kind: klamm_filter::Part| {
+            let is_filtered = selection.is_some_and(|selection| selection.looks_at(&kind));
+            Part {
+                name,
+                decoder: Decoder::new(registry.cloned(), NO_REGISTRY, BOUNDS),
+                file: None,
+                is_required: false,
+                is_shown: false,
+                is_filtered,
+                stops_at_outage: is_filtered && is_named,
+                has_noted_bytes: false,
+            }
+        };
         Self {
-            decoder: Decoder::new(registry, NO_REGISTRY, BOUNDS),
-            key: Part::default(),
-            value: Part::default(),
-            is_filtered: true,
+            key: part("key", klamm_filter::Part::Key),
+            value: part("value", klamm_filter::Part::Value),
             skipped: None,
-            has_noted_bytes: false,
         }
     }
 
@@ -173,37 +188,20 @@ impl Decoding {
         let key = record.payload(record.key, KEY_HEADER);
         let value = record.payload(record.value, VALUE_HEADER);
         let decoded = Decoded {
-            key: self
-                .key
-                .decode(&mut self.decoder, key, self.is_filtered)
-                .await,
-            value: self
-                .value
-                .decode(&mut self.decoder, value, self.is_filtered)
-                .await,
+            key: self.key.decode(record, key).await?,
+            value: self.value.decode(record, value).await?,
         };
 
-        let parts = [
-            ("key", &self.key, &decoded.key),
-            ("value", &self.value, &decoded.value),
-        ];
-        for &(name, part, content) in &parts {
-            if let Some(fault) = part.fault(content) {
-                let fault = format!("{}: the {name}: {fault}", record.place());
-                return self.skip(&fault).map(|()| None);
-            }
-
-            if let Some(reason) = content.decoding_failure()
-                && part.is_shown
-                && !std::mem::replace(&mut self.has_noted_bytes, true)
-            {
-                note(&format!(
-                    "{}: the {name} is not decoded, nor are others like it: {reason}",
-                    record.place()
-                ));
-            }
+        let fault = self
+            .key
+            .fault(&decoded.key)
+            .or_else(|| self.value.fault(&decoded.value));
+        match fault {
+            Some(fault) => self
+                .skip(&format!("{}: {fault}", record.place()))
+                .map(|()| None),
+            None => Ok(Some(decoded)),
         }
-        Ok(Some(decoded))
     }
 
     /// Returns the record as it is printed.
@@ -233,10 +231,8 @@ impl Decoding {
         }
     }
 
-    /// While the registry fails, every record looks bad, and none is skipped.
     fn skip(&mut self, fault: &str) -> Result<(), Failure> {
         match &mut self.skipped {
-            _ if self.decoder.outage().is_some() => Err(Failure::new(fault)),
             None => Err(Failure::new(format!(
                 "{fault}; --skip-bad-records goes on behind it"
             ))),
@@ -254,15 +250,43 @@ impl Decoding {
 impl Part {
     async fn decode<'r>(
         &mut self,
-        decoder: &mut Decoder,
+        record: &Consumed<'_>,
         payload: Option<Payload<'r>>,
-        is_filtered: bool,
-    ) -> Content<'r> {
-        match &mut self.file {
+    ) -> Result<Content<'r>, Failure> {
+        let content = match &mut self.file {
             Some(file) => file.decode(payload).await,
-            None if self.is_shown || is_filtered => decoder.decode(payload).await,
+            None if self.is_shown || self.is_filtered => self.decoder.decode(payload).await,
             None => payload.map_or(Content::Null, |payload| Content::Bytes(payload.bytes, None)),
+        };
+        let name = self.name;
+        let place = || format!("{}: the {name}", record.place());
+
+        // While the registry fails, every record looks bad. None is skipped, or left out by a filter.
+        if let Content::Bytes(_, Some(reason)) = &content
+            && self.stops_at_outage
+            && self.decoder.outage().is_some()
+        {
+            return Err(Failure::new(format!("{}: {reason}", place())));
         }
+
+        if let Some(omission) = self.file.as_mut().and_then(SchemaFile::take_omission) {
+            note(&format!(
+                "warning: {} is not shown whole, nor are others like it: {omission}; \
+                 the file is older than the record, or needs another --message or --key-message",
+                place()
+            ));
+        }
+        if let Some(reason) = content.decoding_failure()
+            && self.is_shown
+            && !self.is_required
+            && !std::mem::replace(&mut self.has_noted_bytes, true)
+        {
+            note(&format!(
+                "{} is not decoded, nor are others like it: {reason}",
+                place()
+            ));
+        }
+        Ok(content)
     }
 
     /// Returns why data that must have a schema was not decoded with one.
@@ -270,8 +294,8 @@ impl Part {
         match content {
             _ if !self.is_required => None,
             Content::Null | Content::Decoded(_) => None,
-            Content::Bytes(_, Some(reason)) => Some(reason.clone()),
-            _ => Some(Error::NoSchemaId.to_string()),
+            Content::Bytes(_, Some(reason)) => Some(format!("the {}: {reason}", self.name)),
+            _ => Some(format!("the {}: {}", self.name, Error::NoSchemaId)),
         }
     }
 }

@@ -103,6 +103,11 @@ impl Selection {
         Ok(is_match)
     }
 
+    /// Whether the filter looks at this part of a record.
+    pub(super) fn looks_at(&self, part: &klamm_filter::Part) -> bool {
+        self.filter.paths().iter().any(|path| path.part() == part)
+    }
+
     /// Returns the reason if the filter looks into a key or value that could not be decoded.
     pub(crate) fn decoding_failure<'d>(&self, decoded: &'d Decoded<'_>) -> Option<&'d str> {
         self.filter

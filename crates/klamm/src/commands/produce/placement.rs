@@ -43,6 +43,11 @@ impl Placement {
         }
     }
 
+    /// Whether this partitioner explains the records, and the other does not.
+    pub(crate) fn proves(&self, partitioner: Partitioner) -> bool {
+        self.possible == [partitioner]
+    }
+
     /// `None` if some key is not where either partitioner would have put all of them.
     pub(crate) fn partitioner(&self) -> Option<Partitioner> {
         self.possible.first().copied()

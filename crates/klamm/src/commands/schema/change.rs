@@ -6,16 +6,13 @@ use serde_json::{Value, json};
 
 use super::file::SchemaFile;
 use super::registry::{
-    NO_SCHEMA, NO_SUBJECT, NO_VERSION, RegistryOptions, Version, explained, failure, numbers,
-    other_subjects,
+    INCOMPATIBLE, NO_SCHEMA, NO_SUBJECT, NO_VERSION, RegistryOptions, Version, explained, failure,
+    numbers, other_subjects,
 };
 use super::show::as_json;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::question::{Caution, listed};
-
-/// Confluent's codes for a schema that the compatibility level refuses.
-const INCOMPATIBLE: [u32; 2] = [409, 40901];
 
 /// Say whether a subject would take a schema, and why not
 #[derive(Args, Debug)]

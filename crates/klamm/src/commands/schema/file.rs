@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use klamm_registry::{Reference, Schema, SchemaType};
 use klamm_text::encoding;
+use serde_json::Value;
 
 use crate::terminal::failure::{Context, Failure};
 
@@ -14,7 +15,7 @@ pub(super) struct SchemaFile {
     #[arg(value_name = "FILE")]
     pub(super) path: PathBuf,
 
-    /// Its language [default: by the file's ending; .json is JSON Schema]
+    /// Its language [default: by the file's ending; .json is JSON Schema, unless it has an Avro record]
     #[arg(long = "type", value_name = "TYPE")]
     language: Option<Language>,
 
@@ -57,7 +58,17 @@ pub(crate) fn read_file(path: &Path) -> Result<Schema, Failure> {
             )));
         }
     };
-    read_as(path, language)
+
+    // People also keep Avro in .json files. JSON Schema has no such type.
+    let mut schema = read_as(path, language)?;
+    if schema
+        .text
+        .parse::<Value>()
+        .is_ok_and(|json| json["type"] == "record")
+    {
+        schema.schema_type = SchemaType::Avro;
+    }
+    Ok(schema)
 }
 
 fn read_as(path: &Path, language: SchemaType) -> Result<Schema, Failure> {

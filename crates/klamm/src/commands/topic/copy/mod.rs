@@ -5,6 +5,7 @@
 //! transaction, so one that is broken off says how far it came.
 
 mod copied_keys;
+mod identity;
 mod sample;
 mod schemas;
 mod target;
@@ -22,6 +23,7 @@ use klamm_registry::Client;
 use serde_json::json;
 
 use self::copied_keys::CopiedKeys;
+use self::identity::Identity;
 use self::sample::Sample;
 use self::schemas::Schemas;
 use self::target::{Target, TargetArgs};
@@ -145,28 +147,41 @@ impl CopyTopic {
         let mut plan = noting_delay(self.plan()).await?;
         plan.target.note_differences();
 
+        let mut identities = vec![Identity::of(&plan.source).await?];
         let route = if self.dry_run {
             None
         } else {
             plan.schemas.register_subjects().await?;
             noting_delay(plan.target.create(&plan.destination)).await?;
+            identities.push(Identity::of(&plan.destination).await?);
             Some(Route::new(&plan, self.partitioner)?)
         };
         let filter = self.filter.clone().map(|filter| {
-            (
-                Selection::new(filter),
-                Decoding::for_filter(plan.source.registry.clone()),
-            )
+            let selection = Selection::new(filter);
+            let source = &plan.source;
+            let decoding = Decoding::new(
+                source.registry.as_ref(),
+                source.is_registry_named,
+                Some(&selection),
+            );
+            (selection, decoding)
         });
 
         let keys = plan.follows_keys.then(CopiedKeys::default);
-        let mut transfer = Transfer::new(filter, keys, route);
-        let copied = tokio::select! {
-            biased;
-            Ok(()) = asked_to_stop() => Err(Failure::new("interrupted")),
-            copied = transfer.run(&mut plan.consumer, &plan.ranges, &mut plan.schemas) => copied,
+        let copying = async {
+            let mut transfer = Transfer::new(filter, keys, route);
+            let copied = tokio::select! {
+                biased;
+                Ok(()) = asked_to_stop() => Err(Failure::new("interrupted")),
+                copied = transfer.run(&mut plan.consumer, &plan.ranges, &mut plan.schemas) => copied,
+            };
+            transfer.finish(copied, &plan.destination.topic).await
         };
-        let counts = transfer.finish(copied, &plan.destination.topic).await?;
+        let counts = tokio::select! {
+            counts = copying => counts?,
+            failure = identity::lost(&identities) => return Err(failure),
+        };
+        identity::check(&identities).await?;
 
         plan.schemas.note_unknown_ids();
         self.report(&plan, counts)
@@ -197,6 +212,12 @@ impl CopyTopic {
         let config = source.consumer_config()?;
         let from = self.from.unwrap_or(Position::Beginning);
         let until = self.until.unwrap_or(Boundary::End);
+        if let (Position::Time(first), Boundary::Time(last))
+        | (Position::Offset(first), Boundary::Offset(last)) = (from, until)
+            && first > last
+        {
+            return Err(Failure::usage("--from lies behind --until; swap them"));
+        }
         let ranges = assignment::ranges(&source.admin, &config, &partitions, from, until).await?;
         if ranges.iter().all(|(_, range)| range.is_empty()) {
             note(&format!(

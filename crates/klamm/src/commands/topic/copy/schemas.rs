@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use klamm_registry::{Client, Deserializer, Error, Payload, Registered, SchemaId};
+use klamm_registry::{Client, Deserializer, Error, Payload, Registered, Schema, SchemaId};
 use serde_json::{Value, json};
 
 use super::Side;
 use super::sample::Sample;
+use crate::commands::schema::{INCOMPATIBLE, NO_SUBJECT};
 use crate::terminal::failure::{Context, Failure, note};
 
 const PARTS: [&str; 2] = ["key", "value"];
@@ -43,7 +44,9 @@ pub(super) struct Carrier {
     deserializer: Deserializer,
     /// The target's subjects that have got a schema.
     subjects: BTreeSet<String>,
-    /// Those of them that were new, and got all of the source's versions.
+    /// Those of them that had no version before.
+    new_subjects: HashSet<String>,
+    /// The new ones that got all of the source's versions.
     filled_subjects: HashSet<String>,
     /// The keys and values that seemed to name a schema, and kept their ids.
     unknown: u64,
@@ -68,28 +71,33 @@ impl Schemas {
         destination: &Side,
         sample: &Sample,
     ) -> Result<Self, Failure> {
-        let without = |side: &Side| {
-            if source.is_beside(destination) {
-                return Ok(Self::Ignored);
-            }
+        let sampled = sample.schemas[0].or(sample.schemas[1]);
+        let without = |side: &Side, named: Option<SchemaId>| {
             let cluster = side.connection.cluster_name();
-            match sample.schemas[0].or(sample.schemas[1]) {
-                Some(id) => Err(lacks_registry(id, &cluster)),
-                None => Ok(Self::WithoutRegistry(cluster)),
+            match (named, source.is_beside(destination)) {
+                (Some(id), false) => Err(lacks_registry(id, &cluster)),
+                (None, false) => Ok(Self::WithoutRegistry(cluster)),
+                (Some(id), true) => {
+                    note(&format!(
+                        "the records name schema {id}, and {cluster} has no known registry; they keep their ids, and {} gets no subject",
+                        destination.topic
+                    ));
+                    Ok(Self::Ignored)
+                }
+                (None, true) => Ok(Self::Ignored),
             }
         };
         let Some(from) = source.registry.clone() else {
-            return without(source);
-        };
-        let Some(to) = destination.registry.clone() else {
-            return without(destination);
+            return without(source, sampled);
         };
 
         let mut own_versions = [Vec::new(), Vec::new()];
         for (part, versions) in own_versions.iter_mut().enumerate() {
             let subject = format!("{}-{}", source.topic, PARTS[part]);
             *versions = match versions_of(&from, &subject).await {
-                Err(Error::Unreachable(_)) if !source.is_registry_named => return without(source),
+                Err(Error::Unreachable(_)) if !source.is_registry_named => {
+                    return without(source, sampled);
+                }
                 // The registry also refuses a subject that does not exist. A later record's schema is found by its id.
                 Err(Error::Refused {
                     code: 403 | 40300..40400,
@@ -97,6 +105,40 @@ impl Schemas {
                 }) if sample.schemas[part].is_none() => Vec::new(),
                 found => found.context(|| cannot_carry(&subject))?,
             };
+        }
+
+        // A short record looks like a number, so the subjects count as well as the sample.
+        let own = own_versions.iter().flatten().next_back();
+        let named = sampled.or(own.map(|version| SchemaId::Id(version.id)));
+        let Some(to) = destination.registry.clone() else {
+            return without(destination, named);
+        };
+
+        // All values would keep an id that means something else there.
+        if let Some(id) = sample.schemas[1]
+            && own_versions[1].is_empty()
+            && !source.is_beside(destination)
+        {
+            let what = || cannot_carry(&format!("schema {id}"));
+            let found = if_found(from.schema(id).await).context(what)?;
+            found
+                .ok_or("the source's registry lacks it, or you lack DESCRIBE on its subject")
+                .context(what)?;
+        }
+
+        // A dry run, too, shall fail if the target's registry does not answer, or refuses the login.
+        if named.is_some() {
+            let subject = format!("{}-value", destination.topic);
+            if let Err(
+                error @ (Error::Unreachable(_)
+                | Error::Refused {
+                    code: 401 | 40100..40200,
+                    ..
+                }),
+            ) = to.versions(&subject).await
+            {
+                return Err(error).context(|| destination.connection.cluster_name());
+            }
         }
 
         Ok(Self::Carried(Box::new(Carrier {
@@ -111,6 +153,7 @@ impl Schemas {
             unknown_ids: HashSet::new(),
             references: HashMap::new(),
             subjects: BTreeSet::new(),
+            new_subjects: HashSet::new(),
             filled_subjects: HashSet::new(),
             unknown: 0,
         })))
@@ -195,27 +238,11 @@ impl Carrier {
             return Ok(());
         }
 
-        // The source may have accepted a version under its own level, which the target lacks.
-        let level = self
-            .from
-            .request("GET", &["config", &subject], "", Value::Null)
-            .await;
-        if let Some(level) = level
-            .ok()
-            .as_ref()
-            .and_then(|config| config["compatibilityLevel"].as_str())
-        {
-            self.to
-                .request(
-                    "PUT",
-                    &["config", &target],
-                    "",
-                    json!({"compatibility": level}),
-                )
-                .await?;
+        if let Ok(Some(level)) = own_level(&self.from, &subject).await {
+            self.to.set_compatibility(&target, &level).await?;
         }
         for version in versions {
-            self.register(&target, version).await?;
+            self.register(&target, version, false).await?;
         }
         self.filled_subjects.insert(target);
         Ok(())
@@ -247,17 +274,7 @@ impl Carrier {
         let subject = self.renamed(&version.subject);
         let is_deleted =
             own.is_none() && version.subject == format!("{}-{}", self.source_topic, PARTS[part]);
-        let registered = self.register(&subject, version).await?;
-        // It would otherwise be the latest version of a subject that this copy has filled.
-        if is_deleted && self.filled_subjects.contains(&subject) {
-            let path = [
-                "subjects",
-                &subject,
-                "versions",
-                &registered.version.to_string(),
-            ];
-            self.to.request("DELETE", &path, "", Value::Null).await?;
-        }
+        let registered = self.register(&subject, version, is_deleted).await?;
 
         let new_id = match id {
             SchemaId::Id(_) => SchemaId::Id(registered.id),
@@ -328,7 +345,12 @@ impl Carrier {
 
     /// Registers a version under a subject of the target, after all that it refers to. Those keep
     /// their subjects, and may get other version numbers.
-    async fn register(&mut self, subject: &str, version: Registered) -> Result<Registered, Error> {
+    async fn register(
+        &mut self,
+        subject: &str,
+        version: Registered,
+        is_deleted: bool,
+    ) -> Result<Registered, Error> {
         let mut schema = version.schema;
         for reference in &mut schema.references {
             let name = (reference.subject.clone(), reference.version);
@@ -337,18 +359,86 @@ impl Carrier {
                     .from
                     .version(&reference.subject, reference.version)
                     .await?;
-                let registered = Box::pin(self.register(&reference.subject, referred)).await?;
+                let registered =
+                    Box::pin(self.register(&reference.subject, referred, false)).await?;
                 self.references.insert(name.clone(), registered.version);
             }
             reference.version = self.references[&name];
         }
 
         // Looking a schema up takes fewer rights, and works for a subject that is read-only.
-        if let Some(known) = if_found(self.to.look_up(subject, &schema).await)? {
+        let known = self.to.look_up(subject, &schema).await;
+        if matches!(
+            known,
+            Err(Error::Refused {
+                code: NO_SUBJECT,
+                ..
+            })
+        ) {
+            self.new_subjects.insert(subject.to_owned());
+        }
+        if let Some(known) = if_found(known)? {
             return Ok(known);
         }
+        // An earlier copy has left a deleted version deleted.
+        if is_deleted && let Some(known) = self.deleted_version(subject, &schema).await? {
+            return Ok(known);
+        }
+
         self.subjects.insert(subject.to_owned());
-        self.to.register(subject, &schema).await
+        let registered = match self.to.register(subject, &schema).await {
+            Err(Error::Refused { code, .. })
+                if INCOMPATIBLE.contains(&code) && self.new_subjects.contains(subject) =>
+            {
+                self.register_unchecked(subject, &schema).await?
+            }
+            registered => registered?,
+        };
+
+        // It would otherwise be the latest version of a subject that this copy has filled.
+        if is_deleted && self.filled_subjects.contains(subject) {
+            let number = registered.version.to_string();
+            let path = ["subjects", subject, "versions", &number];
+            self.to.request("DELETE", &path, "", Value::Null).await?;
+        }
+        Ok(registered)
+    }
+
+    async fn deleted_version(
+        &self,
+        subject: &str,
+        schema: &Schema,
+    ) -> Result<Option<Registered>, Error> {
+        let path = ["subjects", subject];
+        let found = self
+            .to
+            .request("POST", &path, "deleted=true", json!(schema))
+            .await;
+        match if_found(found)?.and_then(|found| found["version"].as_i64()) {
+            Some(number) => self.to.version(subject, number as i32).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Lifts a new subject's compatibility level for one version. The source's history may break it:
+    /// people lower a level for a moment, or delete a subject to begin anew.
+    async fn register_unchecked(
+        &self,
+        subject: &str,
+        schema: &Schema,
+    ) -> Result<Registered, Error> {
+        let level = own_level(&self.to, subject).await?;
+        self.to.set_compatibility(subject, "NONE").await?;
+        let registered = self.to.register(subject, schema).await;
+
+        if let Some(level) = level {
+            self.to.set_compatibility(subject, &level).await?;
+        } else {
+            self.to
+                .request("DELETE", &["config", subject], "", Value::Null)
+                .await?;
+        }
+        registered
     }
 
     /// Returns the target's name of a subject. Only `TOPIC-key`, `TOPIC-value` and `TOPIC-record.Name` change.
@@ -361,6 +451,15 @@ impl Carrier {
             None => subject.to_owned(),
         }
     }
+}
+
+/// Returns a subject's compatibility level; `None` if it follows the registry's.
+async fn own_level(registry: &Client, subject: &str) -> Result<Option<String>, Error> {
+    let config = registry
+        .request("GET", &["config", subject], "", Value::Null)
+        .await;
+    Ok(if_found(config)?
+        .and_then(|config| config["compatibilityLevel"].as_str().map(str::to_owned)))
 }
 
 async fn versions_of(registry: &Client, subject: &str) -> Result<Vec<Registered>, Error> {

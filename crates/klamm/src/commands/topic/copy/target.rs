@@ -271,7 +271,7 @@ pub(super) async fn may_be_compacted(side: &Side) -> Result<bool, Failure> {
     Ok(policy.is_none_or(|policy| policy.contains("compact")))
 }
 
-async fn describe(side: &Side) -> Result<Result<Arc<Topic>, Refusal>, Failure> {
+pub(super) async fn describe(side: &Side) -> Result<Result<Arc<Topic>, Refusal>, Failure> {
     only(side.admin.describe_topics([&side.topic]).await?)
 }
 
@@ -300,7 +300,7 @@ fn only<K, T>(outcomes: Vec<(K, T)>) -> Result<T, Failure> {
     first.ok_or_else(|| Failure::new("the cluster's answer lacks the topic"))
 }
 
-fn refused(side: &Side, refusal: &Refusal) -> Failure {
+pub(super) fn refused(side: &Side, refusal: &Refusal) -> Failure {
     Failure::new(format!(
         "topic {} on {}: {}",
         side.topic,

@@ -45,6 +45,9 @@ pub(super) struct Route {
     topic: String,
     partition_count: i32,
     partitioner: Partitioner,
+    /// Whether the user has named the partitioner.
+    is_chosen: bool,
+    has_placed_keys: bool,
     /// Whether a record stays in the partition with its number.
     keeps_partitions: bool,
     /// How the source's keys are placed.
@@ -193,14 +196,19 @@ impl Route {
             ..config
         };
 
+        let producer = Producer::new(config).map_err(|error| Failure::new(error.to_string()))?;
+        producer.never_create(&plan.destination.topic);
+
         let target = &plan.target;
         Ok(Self {
-            producer: Producer::new(config).map_err(|error| Failure::new(error.to_string()))?,
+            producer,
             topic: plan.destination.topic.clone(),
             partition_count: target.partition_count,
             partitioner: chosen
                 .or(plan.sample.partitioner)
                 .unwrap_or(Partitioner::Murmur2),
+            is_chosen: chosen.is_some(),
+            has_placed_keys: false,
             keeps_partitions: chosen.is_none()
                 && target.partition_count == target.source_partition_count,
             placement: Placement::new(target.source_partition_count),
@@ -231,6 +239,7 @@ impl Route {
         let new_key = key.bytes.as_deref().or(record.key);
         let new_partition = match new_key {
             Some(new_key) if !self.keeps_partitions || key.bytes.is_some() => {
+                self.has_placed_keys = true;
                 self.partitioner.partition(new_key, self.partition_count)
             }
             _ => partition % self.partition_count,
@@ -255,7 +264,7 @@ impl Route {
 
     async fn close(self) {
         if self.placement.partitioner().is_none() {
-            let consequence = if self.keeps_partitions {
+            let consequence = if !self.has_placed_keys {
                 "The copy has them in the same partitions; --partitioner murmur2 puts each key into one"
             } else {
                 "The records of a key that lay in two partitions may have changed their order"
@@ -263,6 +272,19 @@ impl Route {
             note(&format!(
                 "the source's keys are not placed as producers do by default, as after partitions were added. {consequence}"
             ));
+        }
+
+        // A source with one partition, for example, does not show how its producers place keys.
+        let is_guessed = !self.is_chosen && !self.placement.proves(self.partitioner);
+        if is_guessed
+            && self.partitioner == Partitioner::Murmur2
+            && self.has_placed_keys
+            && self.partition_count > 1
+        {
+            note(
+                "the source did not show its producers' partitioner, so keys are placed as Java's client does it; \
+                 if librdkafka will write to the copy, make it anew with --partitioner crc32",
+            );
         }
         self.producer.close().await;
     }
