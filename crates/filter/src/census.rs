@@ -113,7 +113,7 @@ impl Census {
 
         match members.len() {
             0 => String::new(),
-            ..=LISTED_MAX => format!(" There are {}.", members.join(", ")),
+            1..=LISTED_MAX => format!(" There are {}.", members.join(", ")),
             _ => format!(" There are {} and more.", members[..LISTED_MAX].join(", ")),
         }
     }

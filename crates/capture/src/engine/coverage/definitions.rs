@@ -64,7 +64,8 @@ impl Coverage {
     /// Notes the definition with which a table's records are sent, if their readers follow it.
     pub(crate) fn note_definition(&self, table: &str, definition: Definition<'_>) {
         let is_copy = self.is_copy();
-        if !is_copy && !(self.has_ids() && self.accepts_renames) {
+        let follows_renames = self.has_ids() && self.accepts_renames;
+        if !is_copy && !follows_renames {
             return;
         }
 
