@@ -410,7 +410,49 @@ fn check_broker(before: &Layers, after: &Layers) -> Result<(), AlterError> {
     if before.text("cordoned.log.dirs") != after.text("cordoned.log.dirs") {
         config.check_cordoned(&node_config::log_dirs(after))?;
     }
+    check_assignment_intervals(before, after)?;
+    check_copy_lag(before, after)?;
     Ok(check_local_retention(before, after)?)
+}
+
+/// Checks that a changed default lies within the bounds that a group's own value has.
+fn check_assignment_intervals(before: &Layers, after: &Layers) -> Result<(), Conflict> {
+    for kind in ["consumer", "share", "streams"] {
+        let of_group = format!("{kind}.assignment.interval.ms");
+        let setting = table::known(Scope::Broker, &format!("group.{of_group}"));
+        let interval_ms = i64::from_value(after.value(setting));
+        if interval_ms != i64::from_value(before.value(setting)) {
+            check_bounds(after, &of_group, &interval_ms.to_string())?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a segment is copied to the tier before its local retention ends. A conflict that is
+/// there already does not block other changes.
+fn check_copy_lag(before: &Layers, after: &Layers) -> Result<(), Conflict> {
+    for unit in ["ms", "bytes"] {
+        let numbers = |layers: &Layers| {
+            ["remote.copy.lag", "local.retention", "retention"].map(|what| {
+                let setting = table::known(Scope::Broker, &format!("log.{what}.{unit}"));
+                i64::from_value(layers.effective(setting))
+            })
+        };
+
+        let [lag, local, all] = numbers(after);
+        let kept_here = if local == SAME_AS_RETENTION {
+            all
+        } else {
+            local
+        };
+        let fits = kept_here < 0 || lag <= kept_here;
+        require(fits || numbers(before) == numbers(after), || {
+            format!(
+                "log.remote.copy.lag.{unit} ({lag}) must not be greater than the local retention ({kept_here})"
+            )
+        })?;
+    }
+    Ok(())
 }
 
 /// Checks that local retention does not exceed total retention. If the file already breaks this

@@ -215,6 +215,20 @@ fn a_refusal_says_what_to_do() {
         (
             "BROKER",
             "1",
+            "log.remote.copy.lag.ms",
+            "99999999999",
+            "log.remote.copy.lag.ms (99999999999) must not be greater than the local retention (604800000)",
+        ),
+        (
+            "BROKER",
+            "1",
+            "group.share.assignment.interval.ms",
+            "15001",
+            "share.assignment.interval.ms (15001) must be at most 15000, the broker's group.share.max.assignment.interval.ms",
+        ),
+        (
+            "BROKER",
+            "1",
             "cordoned.log.dirs",
             "/no/such/dir",
             "cordoned.log.dirs holds /no/such/dir, but log.dirs does not",

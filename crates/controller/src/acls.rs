@@ -211,6 +211,12 @@ fn check_host(host: &str) -> Result<(), Refusal> {
 
     let bits_max = match address.parse() {
         Ok(IpAddr::V4(_)) => 32,
+        // Clients' addresses are compared in IPv4's form, so a DENY for this range would deny nobody.
+        Ok(IpAddr::V6(address)) if address.to_ipv4_mapped().is_some() => {
+            return Err(invalid(format!(
+                "'{host}' is a range of IPv4 addresses: write it as one, such as 10.0.0.0/8"
+            )));
+        }
         Ok(IpAddr::V6(_)) => 128,
         Err(_) => {
             return Err(invalid(format!(

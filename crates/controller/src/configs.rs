@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use klamm_metadata::configs::{ConfigMap, ConfigResource, ConfigResourceType};
 use klamm_metadata::mirror_state::MIRROR_STATE;
+use klamm_metadata::topic_name::reason_invalid;
 use klamm_metadata::{MetadataRecord, Topic, TopicIdPartition};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
@@ -24,6 +25,7 @@ use crate::state::{Controller, Decision};
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
 const RELAY: &str = "klamm.replication.relay";
+const PUSH_INTERVAL: &str = "interval.ms";
 const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 /// Longest value that old versions of the protocol can carry.
 const VALUE_LEN_MAX: usize = i16::MAX as usize;
@@ -259,6 +261,9 @@ impl Controller {
         if resource.kind == ConfigResourceType::Topic && name == RELAY {
             return self.check_relay(resource, value);
         }
+        if let (ConfigResourceType::ClientMetrics, Some(value)) = (resource.kind, value) {
+            return self.check_subscription(resource, name, value);
+        }
         if resource.kind != ConfigResourceType::Broker {
             return Ok(());
         }
@@ -280,6 +285,25 @@ impl Controller {
             CORDONED_LOG_DIRS => self.check_cordoning(resource, value, forwarded),
             _ => Ok(()),
         }
+    }
+
+    /// Gives an unknown name and an interval out of range the code `INVALID_REQUEST`, as Kafka does for
+    /// client metrics alone. A value that cannot be parsed gets the usual code later.
+    fn check_subscription(
+        &self,
+        subscription: &ConfigResource,
+        name: &str,
+        value: &str,
+    ) -> Result<(), Refusal> {
+        let is_unparsed_interval = name == PUSH_INTERVAL && value.trim().parse::<i32>().is_err();
+        if is_unparsed_interval || self.rules.is_list(subscription.kind, name) {
+            return Ok(());
+        }
+
+        let change = ConfigChanges::from([(name.into(), Some(value.into()))]);
+        self.rules
+            .validate(&self.image.configs, subscription, &change, false)
+            .map_err(invalid_request)
     }
 
     /// Refuses to turn relaying on where it could have no effect.
@@ -343,7 +367,14 @@ impl Controller {
 
     fn check_exists(&self, resource: &ConfigResource) -> Result<(), Refusal> {
         match resource.kind {
-            ConfigResourceType::Topic => self.topic(&resource.name).map(|_| ()),
+            ConfigResourceType::Topic if resource.name.is_empty() => Err(invalid_request(
+                "a topic needs a name; the defaults of topics are settings of the brokers"
+                    .to_owned(),
+            )),
+            ConfigResourceType::Topic => match reason_invalid(&resource.name) {
+                Some(reason) => Err(Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, reason)),
+                None => self.topic(&resource.name).map(|_| ()),
+            },
             ConfigResourceType::Broker if !resource.name.is_empty() => {
                 let id = resource.name.parse::<i32>().map_err(|_| {
                     invalid_request(format!("'{}' is not a broker id", resource.name))

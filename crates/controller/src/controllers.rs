@@ -67,6 +67,13 @@ impl Controller {
             .supports_controller_unregistration();
         self.required(supported, "controller unregistration")?;
 
+        // Upgrades of features are checked against the voters' registrations. A leader that has just
+        // removed itself from the voters still decides, so it counts too.
+        if self.config.quorum_node_ids.contains(&id) || id == self.config.node_id {
+            let message = format!("controller {id} is a voter; remove it from the quorum first");
+            return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
+        }
+
         match self.image.cluster.controller(id) {
             Some(_) => Ok(()),
             None => {

@@ -120,3 +120,6 @@ pub(crate) const REMOVAL_RETRY_MS: i64 = 60_000;
 
 /// The bytes of the file that says why a folder is in the trash. A larger one is not shown.
 pub(crate) const REASON_BYTES_MAX: u64 = 4096;
+
+/// The replicas that do not exist yet and have a preferred directory.
+pub(crate) const PREFERRED_DIRECTORIES_MAX: usize = 100_000;

@@ -577,6 +577,25 @@ fn files_go_although_another_directory_is_offline() {
 }
 
 #[test]
+fn a_new_replica_goes_to_its_preferred_directory_unless_that_is_cordoned() {
+    let disk = SimulatedDisk::seeded(1);
+    let dirs = formatted(&disk, &["/a", "/b"]);
+    load(&dirs, 1);
+    let first = create(&dirs, 0).directory;
+    let (existing, _) = dirs.replicas().remove(0);
+    for number in 1..=3 {
+        let coming = TopicPartition::new(&*existing.topic, number);
+        dirs.prefer_directory(&coming, first.id().unwrap());
+    }
+
+    for number in 1..=2 {
+        assert_eq!(create(&dirs, number).directory.path(), first.path());
+    }
+    dirs.set_cordoned([first.path().to_owned()].into());
+    assert_ne!(create(&dirs, 3).directory.path(), first.path());
+}
+
+#[test]
 fn cordoned_directories_get_new_replicas_last() {
     let disk = SimulatedDisk::seeded(1);
     let dirs = formatted(&disk, &["/a", "/b"]);

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use klamm_log::{MoveError, TopicPartition};
+use klamm_metadata::topic_name::reason_invalid;
 use klamm_protocol::messages::AlterReplicaLogDirsRequest;
 use klamm_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsResponse,
@@ -68,6 +69,14 @@ fn start(broker: &Arc<Broker>, replica: &TopicPartition, path: &Path) -> Result<
     let target = target
         .and_then(|directory| directory.id())
         .ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
+
+    // A reassignment names the directory before the replica is here. The answer is an error all the same.
+    if reason_invalid(&replica.topic).is_none() {
+        broker
+            .replicas()
+            .log_dirs()
+            .prefer_directory(replica, target);
+    }
 
     let found = broker
         .replicas()

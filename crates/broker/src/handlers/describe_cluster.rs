@@ -29,7 +29,20 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return context.respond(&wrong_endpoint_type(request.endpoint_type));
     }
 
+    // Without registrations the list would be empty, and a client would wait for a controller for good.
     let image = context.broker.image();
+    let has_registrations = image.metadata_version().supports_controller_registration();
+    let has_metadata = image.features.iter().next().is_some();
+    if expected == CONTROLLERS && has_metadata && !has_registrations {
+        let message =
+            "clients can ask controllers directly from metadata.version 3.7 on; ask a broker";
+        return context.respond(&DescribeClusterResponse {
+            error_code: ErrorCode::UNSUPPORTED_VERSION,
+            error_message: Some(message.into()),
+            ..DescribeClusterResponse::default()
+        });
+    }
+
     let (brokers, controller_id) = match context.peer.role {
         ListenerRole::Broker => {
             let mut brokers = brokers(&image, context.peer, request.include_fenced_brokers);

@@ -239,7 +239,7 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::DescribeDelegationToken,
-        On::Broker,
+        On::Both,
         handlers::delegation_tokens::describe,
     ),
     served(
@@ -285,7 +285,7 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::DescribeUserScramCredentials,
-        On::Broker,
+        On::Both,
         handlers::describe_user_scram_credentials::handle,
     ),
     by_controller(

@@ -1,4 +1,4 @@
-//! StreamsGroupDescribe v0: state, topology, members and tasks of streams groups (KIP-1071).
+//! StreamsGroupDescribe v0–1: state, topology, members and tasks of streams groups (KIP-1071).
 
 use klamm_protocol::Reader;
 use klamm_protocol::messages::streams_group_describe_response::DescribedGroup;
@@ -8,9 +8,20 @@ use crate::handlers::group_description::describe_groups;
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
+/// The status of a topology's description on a broker without a plug-in that keeps them (KIP-1331).
+const DESCRIPTION_NOT_STORED: i8 = 1;
+
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: StreamsGroupDescribeRequest<'_> = context.decode(&mut body)?;
-    let groups = describe_groups!(context, request, Streams, describe_streams_group, topics);
+    let mut groups: Vec<DescribedGroup<'_>> =
+        describe_groups!(context, request, Streams, describe_streams_group, topics);
+
+    for group in &mut groups {
+        if request.include_topology_description && !group.error_code.is_error() {
+            group.topology_description_status = DESCRIPTION_NOT_STORED;
+        }
+    }
+
     context.respond(&StreamsGroupDescribeResponse {
         groups,
         ..StreamsGroupDescribeResponse::default()

@@ -241,24 +241,27 @@ fn token_policy(
     // Neither a forgotten URL nor a removed plugin must turn into a listener that accepts everybody. Options
     // that Kafka's own module does not read were meant for a plugin.
     let module = login_module(settings)?;
-    let is_kafkas = module
+    let foreign_option = module
         .options
         .keys()
-        .all(|name| name.starts_with("unsecured") || name.starts_with("extension_"));
+        .find(|name| !name.starts_with("unsecured") && !name.starts_with("extension_"));
     let asks_for_unsecured = match built_in_class(settings, HANDLER)? {
         Some(class) => class == "OAuthBearerUnsecuredValidatorCallbackHandler",
         None => {
             module.class == "OAuthBearerLoginModule"
-                && is_kafkas
+                && foreign_option.is_none()
                 && config.sasl_oauthbearer_expected_issuer.is_none()
         }
     };
 
     if !asks_for_unsecured {
-        return Err(SettingError::new(
-            JWKS_URL,
-            "OAUTHBEARER needs it to check the signatures of tokens",
-        ));
+        let mut reason = "OAUTHBEARER needs it to check the signatures of tokens".to_owned();
+        if let Some(option) = foreign_option {
+            reason += &format!(
+                "; unsecured tokens are not accepted while {JAAS} has the option {option}"
+            );
+        }
+        return Err(SettingError::new(JWKS_URL, reason));
     }
     let policy = UnsecuredPolicy::from_options(&module.options_under("unsecuredValidator"));
     policy

@@ -6,9 +6,10 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use klamm_harness::in_process::{CONTROLLER, Cluster, Role, requests};
 use klamm_harness::waiting::{PATIENCE, equal, until};
 use klamm_log::disk::Disk;
+use klamm_protocol::messages::controller_registration_request::Listener;
 use klamm_protocol::messages::{
-    BrokerHeartbeatRequest, CreateTopicsRequest, DescribeClusterRequest, MetadataRequest,
-    UnregisterBrokerRequest, UnregisterControllerRequest,
+    BrokerHeartbeatRequest, ControllerRegistrationRequest, CreateTopicsRequest,
+    DescribeClusterRequest, MetadataRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
 };
 use klamm_protocol::{ApiKey, Decode, ErrorCode, Reader, header};
 
@@ -44,16 +45,38 @@ fn controllers(cluster: &Cluster, asked: i32) -> Vec<i32> {
 }
 
 #[test]
-fn a_controller_is_forgotten_when_it_is_asked_for() {
+fn a_controller_is_forgotten_when_it_is_asked_for_unless_it_is_a_voter() {
     let mut cluster = Cluster::started(THREE);
     until("all controllers are registered", || {
         controllers(&cluster, 1) == [1, 2, 3]
     });
+    let former_voter = ControllerRegistrationRequest {
+        controller_id: 4,
+        listeners: vec![Listener {
+            name: "CONTROLLER".into(),
+            host: "127.0.0.1".into(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    cluster.ask_controller(cluster.active_controller(1), &former_voter, 0);
+    until("the fourth is registered", || {
+        controllers(&cluster, 1) == [1, 2, 3, 4]
+    });
+
     cluster.kill(3);
-    let gone = UnregisterControllerRequest { controller_id: 3 };
+    for controller_id in 1..=3 {
+        let voter = UnregisterControllerRequest { controller_id };
+        assert_eq!(
+            cluster.ask(1, &voter, 0).error_code,
+            ErrorCode::INVALID_REQUEST
+        );
+    }
+
+    let gone = UnregisterControllerRequest { controller_id: 4 };
     assert_eq!(cluster.ask(1, &gone, 0).error_code, ErrorCode::NONE);
     until("it is gone", || {
-        (1..=2).all(|id| controllers(&cluster, id) == [1, 2])
+        (1..=2).all(|id| controllers(&cluster, id) == [1, 2, 3])
     });
     let active = cluster.active_controller(1);
     let again = cluster.ask_controller(active, &gone, 0);

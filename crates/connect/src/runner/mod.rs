@@ -157,12 +157,11 @@ impl Run {
     async fn attempt(&mut self) -> Result<(), Error> {
         let herder = Arc::clone(&self.herder);
         let (plugin, config) = herder.configure(&self.connector_settings)?;
+        self.version = Some(plugin.plugin_version().to_owned());
         self.review(plugin, &config)?;
         self.stored_gaps = StoredGaps::of(plugin, &config);
 
-        let version = Some(plugin.plugin_version().to_owned());
         if self.job.task.is_none() {
-            self.version = version;
             return connector::run(self, plugin, &config).boxed().await;
         }
 
@@ -170,7 +169,6 @@ impl Run {
         let tolerance = Tolerance::new(self, &config, matches!(plugin.kind(), PluginKind::Sink(_)))
             .boxed()
             .await?;
-        self.version = version;
         if !self.wait_until_started().await {
             return Ok(());
         }

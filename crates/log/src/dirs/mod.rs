@@ -18,6 +18,7 @@ mod load;
 mod movement;
 mod namesakes;
 mod parallel;
+mod placement;
 mod removal;
 mod room;
 mod scrub_schedule;
@@ -152,6 +153,8 @@ pub struct LogDirs {
     flaw_listener: FailureListener,
     /// The paths of those that take no new replicas (KIP-1066).
     cordoned: RwLock<BTreeSet<PathBuf>>,
+    /// The directories that were asked for before their replicas existed.
+    preferred: Mutex<BTreeMap<TopicPartition, Uuid>>,
     contents: RwLock<Contents>,
     trash: Trash,
     /// Tells folders of one partition apart.
@@ -261,6 +264,7 @@ impl LogDirs {
             failure_listener: FailureListener::default(),
             flaw_listener: FailureListener::default(),
             cordoned: RwLock::default(),
+            preferred: Mutex::default(),
             losses: Mutex::default(),
             contents: RwLock::default(),
             trash: Trash::default(),
@@ -347,7 +351,7 @@ impl LogDirs {
         listed(&self.contents.read().replicas)
     }
 
-    /// Makes a partition's folder, in the directory with this id or in the one with the fewest partitions.
+    /// Makes a partition's folder, in the directory with this id or in one that it chooses.
     /// Nothing but the folder and `partition.metadata` is written until the first append.
     pub fn create(
         &self,
@@ -362,9 +366,10 @@ impl LogDirs {
         }
         self.contents.read().check_unused(partition)?;
 
+        let preferred = self.preferred.lock().remove(partition);
         let directory = match directory {
             Some(id) => self.online().find(|directory| directory.id() == Some(id)),
-            None => self.choose_directory(),
+            None => self.choose_directory(preferred),
         };
         let directory = Arc::clone(directory.ok_or(CreateError::NoDirectory)?);
 
@@ -383,32 +388,6 @@ impl LogDirs {
             self.note_replacement(partition, &replica, &vanished);
         }
         Ok(replica)
-    }
-
-    /// The directory with the fewest replicas. Cordoned ones come last: the controller may have placed a
-    /// replica on this node before it heard that all are cordoned.
-    fn choose_directory(&self) -> Option<&Arc<LogDirectory>> {
-        let rank = |directory: &&Arc<LogDirectory>| {
-            (
-                self.is_cordoned(directory),
-                directory.replica_count().load(Ordering::Relaxed),
-            )
-        };
-        self.online().min_by_key(rank)
-    }
-
-    /// Replaces the paths of the directories that take no new replicas. Returns whether they have
-    /// changed.
-    pub fn set_cordoned(&self, paths: BTreeSet<PathBuf>) -> bool {
-        let mut cordoned = self.cordoned.write();
-        let is_change = *cordoned != paths;
-        *cordoned = paths;
-        is_change
-    }
-
-    /// Whether a directory takes no new replicas.
-    pub fn is_cordoned(&self, directory: &LogDirectory) -> bool {
-        self.cordoned.read().contains(directory.path())
     }
 
     /// Returns the partition's folder if it could not be loaded.

@@ -1,0 +1,1 @@
+"""What a platform team keeps when it leaves Kafka: rights, rules for topics, settings and runbooks."""
