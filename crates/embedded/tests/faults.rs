@@ -65,6 +65,20 @@ async fn an_error_hits_only_its_topic_and_client_and_appends_nothing() {
 }
 
 #[tokio::test]
+async fn another_topic_of_a_refused_request_is_retried() {
+    let (broker, faults) = Broker::start_with_faults(&[]).unwrap();
+    let shop = producer(broker.bootstrap_servers(), &[("linger.ms", "200")]);
+    let send_both = async || tokio::join!(send(&shop, TOPIC, "a"), send(&shop, "elsewhere", "b"));
+    // Once the producer knows both leaders, the two records share a request.
+    assert!(matches!(send_both().await, (Ok(0), Ok(0))));
+
+    let refusal = Fault::error(ErrorCode::POLICY_VIOLATION).request(ApiKey::Produce);
+    faults.inject(refusal.topic(TOPIC)).unwrap();
+    let sent = send_both().await;
+    assert!(matches!(sent, (Err(_), Ok(1))), "{sent:?}");
+}
+
+#[tokio::test]
 async fn a_refused_first_batch_is_not_overtaken() {
     let (broker, faults) = Broker::start_with_faults(&[]).unwrap();
     let producer = producer(broker.bootstrap_servers(), &[("batch.size", "1")]);

@@ -11,8 +11,9 @@ use crate::limits::DELAY_MAX;
 use crate::{responses, topics};
 
 /// Clients send these by themselves, and a fault that names no request would be used up unnoticed.
-const INCIDENTAL: [ApiKey; 5] = [
+const INCIDENTAL: [ApiKey; 6] = [
     ApiKey::ApiVersions,
+    ApiKey::Metadata,
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
     ApiKey::GetTelemetrySubscriptions,
@@ -28,12 +29,14 @@ const OWN_CLIENTS: [&str; 6] = [
     crate::actions::CLIENT_ID,
     "schema-registry",
 ];
+/// The schedulers of `klamm dev` have a client id for each thread and role.
+const OWN_CLIENTS_PREFIX: &str = "klamm-dev-";
 
 /// What a fault does to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Effect {
-    /// The request is not carried out, and all its partitions get this error.
+    /// The request is not carried out, and gets this error.
     Error(ErrorCode),
     /// The request is carried out, and its response comes this much later.
     Delay(Duration),
@@ -50,7 +53,7 @@ pub enum Effect {
 pub struct Fault {
     /// What it does.
     pub effect: Effect,
-    /// The kind of request; `None` for any.
+    /// The kind of request; `None` for any but those that clients send by themselves, such as Metadata.
     pub request: Option<ApiKey>,
     /// A topic that the request has to name.
     pub topic: Option<String>,
@@ -102,7 +105,7 @@ impl Fault {
         self
     }
 
-    /// Hits only requests that name this topic.
+    /// Hits only requests that name this topic. With an error, other topics of a read or write are told to retry.
     pub fn topic(mut self, topic: impl Into<String>) -> Self {
         self.topic = Some(topic.into());
         self
@@ -163,7 +166,7 @@ impl Fault {
 pub(crate) fn is_chosen(wanted: Option<&str>, client_id: &str) -> bool {
     match wanted {
         Some(wanted) => client_id == wanted,
-        None => !OWN_CLIENTS.contains(&client_id),
+        None => !OWN_CLIENTS.contains(&client_id) && !client_id.starts_with(OWN_CLIENTS_PREFIX),
     }
 }
 
@@ -265,6 +268,7 @@ mod tests {
         assert!(any.is_for(ApiKey::Produce, "shop"));
         assert!(!any.is_for(ApiKey::Produce, "schema-registry"));
         assert!(!any.is_for(ApiKey::ApiVersions, "shop"));
+        assert!(!any.is_for(ApiKey::Metadata, "shop"));
 
         let named = any
             .request(ApiKey::ApiVersions)

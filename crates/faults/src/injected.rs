@@ -111,7 +111,7 @@ impl Injected {
         }
 
         let verdict = match fault.effect {
-            Effect::Error(code) => responses::fail(request, code)?,
+            Effect::Error(code) => responses::fail(request, code, fault.topic.as_deref())?,
             Effect::Disconnect => Verdict::Cut,
             _ if !responses::is_awaited(request) => return None,
             Effect::Delay(delay) => Verdict::Delay(delay),

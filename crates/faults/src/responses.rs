@@ -5,9 +5,9 @@
 
 use klamm_broker::faults::{ClientRequest, Verdict};
 use klamm_protocol::messages::*;
-use klamm_protocol::{ApiKey, Encode, ErrorCode, Records, Writer, frame};
+use klamm_protocol::{ApiKey, Encode, ErrorCode, Records, Uuid, Writer, frame};
 
-use crate::topics::body;
+use crate::topics::{Wanted, body};
 
 const MESSAGE: &str = "a test has injected this error";
 /// From this version on, FindCoordinator has a list of keys.
@@ -18,7 +18,25 @@ const OFFSET_FETCH_GROUPS_SINCE: i16 = 8;
 const ADD_PARTITIONS_OF_BROKERS_SINCE: i16 = 4;
 
 /// `None` if the request has no place for an error.
-type Failure = fn(&ClientRequest<'_>, ErrorCode) -> Option<Verdict>;
+type Failure = fn(&ClientRequest<'_>, &Errors<'_>) -> Option<Verdict>;
+
+/// The errors of one response.
+struct Errors<'e> {
+    code: ErrorCode,
+    /// The topic that gets `code`; `None` for all.
+    topic: Option<Wanted<'e>>,
+    /// Clients put several topics into one request. The others get this error, which clients retry by themselves.
+    of_others: ErrorCode,
+}
+
+impl Errors<'_> {
+    fn of_topic(&self, name: &str, id: Uuid) -> ErrorCode {
+        match &self.topic {
+            Some(wanted) if !wanted.is(name, id) => self.of_others,
+            _ => self.code,
+        }
+    }
+}
 
 /// Whether requests of this kind can be answered with an error.
 pub(crate) fn can_fail(api: ApiKey) -> bool {
@@ -26,9 +44,22 @@ pub(crate) fn can_fail(api: ApiKey) -> bool {
 }
 
 /// Returns the verdict that gives a request an error. `None` if it has no place for one.
-pub(crate) fn fail(request: &ClientRequest<'_>, code: ErrorCode) -> Option<Verdict> {
+pub(crate) fn fail(
+    request: &ClientRequest<'_>,
+    code: ErrorCode,
+    topic: Option<&str>,
+) -> Option<Verdict> {
+    let errors = Errors {
+        code,
+        topic: topic.map(|name| Wanted::new(name, request)),
+        of_others: match request.api {
+            ApiKey::Metadata => ErrorCode::LEADER_NOT_AVAILABLE,
+            _ => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        },
+    };
+
     match failure_of(request.api) {
-        Some(failure) => failure(request, code),
+        Some(failure) => failure(request, &errors),
         None => klamm_broker::has_refusal(request.api).then_some(Verdict::Refuse(code)),
     }
 }
@@ -76,7 +107,7 @@ fn answer(request: &ClientRequest<'_>, response: &impl Encode) -> Option<Verdict
     Some(Verdict::Answer(writer))
 }
 
-fn produce(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> {
+fn produce(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict> {
     use produce_response::{PartitionProduceResponse, TopicProduceResponse};
     let asked: ProduceRequest<'_> = body(request)?;
     // Kafka tells a producer without acknowledgements of an error in this way.
@@ -88,7 +119,7 @@ fn produce(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict
         let partitions = topic.partition_data.iter();
         let partitions = partitions.map(|partition| PartitionProduceResponse {
             index: partition.index,
-            error_code,
+            error_code: errors.of_topic(&topic.name, topic.topic_id),
             error_message: Some(MESSAGE.into()),
             base_offset: -1,
             ..Default::default()
@@ -106,7 +137,7 @@ fn produce(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict
     answer(request, &response)
 }
 
-fn fetch(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> {
+fn fetch(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict> {
     use fetch_response::{FetchableTopicResponse, PartitionData};
     let asked: FetchRequest<'_> = body(request)?;
     // Clients close a session with a Fetch of nothing.
@@ -117,7 +148,7 @@ fn fetch(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> 
     let topics = asked.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| PartitionData {
             partition_index: partition.partition,
-            error_code,
+            error_code: errors.of_topic(&topic.topic, topic.topic_id),
             high_watermark: -1,
             // librdkafka cannot read a null here.
             records: Some(Records::Bytes(Default::default())),
@@ -136,7 +167,7 @@ fn fetch(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> 
     answer(request, &response)
 }
 
-fn list_offsets(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> {
+fn list_offsets(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict> {
     use list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
     let asked: ListOffsetsRequest<'_> = body(request)?;
 
@@ -144,7 +175,7 @@ fn list_offsets(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Ve
         let partitions = topic.partitions.iter();
         let partitions = partitions.map(|partition| ListOffsetsPartitionResponse {
             partition_index: partition.partition_index,
-            error_code,
+            error_code: errors.of_topic(&topic.name, Uuid::default()),
             ..Default::default()
         });
         ListOffsetsTopicResponse {
@@ -160,13 +191,13 @@ fn list_offsets(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Ve
 }
 
 /// Only the topics that are asked for by name or id get the error. The brokers are listed as usual.
-fn metadata(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> {
+fn metadata(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict> {
     use metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
     let asked: MetadataRequest<'_> = body(request)?;
     let topics = asked.topics.filter(|topics| !topics.is_empty())?;
 
     let topics = topics.into_iter().map(|topic| MetadataResponseTopic {
-        error_code,
+        error_code: errors.of_topic(topic.name.as_deref().unwrap_or_default(), topic.topic_id),
         name: topic.name,
         topic_id: topic.topic_id,
         ..Default::default()
@@ -194,7 +225,7 @@ fn metadata(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdic
     answer(request, &response)
 }
 
-fn offset_commit(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> {
+fn offset_commit(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict> {
     use offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
     let asked: OffsetCommitRequest<'_> = body(request)?;
 
@@ -202,7 +233,7 @@ fn offset_commit(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<V
         let partitions = topic.partitions.iter();
         let partitions = partitions.map(|partition| OffsetCommitResponsePartition {
             partition_index: partition.partition_index,
-            error_code,
+            error_code: errors.code,
         });
         OffsetCommitResponseTopic {
             partitions: partitions.collect(),
@@ -217,7 +248,7 @@ fn offset_commit(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<V
     answer(request, &response)
 }
 
-fn txn_offset_commit(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> {
+fn txn_offset_commit(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict> {
     use txn_offset_commit_response::{
         TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
     };
@@ -227,7 +258,7 @@ fn txn_offset_commit(request: &ClientRequest<'_>, error_code: ErrorCode) -> Opti
         let partitions = topic.partitions.iter();
         let partitions = partitions.map(|partition| TxnOffsetCommitResponsePartition {
             partition_index: partition.partition_index,
-            error_code,
+            error_code: errors.code,
         });
         TxnOffsetCommitResponseTopic {
             partitions: partitions.collect(),
@@ -242,31 +273,31 @@ fn txn_offset_commit(request: &ClientRequest<'_>, error_code: ErrorCode) -> Opti
     answer(request, &response)
 }
 
-fn offset_fetch(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> {
+fn offset_fetch(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict> {
     use offset_fetch_response::OffsetFetchResponseGroup;
     let asked: OffsetFetchRequest<'_> = body(request)?;
 
     let mut response = OffsetFetchResponse::default();
     if request.header.request_api_version < OFFSET_FETCH_GROUPS_SINCE {
-        response.error_code = error_code;
+        response.error_code = errors.code;
     }
     for group in asked.groups {
         response.groups.push(OffsetFetchResponseGroup {
             group_id: group.group_id,
             topics: Vec::new(),
-            error_code,
+            error_code: errors.code,
         });
     }
     answer(request, &response)
 }
 
-fn find_coordinator(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> {
+fn find_coordinator(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict> {
     use find_coordinator_response::Coordinator;
     let asked: FindCoordinatorRequest<'_> = body(request)?;
 
     let mut response = FindCoordinatorResponse::default();
     if request.header.request_api_version < COORDINATOR_KEYS_SINCE {
-        response.error_code = error_code;
+        response.error_code = errors.code;
         response.node_id = -1;
         response.port = -1;
     }
@@ -276,19 +307,19 @@ fn find_coordinator(request: &ClientRequest<'_>, error_code: ErrorCode) -> Optio
             node_id: -1,
             host: "".into(),
             port: -1,
-            error_code,
+            error_code: errors.code,
             error_message: Some(MESSAGE.into()),
         });
     }
     answer(request, &response)
 }
 
-fn add_partitions_to_txn(request: &ClientRequest<'_>, error_code: ErrorCode) -> Option<Verdict> {
+fn add_partitions_to_txn(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict> {
     use add_partitions_to_txn_response::{
         AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
     };
     if request.header.request_api_version >= ADD_PARTITIONS_OF_BROKERS_SINCE {
-        return Some(Verdict::Refuse(error_code));
+        return Some(Verdict::Refuse(errors.code));
     }
     let asked: AddPartitionsToTxnRequest<'_> = body(request)?;
 
@@ -296,7 +327,7 @@ fn add_partitions_to_txn(request: &ClientRequest<'_>, error_code: ErrorCode) -> 
         let partitions = topic.partitions.iter();
         let partitions = partitions.map(|index| AddPartitionsToTxnPartitionResult {
             partition_index: *index,
-            partition_error_code: error_code,
+            partition_error_code: errors.code,
         });
         AddPartitionsToTxnTopicResult {
             results_by_partition: partitions.collect(),

@@ -9,14 +9,19 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ApiKey, Decode, Uuid};
 
 /// The topic that a fault names.
-struct Wanted<'w> {
+pub(crate) struct Wanted<'w> {
     name: &'w str,
     /// `None` while the topic does not exist.
     id: Option<Uuid>,
 }
 
-impl Wanted<'_> {
-    fn is(&self, name: &str, id: Uuid) -> bool {
+impl<'w> Wanted<'w> {
+    pub(crate) fn new(name: &'w str, request: &ClientRequest<'_>) -> Self {
+        let id = request.image.topics.by_name(name).map(|topic| topic.id);
+        Self { name, id }
+    }
+
+    pub(crate) fn is(&self, name: &str, id: Uuid) -> bool {
         name == self.name || self.id == Some(id)
     }
 }
@@ -30,8 +35,8 @@ pub(crate) fn are_named_by(api: ApiKey) -> bool {
 }
 
 pub(crate) fn is_named(name: &str, request: &ClientRequest<'_>) -> bool {
-    let id = request.image.topics.by_name(name).map(|topic| topic.id);
-    let found = search_of(request.api).and_then(|search| search(request, &Wanted { name, id }));
+    let wanted = Wanted::new(name, request);
+    let found = search_of(request.api).and_then(|search| search(request, &wanted));
     found == Some(true)
 }
 

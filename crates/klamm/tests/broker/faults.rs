@@ -18,6 +18,39 @@ fn post(url: &str, path: &str, headers: &str, body: &str) -> String {
 }
 
 #[test]
+fn the_sample_and_the_schedulers_use_no_fault_up() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = [
+        "--sample",
+        "--faults",
+        "--faults-port=0",
+        "--connect-set=offset.storage.partitions=1",
+        "--set=transaction.state.log.num.partitions=1",
+    ];
+    let Dev { broker, .. } = Dev::start(folder.path(), &options);
+    let url = format!("--url={}", address(&broker.server, "faults"));
+    broker.out(&["schedule", "create", "mails"]);
+
+    for topic in ["mails", "sample.page-views"] {
+        broker.out(&["fault", "lose-response", "--topic", topic, &url]);
+    }
+    // The command prints a note if the scheduler has not joined its group yet.
+    let delayed = broker.klamm_with_input(&["produce", "mails", "--delay=1ms"], b"later\n");
+    assert_eq!(delayed.code, 0, "{delayed:?}");
+    broker.out(&["consume", "mails", "--from-beginning", "--max-count=1"]);
+    broker.out(&[
+        "consume",
+        "sample.page-views",
+        "--from=end",
+        "--max-count=1",
+    ]);
+
+    let listed = broker.out(&["fault", "list", "--json", &url]);
+    let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
+    assert!(listed[0]["hits"] == 0 && listed[1]["hits"] == 0, "{listed}");
+}
+
+#[test]
 fn faults_are_injected_counted_and_kept_through_a_stop_of_the_node() {
     let folder = tempfile::tempdir().unwrap();
     let options = [

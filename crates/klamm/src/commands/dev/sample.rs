@@ -16,6 +16,7 @@ use klamm_operations::time::now_ms;
 use klamm_registry::{Client, Schema, SchemaType, Serializer};
 use serde_json::json;
 
+use super::CLIENT_ID;
 use crate::terminal::failure::{Context, Failure};
 
 const ORDERS: &str = "sample.orders";
@@ -56,7 +57,9 @@ impl Sample {
         worker: &Worker,
         folder: &Path,
     ) -> Result<Self, Failure> {
-        let producer = Producer::new(ProducerConfig::new(broker).context(what)?).context(what)?;
+        let mut config = ProducerConfig::new(broker).context(what)?;
+        CLIENT_ID.clone_into(&mut config.client.client_id);
+        let producer = Producer::new(config).context(what)?;
         let registry = Client::new(registry).context(what)?;
         let schema = Schema::new(SchemaType::Avro, ORDER_SCHEMA);
         let orders = Serializer::register(&registry, &format!("{ORDERS}-value"), &schema)
@@ -65,6 +68,7 @@ impl Sample {
 
         let settings = [
             ("bootstrap.servers", broker),
+            ("client.id", CLIENT_ID),
             ("group.id", GROUP),
             ("auto.offset.reset", "earliest"),
             // The next run takes this member's place at once, without waiting for its session to end.
