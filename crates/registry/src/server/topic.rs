@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use super::ServerError;
 use crate::api::Refusal;
+use crate::limits::{NEW_TOPIC_PAUSE, NEW_TOPIC_RETRIES_MAX};
 use crate::{Config, Record, Registry};
 
 pub(super) struct Topic {
@@ -165,14 +166,26 @@ async fn prepare(admin: &Admin, topic: &NewTopic) -> Result<(), ServerError> {
         topic: topic.name.clone(),
         problem,
     };
-    let checked = match admin.ensure_compacted_topic(topic).await {
-        Ok(1) => admin.check_compacted(&topic.name).await,
-        Ok(partitions) => {
-            return Err(unusable(format!(
-                "it has {partitions} partitions and must have one"
-            )));
+    let mut retries = 0;
+    let checked = loop {
+        let checked = match admin.ensure_compacted_topic(topic).await {
+            Ok(1) => admin.check_compacted(&topic.name).await,
+            Ok(partitions) => {
+                return Err(unusable(format!(
+                    "it has {partitions} partitions and must have one"
+                )));
+            }
+            Err(error) => Err(error),
+        };
+
+        // Any broker may be asked for the settings, also one that has not heard of the new topic yet.
+        let is_unknown = matches!(&checked, Err(CompactedLogError::Admin(AdminError::Refused { refusal, .. }))
+            if refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        if !is_unknown || retries == NEW_TOPIC_RETRIES_MAX {
+            break checked;
         }
-        Err(error) => Err(error),
+        retries += 1;
+        tokio::time::sleep(NEW_TOPIC_PAUSE).await;
     };
 
     checked.map_err(|error| match error {

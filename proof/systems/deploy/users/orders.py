@@ -3,6 +3,7 @@
 import json
 import time
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import klamm
 import pytest
@@ -40,6 +41,8 @@ def test_settings_count(klamm_broker: klamm.Broker) -> None:
 def test_a_wrong_setting_is_named() -> None:
     with pytest.raises(klamm.StartError, match="num.partitions"):
         klamm.start({"num.partitions": "many"})
+    with pytest.raises(klamm.StartError, match="listeners cannot be set"):
+        klamm.start({"listeners": "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"})
 
 
 def test_a_start_that_takes_too_long_is_ended() -> None:
@@ -56,11 +59,29 @@ def test_brokers_run_side_by_side() -> None:
         broker.stop()
 
 
-def test_the_registry_stores_a_schema(klamm_broker: klamm.Broker) -> None:
+def register(broker: klamm.Broker) -> int:
     body, headers = json.dumps({"schema": '"int"'}).encode(), {"Content-Type": "application/json"}
-    request = urllib.request.Request(f"{klamm_broker.registry_url}/subjects/numbers-value/versions", body, headers)
+    request = urllib.request.Request(f"{broker.registry_url}/subjects/numbers-value/versions", body, headers)
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as answer:
-        assert json.load(answer)["id"] == 1
+        return int(json.load(answer)["id"])
+
+
+@pytest.mark.parametrize("klamm_settings", [{}, {"klamm.registry.listener": "127.0.0.1:0"}])
+def test_the_registry_stores_a_schema(klamm_broker: klamm.Broker) -> None:
+    assert register(klamm_broker) == 1
+
+
+def test_the_registry_asks_again_for_its_new_topic(klamm_broker: klamm.Broker, klamm_faults: klamm.Faults) -> None:
+    first = klamm_faults.disconnect(request="DescribeConfigs", client_id="schema-registry")
+    klamm_faults.disconnect(request="DescribeConfigs", client_id="schema-registry", times=1000)
+    admin = AdminClient({"bootstrap.servers": klamm_broker.bootstrap_servers})
+    with ThreadPoolExecutor() as threads:
+        registered = threads.submit(register, klamm_broker)
+        first.wait()
+        # The broker then answers as one of a cluster does that has not heard of the topic yet.
+        admin.delete_topics(["_schemas"])["_schemas"].result()
+        klamm_faults.clear()
+        assert registered.result() == 1
 
 
 def test_faults_are_off_unless_they_are_asked_for(klamm_broker: klamm.Broker) -> None:

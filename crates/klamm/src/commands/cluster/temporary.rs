@@ -57,6 +57,12 @@ pub(crate) struct Test {
 
 impl Test {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
+        if self.setting("listeners").is_some() {
+            return Err(Failure::usage(
+                "listeners cannot be set, since the cluster takes free ports; klamm start takes any listeners",
+            ));
+        }
+
         let began = Instant::now();
         raise_open_files_limit();
         // The signals are caught from now on, so that one during the start leaves no folder behind.
@@ -66,7 +72,9 @@ impl Test {
 
         let what = || "the schema registry".to_owned();
         let registry = TcpListener::bind(FREE_PORT).await.context(what)?;
-        let registry_url = match self.setting(OWN_REGISTRY) {
+        // The free port of a node's own registry is not known here. The one beside it serves the same schemas.
+        let own = self.setting(OWN_REGISTRY);
+        let registry_url = match own.filter(|address| !address.ends_with(":0")) {
             Some(url) if url.contains("://") => url.to_owned(),
             Some(address) => format!("http://{address}"),
             None => format!("http://{}", registry.local_addr().context(what)?),
