@@ -51,6 +51,34 @@ impl Plan {
         }
     }
 
+    /// Gives the state of transactions and share groups one replica, if the only voter's offsets have one.
+    ///
+    /// Many compose files and some modules of Testcontainers lower only that factor. With Kafka's default of three, a
+    /// transaction or a queue would wait for two more brokers.
+    pub(super) fn replicate_like_offsets(&mut self) {
+        let is_alone = self
+            .entries("process.roles")
+            .any(|role| role == "controller")
+            && self.entries("controller.quorum.voters").count() == 1
+            && self.get("offsets.topic.replication.factor") == Some("1")
+            && self
+                .get("default.replication.factor")
+                .is_none_or(|factor| factor == "1");
+        if !is_alone {
+            return;
+        }
+
+        for topic in ["transaction.state.log", "share.coordinator.state.topic"] {
+            let names = ["replication.factor", "min.isr"].map(|name| format!("{topic}.{name}"));
+            let mut given = names.iter().filter_map(|name| self.get(name));
+            if given.all(|value| value == "1") {
+                for name in &names {
+                    self.default(name, "1");
+                }
+            }
+        }
+    }
+
     /// Makes the node listen on the ports that it advertises, unless `listeners` is set.
     pub(super) fn listen_as_advertised(&mut self) {
         let Some(advertised) = self.get("advertised.listeners") else {

@@ -130,6 +130,7 @@ impl Plan {
         if self.get("process.roles").is_none() {
             self.stand_alone();
         }
+        self.replicate_like_offsets();
         Ok(())
     }
 

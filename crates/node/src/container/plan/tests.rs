@@ -65,6 +65,30 @@ fn listeners_follow_the_advertised_ones() {
 }
 
 #[test]
+fn only_a_lone_node_replicates_transactions_and_queues_like_its_offsets() {
+    let alone = "KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_QUORUM_VOTERS=1@k:9093
+        KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1";
+    for name in ONE_REPLICA {
+        assert_eq!(plan(alone).get(name), Some("1"), "{name}");
+    }
+
+    for variables in [
+        alone.replace("1@k:9093", "1@k:9093,2@l:9093"),
+        alone.replace("broker,controller", "broker"),
+        alone.replace("FACTOR=1", "FACTOR=3"),
+        format!("{alone} KAFKA_DEFAULT_REPLICATION_FACTOR=3"),
+        format!("{alone} KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=3"),
+    ] {
+        let plan = plan(&variables);
+        assert_eq!(
+            plan.get("transaction.state.log.min.isr"),
+            None,
+            "{variables}"
+        );
+    }
+}
+
+#[test]
 fn refusals_name_the_variable() {
     let table = [
         ("KAFKA_NUM_PARTITIONS=many", "KAFKA_NUM_PARTITIONS: "),
