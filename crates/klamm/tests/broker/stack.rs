@@ -178,6 +178,8 @@ fn the_image_applies_a_file_and_its_services_work_behind_a_mapped_port() {
     let stack = fs::read_to_string(STACK).unwrap();
     assert!(failure(&stack).contains("KLAMM_CONNECT_URL"));
     assert!(failure("records: {lost: [{value: x}]}").contains("add it to the part topics"));
+    let keyless = "topics: {a: {settings: {cleanup.policy: compact}}}\nrecords: {a: [{value: x}]}";
+    assert!(failure(keyless).contains("each of its records needs a key"));
 
     fs::write(&file, stack.split_once("connectors:").unwrap().0).unwrap();
     let server = Server::launch(entry(root.path(), &variables)).unwrap();

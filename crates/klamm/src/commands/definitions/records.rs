@@ -55,7 +55,12 @@ pub(super) async fn plan(
     for (topic, records) in file.records.iter().flatten() {
         let is_defined = defined.is_some_and(|topics| topics.contains_key(topic));
         let count = records.len() as u64;
+        let lacks_key = records.iter().any(|record| record.key.is_none());
         match offsets_used(admin, topic).await? {
+            // The broker would take the other records, and the topic would then never get the rest.
+            None | Some(0) if is_compacted(file, topic) && lacks_key => obstacles.push(format!(
+                "topic {topic} is compacted, so each of its records needs a key"
+            )),
             None if !is_defined => obstacles.push(format!(
                 "topic {topic} has records in the file, but does not exist; add it to the part topics"
             )),
@@ -73,6 +78,12 @@ pub(super) async fn plan(
         }
     }
     Ok(fillings)
+}
+
+fn is_compacted(file: &File, topic: &str) -> bool {
+    let topics = file.definitions.topics.as_ref();
+    let policy = topics.and_then(|topics| topics.get(topic)?.settings.get("cleanup.policy"));
+    policy.is_some_and(|policy| policy.contains("compact"))
 }
 
 /// `None` if the topic does not exist.

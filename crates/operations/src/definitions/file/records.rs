@@ -1,5 +1,7 @@
 //! Reads the part `records` of a file, each entry of which lists the first records of a topic.
 
+use serde::de::IgnoredAny;
+
 use super::super::Settings;
 use super::Result;
 use super::parse::Loader;
@@ -49,6 +51,12 @@ pub(super) fn read(node: &Node, load: Loader<'_>) -> Result<Vec<FirstRecord>> {
                 let name = file.text()?;
                 let text = load(name)
                     .map_err(|error| file.error(format!("cannot read {name}: {error}")))?;
+                if is_indented_json(&text) {
+                    return Err(file.error(format!(
+                        "{name} has JSON over several lines, and each line would be a record; write one value on each line, as jq -c does"
+                    )));
+                }
+
                 let lines = text
                     .split(['\n', '\r'])
                     .filter(|line| !line.trim().is_empty());
@@ -65,6 +73,13 @@ pub(super) fn read(node: &Node, load: Loader<'_>) -> Result<Vec<FirstRecord>> {
         }
     }
     Ok(records)
+}
+
+/// Whether a text begins with a JSON value that goes on in the next line.
+fn is_indented_json(text: &str) -> bool {
+    let text = text.trim_start();
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    matches!(values.next(), Some(Ok(_))) && text[..values.byte_offset()].contains(['\n', '\r'])
 }
 
 fn content(node: &Node) -> Option<String> {
@@ -95,7 +110,7 @@ mod tests {
 records:
   orders:
     - key: 007
-      value: {id: 12345678901234567890123, price: 1.10, zip: 01067, code: \"7\", paid: true, tags: [no, ~]}
+      value: {id: 12345678901234567890123, price: 1.10, zip: 01067, code: \"7\", paid: True, tags: [no, ~]}
     - {key: gone, value: null, partition: 0, headers: {by: ann}}
     - file: more.txt
 ",
@@ -128,6 +143,20 @@ records:
                 assert_eq!(again.records, file.records);
                 assert_eq!(again.connectors, file.connectors);
             }
+        }
+    }
+
+    #[test]
+    fn indented_json_is_not_cut_into_lines() {
+        let read = |values: &str| {
+            File::parse("records: {a: [{file: a.json}]}", &|_| Ok(values.to_owned()))
+        };
+        for indented in ["[\n{\"id\": 1},\n{\"id\": 2}\n]", "\n{\r\n\"id\": 1}\r\n{}"] {
+            let error = read(indented).unwrap_err().to_string();
+            assert!(error.contains("several lines"), "{error}");
+        }
+        for lines in ["\n{\"id\": 1}\n{\"id\": 2}\n", "1\n2", "[warn] a\n[warn] b"] {
+            assert_eq!(read(lines).unwrap().records.unwrap()["a"].len(), 2);
         }
     }
 

@@ -13,6 +13,8 @@ use super::{FileError, Result};
 const DEPTH_MAX: usize = 32;
 /// The bytes that anchors and aliases may copy in all. Nested aliases double them with every line.
 const COPIED_BYTES_MAX: usize = 64 << 20;
+/// YAML's other spellings of the words of JSON.
+const CAPITALISED_WORDS: [&str; 6] = ["True", "TRUE", "False", "FALSE", "Null", "NULL"];
 
 #[derive(Clone, Debug)]
 pub(super) struct Node {
@@ -235,6 +237,9 @@ impl Node {
         match &self.value {
             Value::Null => "null".to_owned(),
             Value::Merge => string("<<"),
+            Value::Plain(text) if CAPITALISED_WORDS.contains(&text.as_str()) => {
+                text.to_ascii_lowercase()
+            }
             Value::Plain(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => text.clone(),
             Value::Plain(text) | Value::Text(text) => string(text),
             Value::List(items) => {
