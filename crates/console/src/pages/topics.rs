@@ -95,7 +95,11 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     .or(nothing);
 
     let choices = form::select(fields, "show", "Show", KINDS);
-    let body = html! { (form::filter(fields, "Part of a name", choices)) (live("topics", table)) };
+    let body = html! {
+        (form::filter(fields, "Part of a name", choices))
+        (live("topics", table))
+        p.muted { "Records are counted by their offsets, so a topic with transactions or compaction holds fewer." }
+    };
     Ok(Page::new("Topics", body)
         .actions(html! { a.button.primary.changes href="/new-topic" { "Create topic" } }))
 }

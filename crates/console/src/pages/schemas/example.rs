@@ -1,6 +1,6 @@
 //! Makes up a value that has the form of a schema, as the JSON that the produce form takes.
 //!
-//! It knows types, defaults and lower bounds, but no patterns. So a JSON Schema may still refuse it.
+//! It knows types, defaults lengths and lower bounds, but no patterns. So a JSON Schema may still refuse it.
 
 use klamm_formats::avro::{Avro, Id, Kind};
 use klamm_serdes::unstable::{Import, Parsed};
@@ -51,11 +51,14 @@ impl Maker {
         let logical = of.notes.properties.get("logicalType").map_or("", text);
 
         Some(match (&of.kind, logical) {
-            (_, "decimal" | "big-decimal") => json!("0"),
-            (_, "date") => json!("2030-01-02"),
-            (_, "time-millis" | "time-micros") => json!("03:04:05"),
-            (_, "uuid") => json!(UUID),
-            (_, "duration") => json!({"months": 0, "days": 0, "milliseconds": 0}),
+            // Avro ignores a logical type on another type than its own.
+            (Kind::Primitive("bytes") | Kind::Fixed(_), "decimal" | "big-decimal") => json!("0"),
+            (Kind::Primitive("int"), "date") => json!("2030-01-02"),
+            (Kind::Primitive("int"), "time-millis") | (Kind::Primitive("long"), "time-micros") => {
+                json!("03:04:05")
+            }
+            (Kind::Primitive("string") | Kind::Fixed(_), "uuid") => json!(UUID),
+            (Kind::Fixed(_), "duration") => json!({"months": 0, "days": 0, "milliseconds": 0}),
             (Kind::Primitive("long"), _) if logical.starts_with("timestamp-") => json!(INSTANT),
             (Kind::Primitive("long"), _) if logical.starts_with("local-timestamp-") => {
                 json!(INSTANT.trim_end_matches('Z'))
@@ -162,7 +165,25 @@ impl Maker {
             return self.json(document.pointer(pointer)?, document, imports, depth + 1);
         }
 
-        let branches = ["oneOf", "anyOf", "allOf"]
+        let mut value = self.json_of_type(schema, document, imports, depth)?;
+        for part in items(&schema["allOf"]) {
+            match (&mut value, self.json(part, document, imports, depth + 1)?) {
+                (Value::Object(members), Value::Object(more)) => members.extend(more),
+                (Value::Null, first) => value = first,
+                _ => {}
+            }
+        }
+        Some(value)
+    }
+
+    fn json_of_type(
+        &mut self,
+        schema: &Value,
+        document: &Value,
+        imports: &[Import],
+        depth: usize,
+    ) -> Option<Value> {
+        let branches = ["oneOf", "anyOf"]
             .iter()
             .flat_map(|word| items(&schema[word]));
         let branch = branches.into_iter().find(|branch| branch["type"] != "null");
@@ -193,23 +214,42 @@ impl Maker {
                 self.json(branch, document, imports, depth + 1)?
             }
             (Some("object"), ..) => json!({}),
-            (Some("array"), ..) if is_filled && schema["items"].is_object() => {
-                json!([self.json(&schema["items"], document, imports, depth + 1)?])
+            (Some("array"), ..) if schema["items"].is_object() => {
+                let count = schema["minItems"]
+                    .as_u64()
+                    .unwrap_or(0)
+                    .max(u64::from(is_filled));
+                let item = |_| self.json(&schema["items"], document, imports, depth + 1);
+                Value::Array((0..count).map(item).collect::<Option<_>>()?)
             }
             (Some("array"), ..) => json!([]),
             (Some("boolean"), ..) => json!(false),
-            (Some("integer" | "number"), ..) => match schema["exclusiveMinimum"].as_i64() {
-                Some(bound) => json!(bound.saturating_add(1)),
+            (Some("integer" | "number"), ..) => match schema["exclusiveMinimum"].as_f64() {
+                Some(bound) => json!((bound.floor() as i64).saturating_add(1)),
                 None => schema.get("minimum").cloned().unwrap_or(json!(0)),
             },
-            (Some("string"), ..) => json!(match text(&schema["format"]) {
-                "date-time" => INSTANT,
-                "date" => "2030-01-02",
-                "uuid" => UUID,
-                _ => "text",
-            }),
+            (Some("string"), ..) => json_string(schema),
             _ => Value::Null,
         })
+    }
+}
+
+fn json_string(schema: &Value) -> Value {
+    match text(&schema["format"]) {
+        "date-time" => json!(INSTANT),
+        "date" => json!("2030-01-02"),
+        "email" => json!("name@example.org"),
+        "uri" => json!("https://example.org/"),
+        "uuid" => json!(UUID),
+        _ => {
+            let word = "text";
+            let bound = |name: &str| usize::try_from(schema[name].as_u64()?).ok();
+            let length = bound("minLength")
+                .unwrap_or(0)
+                .clamp(word.len(), EXAMPLE_VALUES_MAX);
+            let length = length.min(bound("maxLength").unwrap_or(length));
+            Value::String(word.chars().cycle().take(length).collect())
+        }
     }
 }
 
@@ -225,13 +265,17 @@ mod tests {
         {"name":"state","type":{"type":"enum","name":"State","symbols":["NEW"]}},
         {"name":"hash","type":{"type":"fixed","name":"Hash","size":2}},
         {"name":"tags","type":{"type":"map","values":{"type":"array","items":"double"}}},
+        {"name":"ignored","type":{"type":"long","logicalType":"date"}},
         {"name":"next","type":["null","Node"]}]}"#;
     const PROTOBUF: &str = "syntax = 'proto3'; import 'google/protobuf/timestamp.proto';
         import 'google/protobuf/wrappers.proto';
         message Node { oneof way { string card = 1; int64 cash = 2; } repeated Node next = 3; bytes hash = 4;
         google.protobuf.Timestamp at = 5; google.protobuf.Int32Value count = 6; map<int32, Node> map = 7; }";
     const JSON: &str = r##"{"type":"object","required":["id"],"properties":{"id":{"type":"integer","minimum":5},
-        "state":{"enum":["new"]},"note":{"oneOf":[{"type":"null"},{"type":"string"}]},"next":{"$ref":"#"}}}"##;
+        "state":{"enum":["new"]},"note":{"oneOf":[{"type":"null"},{"type":"string"}]},"next":{"$ref":"#"},
+        "country":{"type":"string","maxLength":2},"zip":{"type":"string","minLength":5},
+        "point":{"type":"array","minItems":2,"items":{"type":"number","exclusiveMinimum":0.5}},
+        "both":{"allOf":[{"type":"object"},{"required":["b"],"properties":{"b":{"type":"boolean"}}}]}}}"##;
 
     #[tokio::test]
     async fn the_serializer_takes_the_example_of_a_recursive_schema() {
