@@ -9,6 +9,7 @@ use klamm_config::RemoteConfig;
 use klamm_log::LogDirs;
 use klamm_metadata::{MetadataDelta, MetadataImage};
 use klamm_protocol::Uuid;
+use tokio::sync::Semaphore;
 
 use crate::connection_count::ConnectionCount;
 use crate::controller::{ControllerClient, ControllerHandle};
@@ -36,6 +37,7 @@ pub(crate) struct Broker {
     shared_partitions: Arc<SharedPartitions>,
     security: Arc<Security>,
     connections: Arc<ConnectionCount>,
+    request_bytes: Option<Arc<Semaphore>>,
     metrics: Arc<Metrics>,
 }
 
@@ -84,7 +86,13 @@ impl Broker {
         );
         let metrics = Arc::new(metrics);
 
+        let request_bytes = usize::try_from(node.config().queued_max_request_bytes)
+            .ok()
+            .filter(|bytes| *bytes > 0)
+            .map(|bytes| Arc::new(Semaphore::new(bytes.min(Semaphore::MAX_PERMITS))));
+
         Self {
+            request_bytes,
             validation: Arc::new(Validation::new(node.clone())),
             node,
             controller_client,
@@ -135,6 +143,11 @@ impl Broker {
 
     pub(crate) fn connections(&self) -> &ConnectionCount {
         &self.connections
+    }
+
+    /// Returns the free bytes of `queued.max.request.bytes`. `None` if there is no limit.
+    pub(crate) fn request_bytes(&self) -> Option<&Arc<Semaphore>> {
+        self.request_bytes.as_ref()
     }
 
     pub(crate) fn metrics(&self) -> &Arc<Metrics> {

@@ -292,6 +292,18 @@ pub(crate) const LAST_COMMIT_MS_MAX: u64 = 1000;
 /// How long a client may take for its TLS handshake, and again for its first login.
 pub(crate) const AUTHENTICATION_MS_MAX: u64 = 30_000;
 
+/// Requests up to this size fit a connection's smallest buffer, and never wait for `queued.max.request.bytes`.
+pub(crate) const UNCOUNTED_REQUEST_BYTES_MAX: usize = 64 << 10;
+
+/// While `queued.max.request.bytes` is used up, a client may pause for so long within a request.
+pub(crate) const REQUEST_PAUSE_MS_MAX: u64 = 5000;
+
+/// While `queued.max.request.bytes` is used up, a client may take so long to send a request.
+pub(crate) const REQUEST_ARRIVAL_MS_MAX: u64 = 30_000;
+
+/// How often a listener that was added at run time is tried again, if it cannot be opened.
+pub(crate) const LISTEN_RETRY_MS: u64 = 2000;
+
 /// How often key stores and trust stores are checked for changes.
 pub(crate) const STORE_CHECK_MS: u64 = 2000;
 

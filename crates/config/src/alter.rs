@@ -7,6 +7,7 @@ use crate::layers::{Layers, Values};
 use crate::names::{self, Name};
 use crate::node_config;
 use crate::setting::{Kind, Mode, Scope, Setting};
+use crate::stored_listeners;
 use crate::table;
 use crate::topic_config::{self, TopicConfig, TopicConfigError, did_you_mean};
 use crate::value::{FromValue, InvalidValue, Value};
@@ -146,6 +147,9 @@ pub const MAX_VALUE_SIZE: usize = i16::MAX as usize;
 
 /// The value of `log.local.retention.ms` and `.bytes` by which they follow `log.retention.ms` and `.bytes`.
 const SAME_AS_RETENTION: i64 = -2;
+
+/// As in Kafka, key stores and trust stores change only under a listener's name.
+const STORE_PREFIXES: [&str; 3] = ["ssl.key.", "ssl.keystore.", "ssl.truststore."];
 
 /// Thread counts change by no more than a factor of two at a time.
 const THREAD_COUNTS: &[&str] = &[
@@ -351,7 +355,7 @@ impl Resource<'_> {
             return Err(AlterError::ReadOnly { name: owned() });
         }
         if setting.mode == Mode::PerBroker {
-            if setting.name == name && name.starts_with("ssl.") {
+            if STORE_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
                 return Err(AlterError::PerListener { name: owned() });
             }
             if matches!(self, Self::ClusterDefault(_) | Self::OtherBrokers) {
@@ -406,6 +410,7 @@ fn check_broker(before: &Layers, after: &Layers) -> Result<(), AlterError> {
         })?;
     }
 
+    stored_listeners::check_change(before, after)?;
     let config = BrokerConfig::new(after)?;
     if before.text("cordoned.log.dirs") != after.text("cordoned.log.dirs") {
         config.check_cordoned(&node_config::log_dirs(after))?;

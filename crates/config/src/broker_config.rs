@@ -164,6 +164,7 @@ snapshot! {
         offsets_topic_segment_bytes: i32 = "offsets.topic.segment.bytes",
         producer_id_expiration_check_interval_ms: i32 = "producer.id.expiration.check.interval.ms",
         producer_id_expiration_ms: i32 = "producer.id.expiration.ms",
+        queued_max_request_bytes: i64 = "queued.max.request.bytes",
         replica_alter_log_dirs_io_max_bytes_per_second: i64 = "replica.alter.log.dirs.io.max.bytes.per.second",
         replica_fetch_backoff_ms: i32 = "replica.fetch.backoff.ms",
         replica_fetch_max_bytes: i32 = "replica.fetch.max.bytes",
@@ -184,6 +185,8 @@ snapshot! {
         share_coordinator_state_topic_replication_factor: i16 = "share.coordinator.state.topic.replication.factor",
         share_coordinator_state_topic_segment_bytes: i32 = "share.coordinator.state.topic.segment.bytes",
         share_coordinator_write_timeout_ms: i32 = "share.coordinator.write.timeout.ms",
+        socket_connection_setup_timeout_max_ms: i64 = "socket.connection.setup.timeout.max.ms",
+        socket_connection_setup_timeout_ms: i64 = "socket.connection.setup.timeout.ms",
         socket_listen_backlog_size: i32 = "socket.listen.backlog.size",
         socket_receive_buffer_bytes: i32 = "socket.receive.buffer.bytes",
         socket_request_max_bytes: i32 = "socket.request.max.bytes",
@@ -277,7 +280,7 @@ impl BrokerConfig {
     }
 
     fn check_connections(&self, layers: &Layers) -> Result<(), Conflict> {
-        let queued = integer(layers, "queued.max.request.bytes");
+        let queued = self.queued_max_request_bytes;
         require(
             queued <= 0 || queued >= i64::from(self.socket_request_max_bytes),
             || {

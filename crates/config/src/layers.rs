@@ -277,7 +277,7 @@ mod tests {
         assert_eq!(
             ignored,
             [
-                "Invalid value A://:1 for configuration listeners: it cannot change while the broker runs",
+                "Invalid value A://:1 for configuration listeners: it can only be set for one broker",
                 "Invalid value x for configuration num.io.threads: must be a whole number from -2147483648 to 2147483647",
                 "Invalid value 5 for configuration num.partitions: it cannot change while the broker runs",
             ]

@@ -27,6 +27,7 @@ pub mod describe;
 pub mod load;
 pub mod reference;
 pub mod setting;
+pub mod stored_listeners;
 pub mod table;
 pub mod validity;
 pub mod value;

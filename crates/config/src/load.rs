@@ -371,6 +371,11 @@ fn controller_port(client: u16) -> u16 {
 
 fn check(name: &str, value: &str, origin: &Origin) -> Result<Option<Note>, Problem> {
     match names::classify(name) {
+        Name::Known(setting) | Name::OfListener(setting)
+            if names::is_ignored_class(setting, value) =>
+        {
+            Ok(Some(Note::JavaClass))
+        }
         Name::Known(setting) => {
             let parsed = setting.parse(value).map_err(|error| Problem::Value {
                 origin: origin.clone(),
@@ -386,7 +391,9 @@ fn check(name: &str, value: &str, origin: &Origin) -> Result<Option<Note>, Probl
                     error,
                 }
             })?;
-            Ok((!names::counts_for_listeners(setting)).then_some(Note::NotImplemented))
+            let misplaced =
+                (!names::counts_for_listeners(setting)).then_some(Note::NotForListeners);
+            Ok(Note::of(setting).or(misplaced))
         }
         // These configure the resolution of variables, which has already read them.
         Name::OfPlugin if name.starts_with("config.providers.") => Ok(None),

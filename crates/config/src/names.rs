@@ -172,7 +172,7 @@ pub(crate) fn setting_of(name: &str) -> Option<&'static Setting> {
 }
 
 /// Whether Klamm acts on this setting if it is set for one listener. It does for those of TLS and
-/// SASL.
+/// SASL, and for the bounds on connections.
 pub(crate) fn counts_for_listeners(setting: &Setting) -> bool {
     let security_prefixes = [
         "ssl.",
@@ -182,10 +182,22 @@ pub(crate) fn counts_for_listeners(setting: &Setting) -> bool {
         "connections.max.reauth",
         "principal.",
     ];
-    setting.status == Status::Done
-        && security_prefixes
-            .into_iter()
-            .any(|prefix| setting.name.starts_with(prefix))
+    let is_of_security = security_prefixes
+        .into_iter()
+        .any(|prefix| setting.name.starts_with(prefix));
+    let is_bound = matches!(
+        setting.name,
+        "max.connections" | "max.connection.creation.rate"
+    );
+    setting.status == Status::Done && (is_of_security || is_bound)
+}
+
+/// Whether a value names a plugin where Klamm acts on Kafka's own classes and goes on without others.
+pub(crate) fn is_ignored_class(setting: &Setting, value: &str) -> bool {
+    setting.name == "sasl.oauthbearer.jwt.retriever.class"
+        && !value
+            .trim()
+            .starts_with("org.apache.kafka.common.security.")
 }
 
 fn listener_setting(name: &str) -> Option<&'static Setting> {

@@ -1,5 +1,4 @@
-//! A node's identity and listeners, which never change while it runs, and the checks that Kafka makes at
-//! start.
+//! A node's identity and listeners, and the checks that Kafka makes at start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -207,6 +206,13 @@ impl NodeConfig {
             config.advertised_controllers(&raw, advertised.as_deref());
         config.check(&raw)?;
         Ok(config)
+    }
+
+    /// Whether clients are told of the broker's listener with this name.
+    pub fn advertises(&self, name: &str) -> bool {
+        self.advertised_broker_listeners
+            .iter()
+            .any(|listener| listener.name == name)
     }
 
     /// Whether the node listens or connects under a listener name, given in lower case.

@@ -16,8 +16,8 @@ command line (`--set name=value`), and adds its own under `klamm.`. This page is
 - **Changes**: *restart* is read from the file at start; *broker* may change while brokers run, for one of them;
   *cluster* also for all of them. What is set for one broker comes before what is set for all, then the file, then the
   default. Topics and groups are changed at any time.
-- **Klamm**: *yes* means that Klamm acts on it; *not yet* means that it is accepted with a warning; *not needed* means that
-  Klamm has nothing it would tune.
+- **Klamm**: *yes* means that Klamm acts on it; *not needed* that it has nothing to tune; *Java class* that it loads
+  none. The last two give a warning.
 ";
 
 /// Returns the whole page, in Markdown.
@@ -157,7 +157,7 @@ fn inherits(setting: &Setting) -> String {
 fn status(setting: &Setting) -> &'static str {
     match setting.status {
         Status::Done => "yes",
-        Status::Later => "not yet",
+        Status::JavaClass => "Java class",
         Status::Moot => "not needed",
     }
 }

@@ -99,8 +99,8 @@ pub enum Mode {
 pub enum Status {
     /// It does.
     Done,
-    /// Not yet; setting it gives a warning.
-    Later,
+    /// Never, since it names a Java class; setting it gives a warning.
+    JavaClass,
     /// Never, since what it tunes does not exist in Klamm; setting it gives a warning.
     Moot,
 }
@@ -265,7 +265,7 @@ macro_rules! settings {
     (@mode cluster_wide) => { $crate::setting::Mode::ClusterWide };
     (@mode per_resource) => { $crate::setting::Mode::PerResource };
     (@status done) => { $crate::setting::Status::Done };
-    (@status later) => { $crate::setting::Status::Later };
+    (@status java) => { $crate::setting::Status::JavaClass };
     (@status moot) => { $crate::setting::Status::Moot };
 }
 

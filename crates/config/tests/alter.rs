@@ -136,9 +136,9 @@ fn a_refusal_says_what_to_do() {
         (
             "BROKER",
             "1",
-            "listeners",
+            "advertised.listeners",
             "PLAINTEXT://:1",
-            "Cannot update these configs dynamically: [listeners]; set it in the broker's file and restart it",
+            "Cannot update these configs dynamically: [advertised.listeners]; set it in the broker's file and restart it",
         ),
         (
             "BROKER",

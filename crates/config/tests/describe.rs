@@ -122,11 +122,6 @@ fn a_broker_is_described_as_kafka_describes_it() {
     // Kafka shows the default here, 168, once log.retention.ms is set at run time; the file says 24.
     let hours = expected.get_mut("log.retention.hours").unwrap();
     *hours = hours.replacen("168", "24", 1);
-    // Klamm opens and closes listeners only at a start.
-    for name in ["listeners", "listener.security.protocol.map"] {
-        let line = expected.get_mut(name).unwrap();
-        *line = line.replacen("\trw\t", "\tro\t", 1);
-    }
     assert_eq!(ours(describe::broker(&layers())), expected);
 }
 

@@ -174,8 +174,8 @@ fn a_server_properties_file_works_as_it_is() {
 
 #[test]
 fn what_has_no_effect_is_told() {
-    let text = "num.io.threads=9\nnum.network.threads=3\nlog.preallocate=true\nsuper.users=User:a\n\
-                zookeeper.session.timeout.ms=1\nlistener.name.a.max.connections=5\nnum.partitions=2\nnum.partitions=3\n";
+    let text = "num.io.threads=9\nnum.network.threads=3\nclient.quota.callback.class=a.B\nsuper.users=User:a\n\
+                zookeeper.session.timeout.ms=1\nlistener.name.a.num.partitions=5\nnum.partitions=2\nnum.partitions=3\n";
     let loaded = load_file(text, Options::default()).unwrap();
     let warnings: Vec<_> = loaded.warnings.iter().map(ToString::to_string).collect();
     let texts: Vec<_> = warnings
@@ -186,8 +186,8 @@ fn what_has_no_effect_is_told() {
         texts,
         [
             ":7: num.partitions is set again further on, and this value does not count",
-            ":6: listener.name.a.max.connections is not implemented yet and has no effect",
-            ":3: log.preallocate is not implemented yet and has no effect",
+            ":3: client.quota.callback.class has no effect: Klamm loads no Java classes",
+            ":6: listener.name.a.num.partitions has no effect: set it for the node, without a listener's name",
             ":1: num.io.threads has no effect: Klamm has nothing that it would tune",
             ":5: zookeeper.session.timeout.ms no longer exists since Kafka 4.0 and has no effect",
         ]

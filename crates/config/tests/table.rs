@@ -12,9 +12,6 @@ use klamm_config::validity::Validity;
 
 const KAFKA: &str = include_str!("data/kafka-4.4.0.txt");
 
-/// Kafka opens and closes listeners while it runs; Klamm at a start only, and says so.
-const OPENED_AT_START: [&str; 2] = ["listeners", "listener.security.protocol.map"];
-
 fn scope(name: &str) -> Scope {
     match name {
         "broker" => Scope::Broker,
@@ -69,11 +66,7 @@ fn every_setting_of_kafka_is_as_kafka_defines_it() {
             ""
         };
         let broker_name = setting.broker_name.unwrap_or_default();
-        let mode = if OPENED_AT_START.contains(&setting.name) {
-            "per-broker"
-        } else {
-            mode(setting)
-        };
+        let mode = mode(setting);
         let seen = [
             setting.kind.name(),
             &default(setting),

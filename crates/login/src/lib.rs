@@ -4,6 +4,7 @@
 //! [`link_security`] turns Kafka's client settings into credentials, fetching tokens from an [`Endpoint`] and
 //! tickets through [`kerberos`].
 
+mod assertion;
 mod endpoint;
 mod java_options;
 pub mod kerberos;
@@ -11,6 +12,7 @@ mod password;
 mod plugins;
 pub mod strimzi;
 mod token;
+mod token_request;
 
 use std::sync::Arc;
 

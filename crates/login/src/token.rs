@@ -1,4 +1,4 @@
-//! OAUTHBEARER: tokens by the client credentials grant, from a file or the program, or unsecured for development.
+//! OAUTHBEARER: tokens from an identity provider, from a file or the program, or unsecured for development.
 //!
 //! All connections of a client share one token. A login fetches the next one once most of its life has
 //! passed; while the identity provider is down, the old one is used until it expires.
@@ -6,8 +6,6 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use klamm_net::peer::{Authenticator, Begun, LoginError};
 use klamm_net::{BoxFuture, HeldToken, SecuritySettings, SettingError};
 use klamm_security::jaas::LoginModule;
@@ -17,7 +15,8 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 
 use crate::JAAS;
-use crate::endpoint::{Endpoint, Form};
+use crate::endpoint::Endpoint;
+use crate::token_request::TokenRequest;
 
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// The pause between attempts to replace a token that is still valid.
@@ -40,7 +39,7 @@ enum Source {
 
 struct Grant {
     endpoint: Endpoint,
-    form: Form,
+    request: TokenRequest,
     refresh_factor: f64,
     current: Mutex<Token>,
 }
@@ -63,12 +62,13 @@ impl Tokens {
             return Ok(Self { source, extensions });
         }
 
+        TokenRequest::warn_of_plugin(settings);
         let unsecured = module.options_under("unsecuredLogin");
         let source = match Endpoint::new(settings, URL)? {
             Some(endpoint) if endpoint.is_file() => Source::File(endpoint),
             Some(endpoint) => Source::Grant(Box::new(Grant {
                 endpoint,
-                form: grant_form(settings, module)?,
+                request: TokenRequest::new(settings, module)?,
                 refresh_factor: settings
                     .number("sasl.login.refresh.window.factor", 0.8_f64)?
                     .clamp(0.5, 1.0),
@@ -140,9 +140,10 @@ impl Grant {
     }
 
     async fn fetch(&self) -> Result<Token, LoginError> {
+        let form = self.request.form().await?;
         let asked_ms = now_ms();
         let answer: Value =
-            serde_json::from_str(&self.endpoint.fetch(Some(&self.form)).await?).unwrap_or_default();
+            serde_json::from_str(&self.endpoint.fetch(Some(&form)).await?).unwrap_or_default();
         let text = answer["access_token"]
             .as_str()
             .or(answer["id_token"].as_str());
@@ -165,38 +166,7 @@ impl Grant {
     }
 }
 
-fn grant_form(settings: &SecuritySettings, module: &LoginModule) -> Result<Form, SettingError> {
-    let credential = |name, option| {
-        let value = settings.get(name).or(module.option(option));
-        let value = value
-            .ok_or_else(|| SettingError::new(name, "the client credentials grant needs it"))?;
-        Ok::<String, SettingError>(if settings.is_true("sasl.oauthbearer.header.urlencode") {
-            form_urlencoded::byte_serialize(value.as_bytes()).collect()
-        } else {
-            value.to_owned()
-        })
-    };
-    let id = credential("sasl.oauthbearer.client.credentials.client.id", "clientId")?;
-    let secret = credential(
-        "sasl.oauthbearer.client.credentials.client.secret",
-        "clientSecret",
-    )?;
-
-    let mut body = form_urlencoded::Serializer::new(String::new());
-    body.append_pair("grant_type", "client_credentials");
-    if let Some(scope) = settings
-        .get("sasl.oauthbearer.scope")
-        .or(module.option("scope"))
-    {
-        body.append_pair("scope", scope);
-    }
-    Ok(Form {
-        authorization: format!("Basic {}", STANDARD.encode(format!("{id}:{secret}"))),
-        body: body.finish(),
-    })
-}
-
-fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()

@@ -154,6 +154,19 @@ impl Inbound {
         }
     }
 
+    /// Gives a buffer back that is far larger than a frame of `frame_bytes` needs. Pending bytes are kept.
+    #[doc(hidden)]
+    pub fn shrink_to(&mut self, frame_bytes: usize) {
+        let needed = frame_bytes.max(self.pending_bytes()).max(READ_BYTES_MIN);
+        if self.buffer.len() / 2 > needed {
+            *self = Self::resume(
+                self.pool.clone(),
+                self.frame_bytes_max,
+                self.pending().to_vec(),
+            );
+        }
+    }
+
     /// Returns the size in the next frame's prefix, once the prefix has arrived.
     fn announced_size(&self) -> Result<Option<usize>, FrameError> {
         let Some(prefix) = self.buffer[self.start..self.end].first_chunk::<PREFIX_BYTES>() else {

@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
+use crate::connections::request_memory::{RequestMemory, TooSlow};
 use crate::connections::reset::Resetter;
 use crate::connections::seat::{Client, Seat};
 use crate::connections::send_buffer::SendBuffer;
@@ -53,6 +54,12 @@ pub(crate) enum Closed {
     /// The broker has just lost its cluster, or is sick.
     #[error("the broker sends its clients away")]
     CutOff,
+    /// Its listener was taken out of `listeners`.
+    #[error("its listener was removed")]
+    ListenerRemoved,
+    /// The client holds up the requests of others.
+    #[error("{0}")]
+    TooSlow(#[from] TooSlow),
     /// The socket, or a file that was being sent, failed.
     #[error("{0}")]
     Io(#[from] std::io::Error),
@@ -78,12 +85,17 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
     } = client;
     let resetter = Resetter::of(&stream);
     let role = peer.role;
+    let removed = seat.entrance.removed();
     let mut connection = Connection::new(broker.clone(), seat, stream, peer, unread);
 
     let ended = {
         let mut hung_up = pin!(hang_up(&broker, &mut hang_ups, role));
+        let mut removed = pin!(removed);
         poll_fn(|cx| match hung_up.as_mut().poll(cx) {
             Poll::Ready(closed) => Poll::Ready(Err(closed)),
+            Poll::Pending if removed.as_mut().poll(cx).is_ready() => {
+                Poll::Ready(Err(Closed::ListenerRemoved))
+            }
             Poll::Pending => connection.poll(cx),
         })
         .await
@@ -121,7 +133,11 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
     }
     if matches!(
         closed,
-        Closed::Unauthenticated | Closed::Stopping | Closed::Frame(_) | Closed::Request(_)
+        Closed::Unauthenticated
+            | Closed::Stopping
+            | Closed::ListenerRemoved
+            | Closed::Frame(_)
+            | Closed::Request(_)
     ) {
         connection.send_what_is_ready().await;
     }
@@ -165,6 +181,8 @@ struct Connection {
     /// The worker to which it is about to move.
     moving_to: Option<Place>,
     inbound: Inbound,
+    /// `None` without `queued.max.request.bytes`.
+    memory: Option<RequestMemory>,
     outbound: Outbound,
     /// Requests whose answers are not yet in `outbound`, oldest first.
     unanswered: VecDeque<Answer>,
@@ -216,6 +234,7 @@ impl Connection {
 
         Self {
             inbound: Inbound::resume(worker_pool(), frame_bytes_max.max(0) as usize, unread),
+            memory: RequestMemory::of(&broker, &peer),
             peer,
             stream,
             seat,
@@ -241,6 +260,12 @@ impl Connection {
     /// Does all that can be done now. Ready when the connection has ended, or can move to another worker.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Place, Closed>> {
         self.try_poll(cx)?;
+        if let Some(memory) = &mut self.memory {
+            memory.watch(cx, &self.peer, self.last_read)?;
+            // The buffer of an earlier request would otherwise outlast its reservation.
+            self.inbound.shrink_to(memory.allowed_bytes());
+        }
+
         let is_done = self.unanswered.is_empty()
             && self.outbound.pending_bytes() == 0
             && !self.stream.has_unsent();
@@ -257,6 +282,11 @@ impl Connection {
             self.poll_answers(cx)?;
             self.poll_send(cx)?;
             self.poll_muted(cx);
+            if let Some(memory) = &mut self.memory
+                && !self.is_held
+            {
+                memory.release(self.muted.is_some());
+            }
             if !self.may_handle() {
                 return Ok(());
             }
@@ -287,6 +317,12 @@ impl Connection {
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<Poll<()>, Closed> {
+        if let Some(memory) = &mut self.memory
+            && !memory.may_read(cx, &self.broker, &self.peer, self.inbound.pending())
+        {
+            return Ok(Poll::Pending);
+        }
+
         let Poll::Ready(read) = self.stream.poll_read(cx, self.inbound.spare()?) else {
             return Ok(Poll::Pending);
         };
@@ -296,15 +332,22 @@ impl Connection {
                 self.inbound.filled(count);
                 self.last_read = Instant::now();
                 self.last_active = self.last_read;
-                if self.login_deadline.is_none() {
-                    self.moving_to = self.seat.better_place(&self.broker, self.last_read);
-                }
-                // A follower's acknowledgements are not read until the move, so its fetches must not wait.
-                if let Some(queue) = self.moving_to.and(self.peer.fetch_queue.get()) {
-                    queue.hurry();
+                // A reservation does not move, so its request is handled here first.
+                if !self.memory.as_ref().is_some_and(RequestMemory::is_reading) {
+                    self.plan_move();
                 }
                 Ok(Poll::Ready(()))
             }
+        }
+    }
+
+    fn plan_move(&mut self) {
+        if self.login_deadline.is_none() {
+            self.moving_to = self.seat.better_place(&self.broker, self.last_read);
+        }
+        // A follower's acknowledgements are not read until the move, so its fetches must not wait.
+        if let Some(queue) = self.moving_to.and(self.peer.fetch_queue.get()) {
+            queue.hurry();
         }
     }
 
@@ -317,6 +360,9 @@ impl Connection {
             };
             self.turn_bytes += range.len();
             self.handle_frame(range)?;
+            if self.memory.as_mut().is_some_and(RequestMemory::handled) {
+                self.plan_move();
+            }
         }
         Ok(false)
     }
@@ -522,12 +568,13 @@ impl Connection {
             Closed::Request(RequestError::Fault) => {
                 tracing::debug!("closed the connection from {peer}: {closed}")
             }
-            Closed::Frame(_) | Closed::Request(_) => {
+            Closed::Frame(_) | Closed::Request(_) | Closed::TooSlow(_) => {
                 tracing::warn!("closed the connection from {peer}: {closed}");
             }
             Closed::Unauthenticated
             | Closed::ByPeer
             | Closed::Idle
+            | Closed::ListenerRemoved
             | Closed::Stopping
             | Closed::CutOff
             | Closed::Io(_) => {

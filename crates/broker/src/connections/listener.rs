@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use klamm_net::{Accepted, Listener};
 use klamm_security::Principal;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
@@ -39,15 +39,56 @@ impl Drop for ConnectionPermit {
     }
 }
 
+/// A listener as its connections know it. Each of them holds it, and so does the task that accepts them.
+pub(crate) struct Entrance {
+    pub(crate) name: Arc<str>,
+    pub(crate) role: ListenerRole,
+    /// Whether the node's `max.connections` holds for it.
+    pub(crate) is_limited: bool,
+    /// Loses its sender when the listener is removed. `None` if it cannot be.
+    pub(crate) removal: Option<watch::Receiver<()>>,
+}
+
+impl Entrance {
+    /// Waits until the listener is removed. The future does not count as a connection.
+    pub(crate) fn removed(&self) -> impl Future<Output = ()> + use<> {
+        let removal = self.removal.clone();
+        async move {
+            match removal {
+                Some(mut removal) => _ = removal.changed().await,
+                None => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Waits until the listener has fewer connections than its own `max.connections`.
+    async fn wait_for_room(self: &Arc<Self>, broker: &Broker) {
+        let setting = format!("listener.name.{}.max.connections", self.name.to_lowercase());
+        let limit = || broker.layers().text(&setting)?.trim().parse::<usize>().ok();
+        let is_full = || limit().is_some_and(|limit| Arc::strong_count(self) > limit);
+
+        if is_full() {
+            tracing::warn!("a connection waits for a place, because {setting} is reached");
+        }
+        while is_full() {
+            tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
+        }
+    }
+}
+
 /// Accepts connections for ever. Where `max.connections` holds for the listener, a connection beyond it waits until
 /// another ends.
 pub(crate) async fn accept_all(
     broker: Arc<Broker>,
     mut listener: Box<dyn Listener>,
-    name: Arc<str>,
-    role: ListenerRole,
-    is_limited: bool,
+    entrance: Entrance,
 ) {
+    let Entrance {
+        role, is_limited, ..
+    } = entrance;
+    let name = entrance.name.clone();
+    let entrance = Arc::new(entrance);
+
     let mut next_number = 0;
     let mut pacer = Pacer::new(&name, is_limited);
     loop {
@@ -66,6 +107,7 @@ pub(crate) async fn accept_all(
                     continue;
                 };
 
+                entrance.wait_for_room(&broker).await;
                 if is_limited {
                     broker
                         .connections()
@@ -73,7 +115,7 @@ pub(crate) async fn accept_all(
                         .await;
                 }
                 let admitted = admit(&broker, accepted.peer, is_limited);
-                hand_over(&broker, accepted, admitted, (&name, role), next_number);
+                hand_over(&broker, accepted, admitted, entrance.clone(), next_number);
                 next_number += 1;
             }
             Err(error) => {
@@ -98,7 +140,7 @@ fn hand_over(
     broker: &Arc<Broker>,
     accepted: Accepted,
     admitted: Result<(u64, ConnectionPermit), Refused>,
-    (name, role): (&Arc<str>, ListenerRole),
+    entrance: Arc<Entrance>,
     number: usize,
 ) {
     let address = accepted.peer;
@@ -107,12 +149,13 @@ fn hand_over(
         Err(refused) => return tracing::warn!("refused a connection from {address}: {refused}"),
     };
 
-    let security = broker.security().listener(name);
+    let role = entrance.role;
+    let security = broker.security().listener(&entrance.name);
     let is_on_spare_thread = role == ListenerRole::Broker && broker.condition().is_rescuing();
     let mut peer = Peer {
         connection_id,
         address,
-        listener: name.clone(),
+        listener: entrance.name.clone(),
         role,
         is_enveloped: false,
         is_on_spare_thread,
@@ -149,6 +192,7 @@ fn hand_over(
         .spawn(place, move || async move {
             let seat = Seat {
                 _permit: permit,
+                entrance,
                 number,
                 place,
             };

@@ -3,6 +3,7 @@
 pub(crate) mod connection;
 mod handshake;
 pub(crate) mod listener;
+mod request_memory;
 mod reset;
 mod seat;
 mod send_buffer;

@@ -8,13 +8,14 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::connections::connection;
-use crate::connections::listener::ConnectionPermit;
+use crate::connections::listener::{ConnectionPermit, Entrance};
 use crate::environment::Place;
 use crate::security::peer::{ListenerRole, Peer};
 
 /// The thread that serves a connection.
 pub(super) struct Seat {
     pub(super) _permit: ConnectionPermit,
+    pub(super) entrance: Arc<Entrance>,
     /// Its number among those of its listener, which spreads them over the workers.
     pub(super) number: usize,
     pub(super) place: Place,

@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_config::BrokerConfig;
 use klamm_net::peer::{Link, LinkSecurity, PeerAddress, PeerConnection, PeerError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -29,11 +30,15 @@ pub(crate) trait Outgoing: Send + Sync {
 pub(crate) struct Dialer {
     /// `None` dials in plaintext.
     listener: Option<Arc<dyn Outgoing>>,
+    /// How long a socket may take to open. It doubles with each failure, up to `setup_timeout_max`.
+    setup_timeout: Duration,
+    setup_timeout_max: Duration,
     failures: Mutex<BTreeMap<PeerAddress, Failure>>,
 }
 
 /// The dials of one address that have failed since the last that did not.
 struct Failure {
+    count: u32,
     since: Instant,
     last_at: Instant,
     warned_at: Option<Instant>,
@@ -44,7 +49,22 @@ impl Dialer {
     pub(crate) fn new(listener: Option<Arc<dyn Outgoing>>) -> Self {
         Self {
             listener,
+            setup_timeout: Duration::MAX,
+            setup_timeout_max: Duration::MAX,
             failures: Mutex::default(),
+        }
+    }
+
+    /// Applies `socket.connection.setup.timeout.ms` and its maximum. Values below 1 set no limit.
+    pub(crate) fn with_setup_timeouts(self, config: &BrokerConfig) -> Self {
+        let limit = |ms: i64| match ms {
+            1.. => Duration::from_millis(ms.unsigned_abs()),
+            _ => Duration::MAX,
+        };
+        Self {
+            setup_timeout: limit(config.socket_connection_setup_timeout_ms),
+            setup_timeout_max: limit(config.socket_connection_setup_timeout_max_ms),
+            ..self
         }
     }
 
@@ -62,21 +82,22 @@ impl Dialer {
             .as_ref()
             .map(|listener| listener.outgoing())
             .unwrap_or_default();
+        let address = PeerAddress {
+            host: host.to_owned(),
+            port,
+        };
         let began = Instant::now();
-        let link = Link::dial(
+        let link = Link::dial_within(
             &*environment.network,
             host,
             port,
             client_id,
             &security,
+            self.next_setup_timeout(&address).min(timeout),
             timeout,
         )
         .await;
 
-        let address = PeerAddress {
-            host: host.to_owned(),
-            port,
-        };
         match &link {
             Ok(_) => drop(self.failures.lock().remove(&address)),
             Err(error) => {
@@ -103,6 +124,17 @@ impl Dialer {
         (!errors.is_empty()).then(|| errors.join("; "))
     }
 
+    fn next_setup_timeout(&self, address: &PeerAddress) -> Duration {
+        let failed = self
+            .failures
+            .lock()
+            .get(address)
+            .map_or(0, |failure| failure.count);
+        self.setup_timeout
+            .saturating_mul(2_u32.saturating_pow(failed))
+            .min(self.setup_timeout_max)
+    }
+
     /// Notes a failed dial. Returns the warning that is due.
     fn note(
         &self,
@@ -116,12 +148,14 @@ impl Dialer {
             .retain(|_, failure| began.saturating_duration_since(failure.last_at) < REPEAT_AFTER);
 
         let first = Failure {
+            count: 0,
             since: began,
             last_at: now,
             warned_at: None,
             last_error: String::new(),
         };
         let failure = failures.entry(address).or_insert(first);
+        failure.count = failure.count.saturating_add(1);
         failure.last_at = now;
         failure.last_error = error.to_string();
 
@@ -154,6 +188,24 @@ impl fmt::Debug for Dialer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_time_to_open_a_socket_doubles_up_to_its_maximum() {
+        let config = BrokerConfig::new(&klamm_config::Layers::default()).unwrap();
+        let dialer = Dialer::new(None).with_setup_timeouts(&config);
+        let peer = PeerAddress {
+            host: "node.test".to_owned(),
+            port: 9093,
+        };
+        let error = PeerError::Refused {
+            peer: peer.clone(),
+            source: std::io::ErrorKind::ConnectionRefused.into(),
+        };
+        for seconds in [10, 20].into_iter().chain([30; 40]) {
+            assert_eq!(dialer.next_setup_timeout(&peer).as_secs(), seconds);
+            dialer.note(peer.clone(), &error, Instant::now(), Instant::now());
+        }
+    }
 
     #[test]
     fn a_failure_that_lasts_is_named_once_a_minute() {

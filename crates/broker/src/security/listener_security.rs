@@ -14,7 +14,7 @@ use super::logins::Logins;
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const KEY_STORE: &str = "ssl.keystore.location";
 
-/// The facts about a listener that never change while the node runs.
+/// The facts about a listener that never change while it exists.
 pub(super) struct ListenerUse {
     pub(super) name: String,
     pub(super) protocol: SecurityProtocol,
@@ -225,6 +225,27 @@ impl ListenerSecurity {
                 Ok(())
             }
         }
+    }
+
+    /// Checks that a node with the TLS versions and cipher suites of `file` could connect. A node
+    /// that starts needs the controllers before it knows the stored settings.
+    pub(super) fn check_accepts_starting_node(
+        &self,
+        file: &SecuritySettings,
+    ) -> Result<(), SettingError> {
+        let Some(tls) = self.tls.as_ref().filter(|_| self.own_refusal.is_none()) else {
+            return Ok(());
+        };
+
+        let mut starting = tls.settings.clone();
+        for name in ["ssl.cipher.suites", "ssl.enabled.protocols", "ssl.protocol"] {
+            starting.set(name, file.get(name).unwrap_or_default());
+        }
+        tls.acceptor.check_accepts(&starting).map_err(|_| {
+            let reason = "a node that restarts could not reach the controllers with the versions and \
+                          ssl.cipher.suites of its file; change the files first";
+            SettingError::new("ssl.enabled.protocols", reason)
+        })
     }
 
     /// Checks that replacing `before` locks out neither clients nor other nodes.

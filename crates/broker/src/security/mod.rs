@@ -29,7 +29,7 @@ pub(crate) mod transport;
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
-use klamm_config::{Layers, NodeConfig, SecurityConfig};
+use klamm_config::{BrokerConfig, Layers, NodeConfig, SecurityConfig};
 use klamm_metadata::MetadataImage;
 use klamm_security::acl::{Acl, Authorizer};
 use klamm_security::{InvalidPrincipal, Principal};
@@ -75,10 +75,14 @@ pub enum SecurityError {
 
 impl SecuritySetup {
     /// Reads the settings and the stores, and fetches the keys of identity providers.
-    pub(crate) async fn read(layers: &Layers, node: &NodeConfig) -> Result<Self, SecurityError> {
+    pub(crate) async fn read(
+        layers: &Layers,
+        node: &NodeConfig,
+        broker: &BrokerConfig,
+    ) -> Result<Self, SecurityError> {
         let config = SecurityConfig::new(layers);
         let authorizer = authorizer(layers, &config)?;
-        let transport = Transport::new(layers, node)?;
+        let transport = Transport::new(layers, node, broker)?;
         transport.fetch_signing_keys().await?;
         Ok(Self {
             config,

@@ -11,18 +11,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use klamm_config::{Layers, NodeConfig, SecurityProtocol};
+use klamm_config::{
+    BrokerConfig, Layers, Listener, NodeConfig, SecurityProtocol, Values, stored_listeners,
+};
 use klamm_net::peer::LinkSecurity;
 use klamm_net::tls::{CertificateNames, StoreDigest};
 use klamm_net::{SecuritySettings, SettingError};
 use klamm_security::sasl::Mechanism;
 use klamm_security::sasl::scram::Hash;
-use parking_lot::Mutex;
-use tokio::sync::Notify;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, watch};
 
 use super::Security;
 use super::listener_security::{ListenerSecurity, ListenerSecurityError, ListenerUse};
-use crate::environment::Place;
+use crate::environment::{Place, Stopped};
 use crate::events::{Event, EventKind};
 use crate::limits::STORE_CHECK_MS;
 use crate::peers::{Dialer, Outgoing};
@@ -31,10 +33,14 @@ const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 
 pub(crate) struct Transport {
-    listeners: BTreeMap<String, Arc<Reloadable>>,
+    listeners: RwLock<BTreeMap<String, Arc<Reloadable>>>,
     pub(crate) to_brokers: Arc<Dialer>,
     pub(crate) to_controllers: Arc<Dialer>,
     settings_changed: Notify,
+    listeners_changed: Notify,
+    reloading: Mutex<()>,
+    /// Whether the task that reloads the listeners has been started.
+    is_watched: AtomicBool,
     /// Whether the next reload happens even if nothing has changed.
     is_reload_asked: AtomicBool,
 }
@@ -44,6 +50,8 @@ pub(crate) struct Reloadable {
     listener: ListenerUse,
     current: ArcSwap<ListenerSecurity>,
     loaded: Mutex<Loaded>,
+    /// Ends the fetching of signing keys when it is dropped.
+    presence: watch::Sender<()>,
 }
 
 struct Loaded {
@@ -61,7 +69,11 @@ struct Inputs {
 
 impl Transport {
     /// Reads the settings and the stores. Waits for the disk.
-    pub(super) fn new(layers: &Layers, node: &NodeConfig) -> Result<Self, ListenerSecurityError> {
+    pub(super) fn new(
+        layers: &Layers,
+        node: &NodeConfig,
+        config: &BrokerConfig,
+    ) -> Result<Self, ListenerSecurityError> {
         let mut listeners = BTreeMap::new();
         let has_peers = !node.roles.controller || node.voters.len() != 1;
         for listener in uses(node) {
@@ -76,24 +88,27 @@ impl Transport {
                 listener.dials && listener.mechanism_setting == Some(setting)
             };
             let dialled = listeners.values().find(|found| is_dialled(&found.listener));
-            Arc::new(Dialer::new(
-                dialled.map(|listener| listener.clone() as Arc<dyn Outgoing>),
-            ))
+            let outgoing = dialled.map(|listener| listener.clone() as Arc<dyn Outgoing>);
+            Arc::new(Dialer::new(outgoing).with_setup_timeouts(config))
         };
         let to_brokers = dialer(BROKER_MECHANISM);
         let to_controllers = dialer(CONTROLLER_MECHANISM);
 
         Ok(Self {
-            listeners,
+            listeners: RwLock::new(listeners),
             to_brokers,
             to_controllers,
             settings_changed: Notify::new(),
+            listeners_changed: Notify::new(),
+            reloading: Mutex::new(()),
+            is_watched: AtomicBool::new(false),
             is_reload_asked: AtomicBool::new(false),
         })
     }
 
     pub(super) fn listener(&self, name: &str) -> Option<Arc<ListenerSecurity>> {
         self.listeners
+            .read()
             .get(name)
             .map(|listener| listener.current.load_full())
     }
@@ -104,9 +119,8 @@ impl Transport {
         name: &str,
         layers: &Layers,
     ) -> Result<SecuritySettings, String> {
-        let listener = &self
-            .listeners
-            .get(name)
+        let found = self.listeners.read().get(name).cloned();
+        let listener = &found
             .ok_or_else(|| format!("there is no listener {name}"))?
             .listener;
         let settings = listener
@@ -122,18 +136,14 @@ impl Transport {
             Some(current.tls.as_ref()?.acceptor.names().clone())
         };
         self.secured()
-            .filter_map(|secured| Some((secured.listener.name.clone(), names(secured)?)))
+            .filter_map(|secured| Some((secured.listener.name.clone(), names(&secured)?)))
             .collect()
     }
 
     /// Fetches the keys of identity providers for the first time.
     pub(crate) async fn fetch_signing_keys(&self) -> Result<(), ListenerSecurityError> {
         for secured in self.secured() {
-            if let Some(keys) = secured.current.load_full().logins.signing_keys() {
-                keys.fetch()
-                    .await
-                    .map_err(|error| secured.listener.error(error))?;
-            }
+            secured.fetch_signing_keys().await?;
         }
         Ok(())
     }
@@ -146,26 +156,52 @@ impl Transport {
         names: &[&str],
         now_ms: i64,
     ) -> Result<(), ListenerSecurityError> {
+        let changes_listeners = names
+            .iter()
+            .any(|name| stored_listeners::NAMES.contains(name));
+        let wanted = changes_listeners
+            .then(|| stored_listeners::node(after).ok())
+            .flatten()
+            .map(|node| uses(&node));
+
         for secured in self.secured() {
-            let own = format!("listener.name.{}.", secured.listener.name.to_lowercase());
-            if names.iter().any(|name| {
-                [&own, "sasl.", "principal.", "klamm.ssl."]
-                    .iter()
-                    .any(|prefix| name.starts_with(*prefix))
-            }) {
-                let checked = secured
-                    .listener
-                    .with_current_secrets(after)
-                    .and_then(|after| secured.successor(&after, now_ms));
-                checked.map_err(|error| secured.listener.error(error))?;
+            let name = &secured.listener.name;
+            let stays = wanted
+                .as_ref()
+                .is_none_or(|wanted| wanted.iter().any(|listener| listener.name == *name));
+            let own = format!("listener.name.{}.", name.to_lowercase());
+            let is_touched = [&own, "sasl.", "ssl.", "principal.", "klamm.ssl."]
+                .iter()
+                .any(|prefix| names.iter().any(|name| name.starts_with(*prefix)));
+            if stays && is_touched {
+                secured
+                    .check(after, now_ms)
+                    .map_err(|error| secured.listener.error(error))?;
+            }
+        }
+
+        for listener in wanted.into_iter().flatten() {
+            if self.listener(&listener.name).is_none() {
+                Reloadable::added(after, listener)?;
             }
         }
         Ok(())
     }
 
+    /// Forgets a listener that accepts no more connections.
+    pub(crate) fn remove(&self, name: &str) {
+        self.listeners.write().remove(name);
+    }
+
+    /// Waits for a change of the settings since the last call. Only one task may call it.
+    pub(crate) async fn listeners_may_have_changed(&self) {
+        self.listeners_changed.notified().await;
+    }
+
     /// Starts a reload now.
     pub(crate) fn settings_changed(&self) {
         self.settings_changed.notify_one();
+        self.listeners_changed.notify_one();
     }
 
     /// Starts a reload now, whose outcome is logged even if nothing has changed.
@@ -174,36 +210,95 @@ impl Transport {
         self.settings_changed();
     }
 
-    fn secured(&self) -> impl Iterator<Item = &Arc<Reloadable>> {
-        self.listeners
-            .values()
-            .filter(|found| found.listener.protocol != SecurityProtocol::Plaintext)
+    fn secured(&self) -> std::vec::IntoIter<Arc<Reloadable>> {
+        let mut listeners: Vec<_> = self.listeners.read().values().cloned().collect();
+        listeners.retain(|found| found.listener.protocol != SecurityProtocol::Plaintext);
+        listeners.into_iter()
     }
 }
 
 /// Starts the tasks that keep certificates and signing keys current. A node without secured listeners has
 /// none.
 pub(crate) fn watch(security: &Arc<Security>) {
+    for secured in security.transport.secured() {
+        watch_listener(security, &secured);
+    }
+}
+
+/// Loads the security of a listener for clients that is added at run time, and keeps it current.
+pub(crate) async fn add(
+    security: &Arc<Security>,
+    layers: Arc<Layers>,
+    listener: &Listener,
+) -> Stopped<Result<(), ListenerSecurityError>> {
+    let for_clients = ListenerUse {
+        name: listener.name.clone(),
+        protocol: listener.protocol,
+        listens: true,
+        dials: false,
+        mechanism_setting: None,
+    };
     let environment = security.node().environment();
-    let transport = &security.transport;
-    for secured in transport.secured() {
-        let current = secured.current.load();
-        if current
-            .tls
-            .as_ref()
-            .is_some_and(|tls| tls.acceptor.names().expires_ms < environment.clock.now_ms())
-        {
-            tracing::warn!(
-                "the certificate of listener {} has expired; replace it",
-                secured.listener.name
-            );
-        }
-        if let Some(keys) = current.logins.signing_keys().cloned() {
-            environment.spawn(Place::Control, move || keys.keep_current());
+    let loaded = environment
+        .blocking(move || Reloadable::added(&layers, for_clients))
+        .await?;
+
+    let insert = async {
+        let added = Arc::new(loaded?);
+        added.fetch_signing_keys().await?;
+        watch_listener(security, &added);
+        security
+            .transport
+            .listeners
+            .write()
+            .insert(listener.name.clone(), added);
+        Ok(())
+    };
+    Ok(insert.await)
+}
+
+/// Reloads the listeners whose settings or files have changed, or all if that `is_asked` for.
+pub(crate) async fn reload(security: &Arc<Security>, is_asked: bool) {
+    let node = security.node();
+    for secured in security.transport.secured() {
+        let security = security.clone();
+        let reloaded = node.environment().blocking(move || {
+            // The settings are read in turn, so that older ones never replace newer ones.
+            let _turn = security.transport.reloading.lock();
+            let node = security.node();
+            secured.reload(&node.layers(), node.environment().clock.now_ms(), is_asked)
+        });
+        if let Ok(Some(event)) = reloaded.await {
+            node.tell(event);
         }
     }
+}
 
-    if transport.secured().next().is_some() {
+fn watch_listener(security: &Arc<Security>, secured: &Reloadable) {
+    let environment = security.node().environment();
+    let current = secured.current.load();
+    if current
+        .tls
+        .as_ref()
+        .is_some_and(|tls| tls.acceptor.names().expires_ms < environment.clock.now_ms())
+    {
+        tracing::warn!(
+            "the certificate of listener {} has expired; replace it",
+            secured.listener.name
+        );
+    }
+    if let Some(keys) = current.logins.signing_keys().cloned() {
+        let mut removal = secured.presence.subscribe();
+        environment.spawn(Place::Control, move || async move {
+            tokio::select! {
+                biased;
+                _ = removal.changed() => {}
+                () = keys.keep_current() => {}
+            }
+        });
+    }
+
+    if !security.transport.is_watched.swap(true, Ordering::SeqCst) {
         let security = security.clone();
         environment.spawn(Place::Control, move || keep_current(security));
     }
@@ -221,18 +316,7 @@ async fn keep_current(security: Arc<Security>) {
             .is_err();
 
         let is_asked = transport.is_reload_asked.swap(false, Ordering::SeqCst);
-        for secured in transport.secured() {
-            let secured = secured.clone();
-            let layers = node.layers().clone();
-            let now_ms = node.environment().clock.now_ms();
-            let reloaded = node
-                .environment()
-                .blocking(move || secured.reload(&layers, now_ms, is_asked))
-                .await;
-            if let Ok(Some(event)) = reloaded {
-                node.tell(event);
-            }
-        }
+        reload(&security, is_asked).await;
 
         // Users may stand in the metadata, so they are counted once the node has had time to read it.
         if had_metadata && is_calm && !has_counted_users {
@@ -281,7 +365,36 @@ impl Reloadable {
             listener,
             current: ArcSwap::from_pointee(security),
             loaded,
+            presence: watch::Sender::new(()),
         })
+    }
+
+    /// Loads a listener that is added at run time. Waits for the disk.
+    fn added(layers: &Layers, listener: ListenerUse) -> Result<Self, ListenerSecurityError> {
+        let layers = listener
+            .with_current_secrets(layers)
+            .map_err(|error| listener.error(error))?;
+        Self::new(&layers, listener, false)
+    }
+
+    async fn fetch_signing_keys(&self) -> Result<(), ListenerSecurityError> {
+        if let Some(keys) = self.current.load_full().logins.signing_keys() {
+            keys.fetch()
+                .await
+                .map_err(|error| self.listener.error(error))?;
+        }
+        Ok(())
+    }
+
+    /// Checks the settings that a client asks for. Waits for the disk.
+    fn check(&self, after: &Layers, now_ms: i64) -> Result<(), SettingError> {
+        let after = self.listener.with_current_secrets(after)?;
+        let next = self.successor(&after, now_ms)?;
+        if self.listener.dials && self.listener.mechanism_setting == Some(CONTROLLER_MECHANISM) {
+            let (file, _) = after.with_dynamic(&Values::new(), &Values::new());
+            next.check_accepts_starting_node(&self.listener.settings(&file, None))?;
+        }
+        Ok(())
     }
 
     /// Returns the event, if there is anything to tell.

@@ -40,6 +40,7 @@ use crate::server::storage::{DirectoryError, Storage};
 use crate::tier::{self, TierState};
 
 mod advice;
+mod changing_listeners;
 mod cut_off;
 pub(crate) mod format;
 mod metadata_repair;
@@ -158,7 +159,7 @@ pub async fn start_with_progress(
     } else {
         None
     };
-    let security = SecuritySetup::read(&layers, &node).await?;
+    let security = SecuritySetup::read(&layers, &node, &config).await?;
 
     // The sockets are bound first, so that a taken port changes nothing on disk.
     let sockets = sockets::open(&environment, &node, &config).await?;
@@ -291,11 +292,13 @@ impl Starting {
         let registration = Arc::new(Registration {
             previous_broker_epoch: previous_epoch(&opened.dirs),
             ports: sockets::ports(&sockets),
+            added: Default::default(),
             node,
         });
         sockets::warn_of_exposure(&sockets, broker.security());
-        let addresses = sockets
+        let controller_addresses: Vec<_> = sockets
             .iter()
+            .filter(|socket| socket.role == ListenerRole::Controller)
             .map(|socket| (socket.name.clone(), socket.address))
             .collect();
         let (of_controller, of_broker): (Vec<_>, Vec<_>) = sockets
@@ -314,14 +317,13 @@ impl Starting {
         }
 
         if broker.roles().broker {
-            start_broker_tasks(&broker, registration);
+            start_broker_tasks(&broker, registration.clone());
         }
         watch::start(&broker, opened.metadata_dir.clone());
         token_expiry::start(broker.security(), broker.controller().clone());
         log_maintenance::start(broker.replicas(), opened.metadata_dirs.clone());
-        for socket in of_broker {
-            socket.accept(&broker);
-        }
+        let mut addresses = changing_listeners::start(&broker, registration, of_broker).await;
+        addresses.extend(controller_addresses);
 
         let Storage {
             metadata_dirs,

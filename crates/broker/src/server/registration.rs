@@ -20,6 +20,7 @@ use klamm_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
     ControllerRegistrationRequest,
 };
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -42,6 +43,15 @@ pub(crate) struct Registration {
     pub(crate) previous_broker_epoch: i64,
     /// The ports that the broker's listeners really have, by listener name.
     pub(crate) ports: BTreeMap<String, u16>,
+    pub(super) added: Mutex<AddedListeners>,
+}
+
+/// The advertised listeners that were added at run time.
+#[derive(Default)]
+pub(super) struct AddedListeners {
+    open: Vec<Listener>,
+    /// Whether the controller may know others.
+    is_changed: bool,
 }
 
 /// Why a broker could not register.
@@ -203,6 +213,8 @@ impl Registration {
                 self.name_directories(&broker).await;
             }
 
+            self.name_listeners(&broker).await;
+
             let Some(response) = heartbeat(&broker, Wish::Serve).await else {
                 continue;
             };
@@ -235,6 +247,27 @@ impl Registration {
         }
     }
 
+    /// Advertises these listeners beside those of the file, before the next heartbeat.
+    pub(super) fn advertise_added(&self, broker: &Broker, open: Vec<Listener>) {
+        let mut added = self.added.lock();
+        if added.open != open {
+            *added = AddedListeners {
+                open,
+                is_changed: true,
+            };
+            broker.heartbeat_soon();
+        }
+    }
+
+    /// Registers again if the listeners have changed. The broker keeps its epoch and its leaderships.
+    async fn name_listeners(&self, broker: &Arc<Broker>) {
+        let is_changed = std::mem::take(&mut self.added.lock().is_changed);
+        if is_changed && let Err(refused) = self.register_incarnation(broker).await {
+            tracing::warn!("the changed listeners are not advertised yet: {refused}");
+            self.added.lock().is_changed = true;
+        }
+    }
+
     async fn register_again(&self, broker: &Arc<Broker>) {
         tracing::warn!("the controller has another epoch for this broker; registering again");
         if let Err(refused) = self.register_incarnation(broker).await {
@@ -243,10 +276,12 @@ impl Registration {
     }
 
     fn request(&self, broker: &Broker) -> BrokerRegistrationRequest<'static> {
+        let added = self.added.lock().open.clone();
         let listeners = self
             .node
             .advertised_broker_listeners
             .iter()
+            .chain(&added)
             .map(|listener| BrokerListener {
                 name: listener.name.clone().into(),
                 host: broker.environment().advertised_host(listener).into(),

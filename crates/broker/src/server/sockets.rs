@@ -6,11 +6,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use klamm_config::{BrokerConfig, NodeConfig};
+use klamm_config::{BrokerConfig, Listener, NodeConfig};
+use tokio::sync::{oneshot, watch};
 
 use super::StartError;
 use crate::broker::Broker;
-use crate::connections::listener;
+use crate::connections::listener::{self, Entrance};
 use crate::environment::{Environment, Place};
 use crate::security::Security;
 use crate::security::peer::ListenerRole;
@@ -39,7 +40,6 @@ pub(super) async fn open(
     node: &NodeConfig,
     config: &BrokerConfig,
 ) -> Result<Vec<Socket>, StartError> {
-    let backlog = backlog(config);
     let brokers = node
         .broker_listeners
         .iter()
@@ -51,18 +51,9 @@ pub(super) async fn open(
 
     let mut sockets = Vec::new();
     for (listener, role) in brokers.chain(controllers) {
-        let host = listener.host.as_deref().unwrap_or("0.0.0.0");
-        let wanted = bind_address(environment, &listener.name, host, listener.port).await?;
-        let socket = listener::open(environment, &listener.name, wanted, backlog).await?;
-
-        let address = socket.local_addr().unwrap_or(wanted);
-        let is_only = node.broker_listeners.len() == 1;
         sockets.push(Socket {
-            name: listener.name.clone(),
-            role,
-            address,
-            is_only,
-            listener: socket,
+            is_only: node.broker_listeners.len() == 1,
+            ..Socket::open(environment, config, listener, role).await?
         });
     }
     Ok(sockets)
@@ -140,6 +131,25 @@ async fn bind_address(
 }
 
 impl Socket {
+    /// Binds a listener's address.
+    pub(super) async fn open(
+        environment: &Environment,
+        config: &BrokerConfig,
+        listener: &Listener,
+        role: ListenerRole,
+    ) -> Result<Self, StartError> {
+        let host = listener.host.as_deref().unwrap_or("0.0.0.0");
+        let wanted = bind_address(environment, &listener.name, host, listener.port).await?;
+        let socket = listener::open(environment, &listener.name, wanted, backlog(config)).await?;
+        Ok(Self {
+            name: listener.name.clone(),
+            role,
+            address: socket.local_addr().unwrap_or(wanted),
+            is_only: false,
+            listener: socket,
+        })
+    }
+
     /// Whether `max.connections` applies to this socket. It applies to clients, and never to
     /// controllers. Brokers with a listener of their own are exempt, so that clients cannot cut
     /// them off.
@@ -148,19 +158,57 @@ impl Socket {
         self.role == ListenerRole::Broker && !is_for_brokers
     }
 
-    /// Starts to accept connections.
+    fn entrance(&self, broker: &Broker, removal: Option<watch::Receiver<()>>) -> Entrance {
+        Entrance {
+            name: self.name.as_str().into(),
+            role: self.role,
+            is_limited: self.is_limited(broker),
+            removal,
+        }
+    }
+
+    /// Accepts connections for as long as the node runs.
     pub(super) fn accept(self, broker: &Arc<Broker>) {
         let accepting = broker.clone();
-        let is_limited = self.is_limited(broker);
-        let Self {
-            name,
-            role,
-            listener,
-            ..
-        } = self;
+        let entrance = self.entrance(broker, None);
         broker.environment().spawn(Place::Watch, move || {
-            listener::accept_all(accepting, listener, name.into(), role, is_limited)
+            listener::accept_all(accepting, self.listener, entrance)
         });
+    }
+
+    /// Accepts connections until the result is closed or dropped.
+    pub(super) fn accept_until_closed(self, broker: &Arc<Broker>) -> Accepting {
+        let accepting = broker.clone();
+        let (presence, removal) = watch::channel(());
+        let (unbind, unbound) = oneshot::channel();
+        let entrance = self.entrance(broker, Some(removal));
+
+        broker
+            .environment()
+            .spawn(Place::Watch, move || async move {
+                let removed = entrance.removed();
+                tokio::select! {
+                    biased;
+                    () = removed => {}
+                    () = listener::accept_all(accepting, self.listener, entrance) => {}
+                }
+                let _ = unbind.send(());
+            });
+        Accepting { presence, unbound }
+    }
+}
+
+/// A socket that accepts connections, and can be closed.
+pub(super) struct Accepting {
+    presence: watch::Sender<()>,
+    unbound: oneshot::Receiver<()>,
+}
+
+impl Accepting {
+    /// Tells the connections to end, and waits until the port is free.
+    pub(super) async fn close(self) {
+        drop(self.presence);
+        let _ = self.unbound.await;
     }
 }
 

@@ -45,8 +45,10 @@ pub struct Warning {
 /// The reason for a warning about a setting that is accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Note {
-    /// Klamm does not act on it yet.
-    NotImplemented,
+    /// It names a Java class, which Klamm ignores.
+    JavaClass,
+    /// It is set for one listener, but counts only for the whole node.
+    NotForListeners,
     /// What it tunes does not exist in Klamm.
     Moot,
     /// A plugin of Kafka's would read it, and Klamm has none.
@@ -77,7 +79,10 @@ impl fmt::Display for Warning {
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NotImplemented => "is not implemented yet and has no effect",
+            Self::JavaClass => "has no effect: Klamm loads no Java classes",
+            Self::NotForListeners => {
+                "has no effect: set it for the node, without a listener's name"
+            }
             Self::Moot => "has no effect: Klamm has nothing that it would tune",
             Self::OfPlugin => "is for a plugin and has no effect",
             Self::Removed => "no longer exists since Kafka 4.0 and has no effect",
@@ -105,7 +110,7 @@ impl Note {
     pub fn of(setting: &Setting) -> Option<Self> {
         match setting.status {
             Status::Done => None,
-            Status::Later => Some(Self::NotImplemented),
+            Status::JavaClass => Some(Self::JavaClass),
             Status::Moot => Some(Self::Moot),
         }
     }

@@ -9,8 +9,8 @@ settings! { pub(super) GROUP:
         "Heartbeat interval that consumers are told.";
     int "consumer.assignment.interval.ms" = "1000", at_least(0), per_resource, done, broker("group.consumer.assignment.interval.ms"):
         "Shortest time between two assignments.";
-    boolean "consumer.assignor.offload.enable" = "true", any, per_resource, later, broker("group.consumer.assignor.offload.enable"), internal():
-        "Compute assignments in the background.";
+    boolean "consumer.assignor.offload.enable" = "true", any, per_resource, moot, broker("group.consumer.assignor.offload.enable"), internal():
+        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
     int "share.session.timeout.ms" = "45000", at_least(1), per_resource, done, broker("group.share.session.timeout.ms"):
         "A share consumer without a heartbeat for this long leaves the group.";
     int "share.heartbeat.interval.ms" = "5000", at_least(1), per_resource, done, broker("group.share.heartbeat.interval.ms"):
@@ -29,8 +29,8 @@ settings! { pub(super) GROUP:
         "Let share consumers prolong the time they hold a record.";
     int "share.assignment.interval.ms" = "1000", at_least(0), per_resource, done, broker("group.share.assignment.interval.ms"):
         "Shortest time between two assignments.";
-    boolean "share.assignor.offload.enable" = "true", any, per_resource, later, broker("group.share.assignor.offload.enable"), internal():
-        "Compute assignments in the background.";
+    boolean "share.assignor.offload.enable" = "true", any, per_resource, moot, broker("group.share.assignor.offload.enable"), internal():
+        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
     int "streams.session.timeout.ms" = "45000", at_least(1), per_resource, done, broker("group.streams.session.timeout.ms"):
         "A streams client without a heartbeat for this long leaves the group.";
     int "streams.heartbeat.interval.ms" = "5000", at_least(1), per_resource, done, broker("group.streams.heartbeat.interval.ms"):
@@ -41,12 +41,12 @@ settings! { pub(super) GROUP:
         "How long the group waits for more members before its first rebalance.";
     int "streams.assignment.interval.ms" = "1000", at_least(0), per_resource, done, broker("group.streams.assignment.interval.ms"):
         "Shortest time between two assignments.";
-    boolean "streams.assignor.offload.enable" = "true", any, per_resource, later, broker("group.streams.assignor.offload.enable"), internal():
-        "Compute assignments in the background.";
+    boolean "streams.assignor.offload.enable" = "true", any, per_resource, moot, broker("group.streams.assignor.offload.enable"), internal():
+        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
     int "streams.task.offset.interval.ms" = "60000", at_least(1), per_resource, done, broker("group.streams.task.offset.interval.ms"), internal():
         "How often clients report the offsets of their tasks.";
-    int "streams.num.warmup.replicas" = "2", at_least(0), per_resource, later, broker("group.streams.num.warmup.replicas"), internal():
-        "Most warm-up copies of tasks.";
+    int "streams.num.warmup.replicas" = "2", at_least(0), per_resource, moot, broker("group.streams.num.warmup.replicas"), internal():
+        "Bounds warm-up tasks; Klamm gives them only to `klamm-streams`, one for each task that moves.";
     list "streams.rack.aware.assignment.tags" = "", any, per_resource, done, broker("group.streams.rack.aware.assignment.tags"):
         "Client tags over which standby copies are spread.";
     long "streams.acceptable.recovery.lag" = "10000", at_least(0), per_resource, done, broker("group.streams.acceptable.recovery.lag"), internal():

@@ -9,8 +9,8 @@ settings! { pub(super) CLASSIC_GROUPS:
         "Kafka's threads of the group coordinator.";
     int "group.coordinator.background.threads" = "2", at_least(1), read_only, moot:
         "Kafka's threads for regular expressions and assignments.";
-    int "group.coordinator.append.linger.ms" = "-1", at_least(-1), read_only, later:
-        "How long the coordinator gathers records before it writes them; -1 adapts to the load.";
+    int "group.coordinator.append.linger.ms" = "-1", at_least(-1), read_only, moot:
+        "Kafka's wait to gather records; Klamm appends them at once.";
     int "offsets.commit.timeout.ms" = "5000", at_least(1), read_only, done:
         "How long a commit waits for its replicas.";
     int "offsets.load.buffer.size" = "5242880", at_least(1), read_only, moot:
@@ -21,8 +21,8 @@ settings! { pub(super) CLASSIC_GROUPS:
         "Partitions of `__consumer_offsets`; must not change once the topic exists.";
     int "offsets.topic.segment.bytes" = "104857600", at_least(1), read_only, done:
         "Segment size of `__consumer_offsets`.";
-    int "offsets.topic.compression.codec" = "0", any, read_only, later:
-        "Codec of `__consumer_offsets`: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
+    int "offsets.topic.compression.codec" = "0", any, read_only, moot:
+        "Codec of the batches that Kafka gathers; Klamm gathers none, and reads every codec.";
     int "group.coordinator.cached.buffer.max.bytes" = "1048588", at_least(524_288), cluster_wide, moot:
         "Largest write buffer that the coordinator keeps for its next write.";
     int "offset.metadata.max.bytes" = "4096", any, read_only, done:
@@ -66,8 +66,8 @@ settings! { pub(super) CONSUMER_GROUPS:
         "Least `consumer.assignment.interval.ms` of a group.";
     int "group.consumer.max.assignment.interval.ms" = "15000", at_least(0), read_only, done:
         "Greatest `consumer.assignment.interval.ms` of a group.";
-    boolean "group.consumer.assignor.offload.enable" = "true", any, cluster_wide, later, internal():
-        "Compute assignments of consumer groups in the background.";
+    boolean "group.consumer.assignor.offload.enable" = "true", any, cluster_wide, moot, internal():
+        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
     int "group.consumer.regex.refresh.interval.ms" = "600000", at_least(10_000), read_only, done, internal():
         "How often topics are matched again with the regular expressions of consumer groups.";
 }

@@ -11,8 +11,8 @@ settings! { pub(super) QUORUM:
         "Move leadership away before a broker stops.";
     boolean "unstable.api.versions.enable" = "false", any, read_only, done, internal():
         "Serve API versions that are still under development.";
-    boolean "unstable.feature.versions.enable" = "false", any, read_only, later, internal():
-        "Accept feature levels that are still under development.";
+    boolean "unstable.feature.versions.enable" = "false", any, read_only, moot, internal():
+        "Accept feature levels that are still under development; Klamm has none.";
     list "process.roles" = required, some_of("broker", "controller"), read_only, done:
         "What this node is: `broker`, `controller`, or both.";
     int "node.id" = required, at_least(0), read_only, done:
@@ -31,8 +31,8 @@ settings! { pub(super) QUORUM:
         "Time between log lines on the controller's event times.";
     long "controller.performance.always.log.threshold.ms" = "2000", at_least(0), read_only, moot, internal():
         "Controller events slower than this are always logged.";
-    long "server.max.startup.time.ms" = "9223372036854775807", at_least(0), read_only, later, internal():
-        "Give up starting after this time.";
+    long "server.max.startup.time.ms" = "9223372036854775807", at_least(0), read_only, moot, internal():
+        "Ends a slow start in Kafka's own tests; see `initial.broker.registration.timeout.ms`.";
     list "controller.quorum.voters" = "", voters, read_only, done:
         "The fixed set of controllers, as `id@host:port,…`.";
     list "controller.quorum.bootstrap.servers" = "", servers, read_only, done:
@@ -43,8 +43,8 @@ settings! { pub(super) QUORUM:
         "A follower that could not fetch from the leader for this long starts an election.";
     int "controller.quorum.election.backoff.max.ms" = "1000", at_least(0), read_only, done:
         "Longest random wait before another election, so that candidates do not collide forever.";
-    int "controller.quorum.append.linger.ms" = "25", at_least(0), read_only, later:
-        "How long the quorum's leader gathers records before it writes them.";
+    int "controller.quorum.append.linger.ms" = "25", at_least(0), read_only, moot:
+        "Kafka's wait to gather records; Klamm appends them at once.";
     int "controller.quorum.request.timeout.ms" = "2000", at_least(0), read_only, done:
         "How long a request to the quorum waits for its answer.";
     int "controller.quorum.retry.backoff.ms" = "20", at_least(0), read_only, done:
@@ -73,8 +73,8 @@ settings! { pub(super) QUORUM:
         "An idle controller writes a no-op record this often, unless it is the only node; 0 turns that off.";
     int "internal.metadata.log.segment.bytes" = null, any, read_only, done, internal():
         "Segment size of the metadata log below its usual minimum, for tests.";
-    int "internal.metadata.max.batch.size.in.bytes" = "8388608", any, read_only, later, internal():
-        "Largest batch in the metadata log, for tests.";
-    long "internal.metadata.delete.delay.millis" = "60000", any, read_only, later, internal():
-        "Wait before a deleted metadata file leaves the disk, for tests.";
+    int "internal.metadata.max.batch.size.in.bytes" = "8388608", any, read_only, moot, internal():
+        "Largest batch in the metadata log, for Kafka's own tests.";
+    long "internal.metadata.delete.delay.millis" = "60000", any, read_only, moot, internal():
+        "Wait before a deleted metadata file leaves the disk, for Kafka's own tests.";
 }

@@ -11,10 +11,10 @@ settings! { pub(super) TOPICS:
         "Partitions of a topic that does not say how many it wants.";
     boolean "auto.create.topics.enable" = "true", any, read_only, done:
         "Create a topic when a client asks for one that does not exist.";
-    class "create.topic.policy.class.name" = null, any, read_only, later:
-        "Class that may refuse a new topic.";
-    class "alter.config.policy.class.name" = null, any, read_only, later:
-        "Class that may refuse a change of settings.";
+    class "create.topic.policy.class.name" = null, any, read_only, java:
+        "[Rules for topics](topic-rules.md) replace this class.";
+    class "alter.config.policy.class.name" = null, any, read_only, java:
+        "[Rules for topics](topic-rules.md) replace this class.";
 }
 
 settings! { pub(super) LOG:
@@ -60,8 +60,8 @@ settings! { pub(super) LOG:
         "How often recovery points are written; recovery starts from them.";
     int "log.flush.start.offset.checkpoint.interval.ms" = "60000", at_least(0), read_only, done:
         "How often log start offsets are written.";
-    boolean "log.preallocate" = "false", any, cluster_wide, later:
-        "Give a new segment its whole size at once.";
+    boolean "log.preallocate" = "false", any, cluster_wide, moot:
+        "Sizes new segments in advance, for Windows; on Unix, Kafka reserves no space either.";
     int "num.recovery.threads.per.data.dir" = "2", at_least(1), cluster_wide, done:
         "Threads per data folder that recover partitions at start.";
     string "log.message.timestamp.type" = "CreateTime", one_of("CreateTime", "LogAppendTime"), cluster_wide, done:

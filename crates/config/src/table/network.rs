@@ -15,23 +15,23 @@ settings! { pub(super) NETWORK:
         "Kafka's threads for background work.";
     int "request.timeout.ms" = "30000", any, read_only, done:
         "How long a request of this broker to another node waits for its answer.";
-    long "socket.connection.setup.timeout.ms" = "10000", any, read_only, later:
+    long "socket.connection.setup.timeout.ms" = "10000", any, read_only, done:
         "How long opening a connection to another node may take at first.";
-    long "socket.connection.setup.timeout.max.ms" = "30000", any, read_only, later:
+    long "socket.connection.setup.timeout.max.ms" = "30000", any, read_only, done:
         "Longest time for opening a connection; the timeout doubles up to it after failures.";
-    list "early.start.listeners" = null, any, read_only, later:
-        "Listeners that accept connections before the authorizer is ready; without it, the controller's.";
+    list "early.start.listeners" = null, any, read_only, moot:
+        "Listeners that an authorizer plugin needs to start; Klamm's ACLs are in the metadata.";
     int "max.incremental.fetch.session.cache.slots" = "1000", at_least(0), read_only, done:
         "Most fetch sessions kept; a client beyond them names all its partitions in every request.";
     int "fetch.max.bytes" = "57671680", at_least(1024), read_only, done:
         "Most record bytes in one fetch answer; one batch is sent even when it is larger.";
     int "max.request.partition.size.limit" = "2000", at_least(1), read_only, done:
         "Most partitions in one DescribeTopicPartitions answer.";
-    list "listeners" = "PLAINTEXT://:9092", not_empty, read_only, done:
+    list "listeners" = "PLAINTEXT://:9092", not_empty, per_broker, done:
         "Addresses to listen on, as `NAME://host:port,…`; an empty host means every interface.";
     list "advertised.listeners" = null, not_empty, read_only, done:
         "Addresses that clients are told to connect to; without it, `listeners`.";
-    string "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", any, read_only, done:
+    string "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", any, per_broker, done:
         "Security protocol of each listener name, as `NAME:PROTOCOL,…`.";
     int "socket.send.buffer.bytes" = "102400", any, read_only, done:
         "Send buffer of a socket, except a follower's. If it is -1 or not set, the system sizes the buffer.";
@@ -55,8 +55,8 @@ settings! { pub(super) NETWORK:
         "Wait before a failed login is answered.";
     int "queued.max.requests" = "500", at_least(1), read_only, moot:
         "Kafka's queue between network and handler threads; Klamm has none.";
-    long "queued.max.request.bytes" = "-1", any, read_only, later:
-        "Most bytes of requests being read at a time; -1 means no limit.";
+    long "queued.max.request.bytes" = "-1", any, read_only, done:
+        "Most bytes of large requests being read at a time; -1 means no limit.";
     int "num.network.threads" = "3", at_least(1), cluster_wide, moot:
         "Kafka's network threads; Klamm runs `klamm.worker.threads`.";
 }

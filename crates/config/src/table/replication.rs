@@ -9,8 +9,8 @@ settings! { pub(super) REPLICATION:
         "A follower that has not caught up for this long leaves the in-sync replicas.";
     int "replica.socket.timeout.ms" = "30000", any, read_only, done:
         "Socket timeout of a follower's fetches.";
-    int "replica.socket.receive.buffer.bytes" = "65536", any, read_only, later:
-        "Receive buffer of a follower's connection.";
+    int "replica.socket.receive.buffer.bytes" = "65536", any, read_only, moot:
+        "A follower's receive buffer; the system adapts it to the link.";
     int "replica.fetch.max.bytes" = "1048576", at_least(0), read_only, done:
         "Most bytes of a partition in one fetch of a follower; one batch is sent even when it is larger.";
     int "replica.fetch.wait.max.ms" = "500", any, read_only, done:

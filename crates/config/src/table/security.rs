@@ -71,9 +71,9 @@ settings! { pub(super) SECURITY:
         "Rules that turn a Kerberos principal into a user name.";
     password "sasl.jaas.config" = null, any, per_broker, done:
         "Login modules and their options, in the JAAS format.";
-    class "sasl.client.callback.handler.class" = null, any, read_only, moot:
+    class "sasl.client.callback.handler.class" = null, any, read_only, java:
         "Class that supplies this broker's own SASL credentials.";
-    class "sasl.login.class" = null, any, read_only, moot:
+    class "sasl.login.class" = null, any, read_only, java:
         "Class that logs this broker in.";
     class "sasl.login.callback.handler.class" = null, any, read_only, done:
         "Class that supplies credentials for this broker's own login; only Kafka's own are accepted.";
@@ -103,8 +103,8 @@ settings! { pub(super) SECURITY:
         "Longest wait between two tries to log in at the identity provider.";
     long "sasl.login.retry.backoff.ms" = "100", any, read_only, moot:
         "First wait between two tries to log in at the identity provider.";
-    class "sasl.oauthbearer.jwt.retriever.class" = "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", any, read_only, moot:
-        "Class that fetches tokens.";
+    class "sasl.oauthbearer.jwt.retriever.class" = "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", any, read_only, done:
+        "Kafka's `JwtBearerJwtRetriever` chooses the jwt-bearer grant.";
     class "sasl.oauthbearer.jwt.validator.class" = "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator", any, read_only, done:
         "Class that checks tokens; only Kafka's own are accepted.";
     string "sasl.oauthbearer.scope" = null, any, read_only, done:
@@ -113,27 +113,27 @@ settings! { pub(super) SECURITY:
         "Client id in token requests.";
     password "sasl.oauthbearer.client.credentials.client.secret" = null, any, read_only, done:
         "Client secret in token requests.";
-    string "sasl.oauthbearer.assertion.algorithm" = "RS256", one_of_any_case("ES256", "RS256"), read_only, later:
+    string "sasl.oauthbearer.assertion.algorithm" = "RS256", one_of_any_case("ES256", "RS256"), read_only, done:
         "Algorithm that signs assertions: RS256 or ES256.";
-    string "sasl.oauthbearer.assertion.claim.aud" = null, any, read_only, later:
+    string "sasl.oauthbearer.assertion.claim.aud" = null, any, read_only, done:
         "Audience claim of assertions.";
-    int "sasl.oauthbearer.assertion.claim.exp.seconds" = "300", between(0, 86_400), read_only, later:
+    int "sasl.oauthbearer.assertion.claim.exp.seconds" = "300", between(0, 86_400), read_only, done:
         "How long an assertion is valid.";
-    string "sasl.oauthbearer.assertion.claim.iss" = null, any, read_only, later:
+    string "sasl.oauthbearer.assertion.claim.iss" = null, any, read_only, done:
         "Issuer claim of assertions.";
-    boolean "sasl.oauthbearer.assertion.claim.jti.include" = "false", any, read_only, later:
+    boolean "sasl.oauthbearer.assertion.claim.jti.include" = "false", any, read_only, done:
         "Give each assertion a unique id.";
-    int "sasl.oauthbearer.assertion.claim.nbf.seconds" = "60", between(0, 3600), read_only, later:
+    int "sasl.oauthbearer.assertion.claim.nbf.seconds" = "60", between(0, 3600), read_only, done:
         "How far in the past an assertion's validity begins.";
-    string "sasl.oauthbearer.assertion.claim.sub" = null, any, read_only, later:
+    string "sasl.oauthbearer.assertion.claim.sub" = null, any, read_only, done:
         "Subject claim of assertions.";
-    string "sasl.oauthbearer.assertion.file" = null, any, read_only, later:
+    string "sasl.oauthbearer.assertion.file" = null, any, read_only, done:
         "File with a ready-made assertion.";
-    string "sasl.oauthbearer.assertion.private.key.file" = null, any, read_only, later:
+    string "sasl.oauthbearer.assertion.private.key.file" = null, any, read_only, done:
         "PEM file with the key that signs assertions.";
-    password "sasl.oauthbearer.assertion.private.key.passphrase" = null, any, read_only, later:
+    password "sasl.oauthbearer.assertion.private.key.passphrase" = null, any, read_only, done:
         "Passphrase of that key.";
-    string "sasl.oauthbearer.assertion.template.file" = null, any, read_only, later:
+    string "sasl.oauthbearer.assertion.template.file" = null, any, read_only, done:
         "File with headers and claims for assertions.";
     string "sasl.oauthbearer.scope.claim.name" = "scope", any, read_only, done:
         "Name of the claim that holds the scope.";

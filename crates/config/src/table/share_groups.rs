@@ -17,8 +17,8 @@ settings! { pub(super) SHARE_GROUPS:
         "Longest `share.heartbeat.interval.ms` of a group.";
     int "group.share.max.size" = "200", between(1, 1000), read_only, done:
         "Most members of a share group.";
-    list "group.share.assignors" = "simple", not_empty, read_only, later:
-        "The assignor for share groups.";
+    list "group.share.assignors" = "simple", not_empty, read_only, java:
+        "Share groups use `simple`, Kafka's only assignor.";
     int "group.share.assignment.interval.ms" = "1000", at_least(0), cluster_wide, done:
         "Shortest time between two assignments of a share group.";
     int "group.share.min.assignment.interval.ms" = "0", at_least(0), read_only, done:
@@ -26,7 +26,7 @@ settings! { pub(super) SHARE_GROUPS:
     int "group.share.max.assignment.interval.ms" = "15000", at_least(0), read_only, done:
         "Greatest `share.assignment.interval.ms` of a group.";
     boolean "group.share.assignor.offload.enable" = "true", any, cluster_wide, moot, internal():
-        "Compute assignments of share groups in the background.";
+        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
     int "group.share.initialize.retry.interval.ms" = "30000", at_least(1), read_only, done, internal():
         "Wait before a failed initialisation of share state is tried again.";
     boolean "errors.deadletterqueue.auto.create.topics.enable" = "false", any, cluster_wide, done:
@@ -73,10 +73,10 @@ settings! { pub(super) SHARE_GROUPS:
         "Updates of a share partition between two snapshots of its state.";
     int "share.coordinator.load.buffer.size" = "5242880", at_least(1), read_only, moot:
         "Kafka's read size when it loads share state; Klamm replays its log in place.";
-    int "share.coordinator.state.topic.compression.codec" = "0", any, read_only, later:
-        "Codec of `__share_group_state`: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
+    int "share.coordinator.state.topic.compression.codec" = "0", any, read_only, moot:
+        "Codec of the batches that Kafka gathers; Klamm gathers none, and reads every codec.";
     int "share.coordinator.append.linger.ms" = "-1", at_least(-1), read_only, moot:
-        "How long the share coordinator gathers records before it writes them; -1 adapts to the load.";
+        "Kafka's wait to gather records; Klamm appends them at once.";
     int "share.coordinator.write.timeout.ms" = "5000", at_least(1), read_only, done:
         "How long a write of share state waits for its replicas.";
     int "share.coordinator.state.topic.prune.interval.ms" = "300000", at_least(1), read_only, moot, internal():

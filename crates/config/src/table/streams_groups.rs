@@ -29,21 +29,21 @@ settings! { pub(super) STREAMS_GROUPS:
         "Least `streams.assignment.interval.ms` of a group.";
     int "group.streams.max.assignment.interval.ms" = "15000", at_least(0), read_only, done:
         "Greatest `streams.assignment.interval.ms` of a group.";
-    list "group.streams.assignors" = "sticky", not_empty, read_only, later:
-        "Task assignors for streams groups; the first is the default.";
-    boolean "group.streams.assignor.offload.enable" = "true", any, cluster_wide, later, internal():
-        "Compute assignments of streams groups in the background.";
+    list "group.streams.assignors" = "sticky", not_empty, read_only, java:
+        "Streams groups use `sticky`, Kafka's only assignor.";
+    boolean "group.streams.assignor.offload.enable" = "true", any, cluster_wide, moot, internal():
+        "Chooses the thread of Kafka's assignor; Klamm's coordinator computes assignments itself.";
     int "group.streams.task.offset.interval.ms" = "60000", at_least(1), read_only, done, internal():
         "How often streams clients report the offsets of their tasks.";
     int "group.streams.min.task.offset.interval.ms" = "15000", at_least(1), read_only, done, internal():
         "Least `streams.task.offset.interval.ms` of a group.";
-    int "group.streams.num.warmup.replicas" = "2", at_least(0), read_only, later, internal():
-        "Most warm-up copies of tasks in a streams group.";
-    int "group.streams.max.warmup.replicas" = "20", at_least(0), read_only, later, internal():
-        "Greatest `streams.num.warmup.replicas` of a group.";
+    int "group.streams.num.warmup.replicas" = "2", at_least(0), read_only, moot, internal():
+        "Bounds warm-up tasks; Klamm gives them only to `klamm-streams`, one for each task that moves.";
+    int "group.streams.max.warmup.replicas" = "20", at_least(0), read_only, moot, internal():
+        "Bounds warm-up tasks; Klamm gives them only to `klamm-streams`, one for each task that moves.";
     list "group.streams.rack.aware.assignment.tags" = "", any, read_only, done:
         "Client tags over which standby copies are spread.";
-    class "group.streams.topology.description.plugin.class" = null, any, read_only, later:
+    class "group.streams.topology.description.plugin.class" = null, any, read_only, java:
         "Class that receives descriptions of streams topologies.";
     long "group.streams.acceptable.recovery.lag" = "10000", at_least(0), read_only, done, internal():
         "Lag in records up to which a client may take over a stateful task.";

@@ -52,8 +52,8 @@ settings! { pub(super) QUOTAS:
         "Length of a sample for quotas of moves between folders.";
     int "controller.quota.window.size.seconds" = "1", at_least(1), read_only, done:
         "Length of a sample for quotas of metadata changes.";
-    class "client.quota.callback.class" = null, any, read_only, later:
-        "Class that decides clients' quotas.";
+    class "client.quota.callback.class" = null, any, read_only, java:
+        "Class that decides quotas; Klamm applies the stored ones.";
     string "klamm.balance.replication.throttled.rates" = "", any, cluster_wide, done:
         "Set by the balancer while it has throttles on: the rates that are its own, and which it takes off again.";
     long "leader.replication.throttled.rate" = "9223372036854775807", at_least(0), cluster_wide, done, when_set():

@@ -236,7 +236,6 @@ fn mode_text(mode: Mode) -> &'static str {
 fn status_text(status: Status) -> &'static str {
     match status {
         Status::Done => "yes",
-        Status::Later => "not yet",
-        Status::Moot => "has no effect",
+        Status::JavaClass | Status::Moot => "has no effect",
     }
 }

@@ -215,7 +215,9 @@ impl Draft {
 /// relative to the working folder; if no such file is there, to the folder of the imported file.
 fn absolute(name: &str, value: &str, imported_from: Option<&Path>) -> String {
     let file = Path::new(value.trim());
-    let is_file = name.contains("ssl.") && name.ends_with(".location") && !value.contains("${");
+    let is_store = name.contains("ssl.") && name.ends_with(".location");
+    let is_of_assertion = name.contains(".assertion.") && name.ends_with(".file");
+    let is_file = (is_store || is_of_assertion) && !value.contains("${");
     let beside = imported_from.map(|folder| folder.join(file));
     let found = [Some(file), beside.as_deref()]
         .into_iter()

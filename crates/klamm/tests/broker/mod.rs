@@ -150,7 +150,7 @@ fn settings_change_while_the_broker_runs() {
     ]);
     assert_eq!(idle.code, 0, "{}", idle.err);
     assert!(
-        idle.err.contains("log.preallocate is not implemented yet"),
+        idle.err.contains("log.preallocate has no effect"),
         "{}",
         idle.err
     );

@@ -94,12 +94,14 @@ impl Server {
             .headers
             .insert(ACCEPT, HeaderValue::from_static("application/json"));
 
-        if let Some(form) = form {
-            let login = HeaderValue::try_from(&form.authorization);
+        if let Some(authorization) = form.and_then(|form| form.authorization.as_ref()) {
+            let login = HeaderValue::try_from(authorization);
             request.headers.insert(
                 AUTHORIZATION,
                 login.map_err(|error| NoAnswer::Failed(error.to_string()))?,
             );
+        }
+        if let Some(form) = form {
             request.headers.insert(
                 CONTENT_TYPE,
                 HeaderValue::from_static("application/x-www-form-urlencoded"),

@@ -10,7 +10,7 @@ use klamm_net::{SecuritySettings, SettingError};
 mod http;
 
 /// The largest token or key set.
-const BODY_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// A URL that tokens or signing keys are read from.
 pub struct Endpoint {
@@ -26,7 +26,7 @@ enum Location {
 /// A form to post, with the value of its `Authorization` header.
 #[cfg_attr(not(feature = "oauth"), expect(dead_code))]
 pub(crate) struct Form {
-    pub(crate) authorization: String,
+    pub(crate) authorization: Option<String>,
     pub(crate) body: String,
 }
 
@@ -103,12 +103,14 @@ impl Endpoint {
 }
 
 async fn read_file(path: String) -> io::Result<Vec<u8>> {
-    let read = move || {
-        let mut bytes = Vec::new();
-        File::open(path)?
-            .take(BODY_BYTES_MAX as u64 + 1)
-            .read_to_end(&mut bytes)?;
-        Ok(bytes)
-    };
-    tokio::task::spawn_blocking(read).await?
+    tokio::task::spawn_blocking(move || read_bounded(&path)).await?
+}
+
+/// Reads a file, up to one byte beyond [`BODY_BYTES_MAX`]. Waits for the disk.
+pub(crate) fn read_bounded(path: &str) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?
+        .take(BODY_BYTES_MAX as u64 + 1)
+        .read_to_end(&mut bytes)?;
+    Ok(bytes)
 }

@@ -54,12 +54,44 @@ impl Link {
         security: &LinkSecurity,
         timeout: Duration,
     ) -> Result<Self, PeerError> {
+        Self::dial_within(network, host, port, client_id, security, timeout, timeout).await
+    }
+
+    /// Dials as [`Link::dial`] does, but gives up on a socket that is not open after `connect_timeout`.
+    ///
+    /// # Errors
+    /// As [`Link::dial`].
+    #[doc(hidden)]
+    pub async fn dial_within(
+        network: &dyn Network,
+        host: &str,
+        port: u16,
+        client_id: &str,
+        security: &LinkSecurity,
+        connect_timeout: Duration,
+        timeout: Duration,
+    ) -> Result<Self, PeerError> {
         let peer = PeerAddress {
             host: host.to_owned(),
             port,
         };
+        let late = |limit: Duration| {
+            if !network.is_looking_up(host) {
+                return PeerError::timed_out(&peer, limit);
+            }
+            let reason = format!(
+                "the name servers have not answered for {host} within {} ms",
+                limit.as_millis()
+            );
+            PeerError::Unreachable {
+                peer: peer.clone(),
+                source: io::Error::new(io::ErrorKind::TimedOut, reason),
+            }
+        };
+
         let opening = async {
-            let dialled = network.dial(host, port).await;
+            let dialled = tokio::time::timeout(connect_timeout, network.dial(host, port)).await;
+            let dialled = dialled.map_err(|_| late(connect_timeout))?;
             let mut stream = dialled.map_err(|source| not_dialled(peer.clone(), source))?;
             if let Some(tls) = &security.tls {
                 let secured = Box::pin(tls.connect(stream, host)).await;
@@ -86,17 +118,7 @@ impl Link {
 
         match tokio::time::timeout(timeout, opening).await {
             Ok(opened) => opened,
-            Err(_) if network.is_looking_up(host) => {
-                let reason = format!(
-                    "the name servers have not answered for {host} within {} ms",
-                    timeout.as_millis()
-                );
-                Err(PeerError::Unreachable {
-                    peer,
-                    source: io::Error::new(io::ErrorKind::TimedOut, reason),
-                })
-            }
-            Err(_) => Err(PeerError::timed_out(&peer, timeout)),
+            Err(_) => Err(late(timeout)),
         }
     }
 

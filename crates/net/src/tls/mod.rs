@@ -22,6 +22,8 @@ mod connector;
 mod encryption;
 mod java;
 mod jks;
+#[doc(hidden)]
+pub mod jws;
 mod pem;
 #[cfg(feature = "pkcs12")]
 mod pkcs12;

@@ -5,12 +5,15 @@
 use std::sync::Arc;
 
 use p521::ecdsa::signature::hazmat::{PrehashSigner, PrehashVerifier};
+use pkcs8::DecodePrivateKey;
 use ring::digest::{self, Digest};
 use rsa::pkcs1::DecodeRsaPublicKey;
 use rustls::pki_types::{PrivateKeyDer, SubjectPublicKeyInfoDer, alg_id};
 use rustls::sign::{Signer, SigningKey, public_key_to_spki};
 use rustls::{SignatureAlgorithm, SignatureScheme};
+use x509_cert::der::{Tag, TagNumber};
 
+use super::x509::asn1;
 use super::x509::signature::{Curve, Hash};
 
 /// Returns whether a P-521 key, as an uncompressed point, made an ES512 signature (RFC 7518).
@@ -86,13 +89,47 @@ pub(super) fn verify_pss(
     Ok(verified.is_ok())
 }
 
-/// Returns a private key if it is on P-521.
+/// Returns a private key if it is on P-521, or if it lacks its public half.
 pub(super) fn signing_key(key: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
+    if let Some(whole) = with_public_half(key.secret_der()) {
+        return super::provider::signing_key(&PrivateKeyDer::Sec1(whole.into()));
+    }
+
     let key = match key {
         PrivateKeyDer::Sec1(key) => p521::SecretKey::from_sec1_der(key.secret_sec1_der()).ok()?,
-        key => pkcs8::DecodePrivateKey::from_pkcs8_der(key.secret_der()).ok()?,
+        key => DecodePrivateKey::from_pkcs8_der(key.secret_der()).ok()?,
     };
     Some(Arc::new(P521Key(key.into())))
+}
+
+/// Java writes keys on P-256 and P-384 without their public half, which ring demands.
+fn with_public_half(der: &[u8]) -> Option<Vec<u8>> {
+    macro_rules! complete {
+        ($curve:ident) => {
+            $curve::SecretKey::from_pkcs8_der(der).ok().and_then(|key| {
+                let pair = $curve::ecdsa::SigningKey::from(key);
+                let public = pair.verifying_key().to_sec1_point(false);
+                as_sec1(&pair.to_bytes(), public.as_bytes())
+            })
+        };
+    }
+    complete!(p256).or_else(|| complete!(p384))
+}
+
+/// Writes a key pair as RFC 5915 says.
+fn as_sec1(private: &[u8], public: &[u8]) -> Option<Vec<u8>> {
+    let public_tag = Tag::ContextSpecific {
+        constructed: true,
+        number: TagNumber(1),
+    };
+    // A bit string begins with the number of its unused bits.
+    let public = asn1::encode(Tag::BitString, &[&[0][..], public].concat())?;
+    let fields = [
+        asn1::encode(Tag::Integer, &[1])?,
+        asn1::encode(Tag::OctetString, private)?,
+        asn1::encode(public_tag, &public)?,
+    ];
+    asn1::encode(Tag::Sequence, &fields.concat())
 }
 
 fn hashed(hash: Hash, message: &[u8]) -> Digest {

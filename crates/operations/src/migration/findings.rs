@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use klamm_config::setting::{Kind, Scope, Status};
+use klamm_config::setting::{Kind, Scope};
 use klamm_config::{Name, classify, table};
 
 use super::{Inventory, SCHEMAS_TOPIC, Way};
@@ -237,13 +237,8 @@ impl Inventory {
     }
 
     fn lost_settings(&self) -> Vec<Finding> {
-        let waits = |name: &&String| matches!(classify(name), Name::Known(setting) | Name::OfListener(setting) if setting.status == Status::Later && setting.kind != Kind::Class);
-        let of_brokers: Vec<_> = self.set.iter().filter(waits).cloned().collect();
-
         let is_lost = |name: &str, value: &str| {
-            table::find(Scope::Topic, name).is_none_or(|setting| {
-                setting.status == Status::Later || setting.parse(value).is_err()
-            })
+            table::find(Scope::Topic, name).is_none_or(|setting| setting.parse(value).is_err())
         };
         let mut of_topics = Vec::new();
         for (topic, definition) in self.definitions.topics.iter().flatten() {
@@ -263,11 +258,6 @@ impl Inventory {
         }
 
         let kinds = [
-            (
-                of_brokers,
-                "no effect on Klamm's brokers",
-                "Klamm accepts each with a warning.",
-            ),
             (
                 of_topics,
                 "no effect on Klamm's topics",

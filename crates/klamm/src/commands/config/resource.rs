@@ -169,8 +169,8 @@ mod tests {
         let cases = [
             (
                 ResourceType::Broker,
-                "log.preallocate",
-                Some(Note::NotImplemented),
+                "client.quota.callback.class",
+                Some(Note::JavaClass),
             ),
             (ResourceType::Broker, "num.io.threads", Some(Note::Moot)),
             (ResourceType::Broker, "log.retention.ms", None),

@@ -8,10 +8,10 @@ use rustls::crypto::KeyProvider;
 use rustls::pki_types::{AlgorithmIdentifier, PrivateKeyDer, SubjectPublicKeyInfoDer, alg_id};
 use rustls::sign::{Signer, SigningKey, public_key_to_spki};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme};
-use x509_cert::der::asn1::AnyRef;
-use x509_cert::der::{Encode, Tag};
+use x509_cert::der::Tag;
 
 use super::{BY_RSA, Ring};
+use crate::tls::x509::asn1;
 
 /// Returns a key that is RSA, ECDSA on P-256 or P-384, or Ed25519.
 pub(in crate::tls) fn signing_key(der: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
@@ -64,17 +64,12 @@ fn ecdsa(pkcs8: impl Fn(AlgorithmIdentifier) -> Option<Vec<u8>>) -> Option<Pair>
 
 /// Wraps a key of SEC 1 as RFC 5958 says, because ring reads only that form.
 fn as_pkcs8(curve: AlgorithmIdentifier, key: &[u8]) -> Option<Vec<u8>> {
-    let der = |tag, content: &[u8]| {
-        AnyRef::new(tag, content)
-            .and_then(|value| value.to_der())
-            .ok()
-    };
     let fields = [
-        der(Tag::Integer, &[0])?,
-        der(Tag::Sequence, curve.as_ref())?,
-        der(Tag::OctetString, key)?,
+        asn1::encode(Tag::Integer, &[0])?,
+        asn1::encode(Tag::Sequence, curve.as_ref())?,
+        asn1::encode(Tag::OctetString, key)?,
     ];
-    der(Tag::Sequence, &fields.concat())
+    asn1::encode(Tag::Sequence, &fields.concat())
 }
 
 /// ring's key pairs print only their public halves.

@@ -38,6 +38,13 @@ pub(crate) fn content(value: AnyRef<'_>, tag: Tag) -> Result<&[u8]> {
     value.tag().assert_eq(tag).map(|_| value.value())
 }
 
+/// Returns the DER of a value with this content.
+pub(crate) fn encode(tag: Tag, content: &[u8]) -> Option<Vec<u8>> {
+    AnyRef::new(tag, content)
+        .and_then(|value| value.to_der())
+        .ok()
+}
+
 pub(crate) fn decode<T: DecodeOwned<Error = Error>>(value: AnyRef<'_>) -> Result<T> {
     T::from_der(&value.to_der()?)
 }

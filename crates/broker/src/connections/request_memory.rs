@@ -1,0 +1,220 @@
+//! A connection's share of `queued.max.request.bytes`.
+//!
+//! A large request reserves its whole size before it is read on, in the order of arrival. A connection
+//! has one reservation at most, and so never waits while it holds bytes. Small requests and those
+//! between nodes reserve nothing: heartbeats and replication go on, whatever clients hold.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use klamm_net::BoxFuture;
+use klamm_protocol::ApiKey;
+use klamm_security::acl::Operation;
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, Sleep};
+
+use crate::broker::Broker;
+use crate::limits::{REQUEST_ARRIVAL_MS_MAX, REQUEST_PAUSE_MS_MAX, UNCOUNTED_REQUEST_BYTES_MAX};
+use crate::security::authorization::Resource;
+use crate::security::peer::{ListenerRole, Peer};
+
+const PAUSE_MAX: Duration = Duration::from_millis(REQUEST_PAUSE_MS_MAX);
+const ARRIVAL_MAX: Duration = Duration::from_millis(REQUEST_ARRIVAL_MS_MAX);
+/// How often a reservation is checked once it is older than [`PAUSE_MAX`].
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The requests of other brokers on which replication, transactions and share groups depend.
+const BETWEEN_BROKERS: &[ApiKey] = &[
+    ApiKey::Fetch,
+    ApiKey::ListOffsets,
+    ApiKey::OffsetForLeaderEpoch,
+    ApiKey::RelayPointers,
+    ApiKey::AddPartitionsToTxn,
+    ApiKey::WriteTxnMarkers,
+    ApiKey::InitializeShareGroupState,
+    ApiKey::ReadShareGroupState,
+    ApiKey::WriteShareGroupState,
+];
+
+/// A client holds memory that others wait for, and does not fill it.
+#[derive(Debug, thiserror::Error)]
+#[error("its request of {0} bytes arrives too slowly, while queued.max.request.bytes is used up")]
+pub(crate) struct TooSlow(usize);
+
+pub(super) struct RequestMemory {
+    free_bytes: Arc<Semaphore>,
+    state: State,
+    /// Whether the request of `state` carries records.
+    has_records: bool,
+    /// When the wait began, or when it ended.
+    since: Instant,
+    next_check: Pin<Box<Sleep>>,
+}
+
+enum State {
+    Idle,
+    /// A large request of this size arrives without a reservation.
+    Exempt(usize),
+    Waiting(BoxFuture<'static, Result<OwnedSemaphorePermit, AcquireError>>),
+    Reading(OwnedSemaphorePermit),
+    /// The handler has a copy of the request, and holds the connection's later ones back.
+    Handling {
+        _reserved: OwnedSemaphorePermit,
+    },
+}
+
+impl RequestMemory {
+    /// `None` if no limit applies to the connection.
+    pub(super) fn of(broker: &Broker, peer: &Peer) -> Option<Self> {
+        let free_bytes = broker
+            .request_bytes()
+            .filter(|_| peer.role == ListenerRole::Broker)?;
+        Some(Self {
+            free_bytes: free_bytes.clone(),
+            state: State::Idle,
+            has_records: false,
+            since: Instant::now(),
+            next_check: Box::pin(tokio::time::sleep(PAUSE_MAX)),
+        })
+    }
+
+    /// Returns whether the incomplete frame that begins with `received` may be read on. Its size has been
+    /// checked, so it fits into the limit.
+    pub(super) fn may_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        broker: &Broker,
+        peer: &Peer,
+        received: &[u8],
+    ) -> bool {
+        if let State::Idle = self.state
+            && let Some((size, rest)) = received.split_first_chunk()
+            && let Some(api_key) = rest.first_chunk()
+        {
+            self.begin(
+                broker,
+                peer,
+                u32::from_be_bytes(*size),
+                i16::from_be_bytes(*api_key),
+            );
+        }
+        self.poll_turn(cx);
+        !matches!(self.state, State::Waiting(_))
+    }
+
+    /// Notes that a frame was handled. Returns whether it had a reservation.
+    pub(super) fn handled(&mut self) -> bool {
+        let State::Reading(reserved) = std::mem::replace(&mut self.state, State::Idle) else {
+            return false;
+        };
+        self.state = State::Handling {
+            _reserved: reserved,
+        };
+        true
+    }
+
+    /// Frees the bytes of a request that has had its effect. A throttled client also loses its
+    /// reservation, since others must not wait out its quota.
+    pub(super) fn release(&mut self, is_throttled: bool) {
+        if is_throttled || matches!(self.state, State::Handling { .. }) {
+            self.state = State::Idle;
+        }
+    }
+
+    /// Whether a request arrives into reserved memory.
+    pub(super) fn is_reading(&self) -> bool {
+        matches!(self.state, State::Reading(_))
+    }
+
+    /// Returns the size of the large request that the connection's buffer may hold, or 0.
+    pub(super) fn allowed_bytes(&self) -> usize {
+        match &self.state {
+            State::Exempt(bytes) => *bytes,
+            State::Reading(reserved) => reserved.num_permits(),
+            State::Idle | State::Waiting(_) | State::Handling { .. } => 0,
+        }
+    }
+
+    /// Keeps this connection from holding up the others, and has the task woken for the next check.
+    pub(super) fn watch(
+        &mut self,
+        cx: &mut Context<'_>,
+        peer: &Peer,
+        last_read: Instant,
+    ) -> Result<(), TooSlow> {
+        // Its turn also comes while the connection is not read, and the time counts from then.
+        self.poll_turn(cx);
+
+        while !matches!(self.state, State::Idle | State::Exempt(_))
+            && self.next_check.as_mut().poll(cx).is_ready()
+        {
+            // A request that waits takes all free bytes as a part of its reservation.
+            let is_used_up = self.free_bytes.available_permits() == 0;
+            let is_slow = last_read.elapsed() >= PAUSE_MAX || self.since.elapsed() >= ARRIVAL_MAX;
+            let mut interval = CHECK_INTERVAL;
+            match &self.state {
+                State::Reading(reserved) if is_used_up && is_slow => {
+                    return Err(TooSlow(reserved.num_permits()));
+                }
+                // A join or a long poll may wait for the very requests that wait for its bytes.
+                State::Handling { .. } if !self.has_records => self.state = State::Idle,
+                State::Waiting(_) => {
+                    interval = ARRIVAL_MAX;
+                    tracing::warn!(
+                        "a request from {} has waited {} s for memory; queued.max.request.bytes is used up",
+                        peer.address,
+                        self.since.elapsed().as_secs()
+                    );
+                }
+                _ => {}
+            }
+            self.next_check.as_mut().reset(Instant::now() + interval);
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, broker: &Broker, peer: &Peer, size: u32, api_key: i16) {
+        if size as usize <= UNCOUNTED_REQUEST_BYTES_MAX {
+            return;
+        }
+
+        let is_among = |apis: &[ApiKey]| apis.iter().any(|api| api.as_i16() == api_key);
+        let is_of_broker = || {
+            is_among(BETWEEN_BROKERS)
+                && *peer.listener == *broker.inter_broker_listener()
+                && broker
+                    .security()
+                    .may_see(peer, Operation::ClusterAction, Resource::Cluster)
+        };
+        // Logins have a limit of their own, and a stranger must not take the users' memory.
+        if peer.session.awaits_login() || is_of_broker() {
+            self.state = State::Exempt(size as usize);
+            return;
+        }
+
+        self.has_records = is_among(&[ApiKey::Produce, ApiKey::MirrorWrite]);
+        let turn = self.free_bytes.clone().acquire_many_owned(size);
+        self.enter(State::Waiting(Box::pin(turn)));
+    }
+
+    fn poll_turn(&mut self, cx: &mut Context<'_>) {
+        if let State::Waiting(turn) = &mut self.state
+            && let Poll::Ready(reserved) = turn.as_mut().poll(cx)
+        {
+            self.enter(State::Reading(
+                reserved.expect("the semaphore is never closed"),
+            ));
+            // The socket may not have been polled in this turn.
+            cx.waker().wake_by_ref();
+        }
+    }
+
+    fn enter(&mut self, state: State) {
+        self.state = state;
+        self.since = Instant::now();
+        self.next_check.as_mut().reset(self.since + PAUSE_MAX);
+    }
+}

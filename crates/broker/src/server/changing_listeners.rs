@@ -1,0 +1,200 @@
+//! Opens and closes listeners when `listeners` changes at run time.
+//!
+//! A listener has its security before it accepts a connection, and until it accepts no more. It is
+//! advertised only while it is open. One that cannot be opened is tried again, and stops no other.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_config::{Layers, Listener, NodeConfig, stored_listeners};
+
+use super::StartError;
+use super::registration::Registration;
+use super::sockets::{self, Accepting, Socket};
+use crate::broker::Broker;
+use crate::environment::Place;
+use crate::events::{Event, EventKind};
+use crate::limits::LISTEN_RETRY_MS;
+use crate::security::peer::ListenerRole;
+use crate::security::{SecurityError, transport};
+
+/// The broker's listeners that its file does not advertise. All others never change.
+struct ChangingListeners {
+    broker: Arc<Broker>,
+    registration: Arc<Registration>,
+    /// The settings that `wanted` was last read from.
+    layers: Arc<Layers>,
+    wanted: NodeConfig,
+    open: Vec<Open>,
+    /// Why wanted listeners are not open, so that each reason is told once.
+    failures: BTreeSet<String>,
+}
+
+struct Open {
+    listener: Listener,
+    address: SocketAddr,
+    accepting: Accepting,
+}
+
+/// Accepts clients on the listeners in force, and follows their changes from now on. `bound` has the
+/// sockets of the file's listeners for clients. Returns the addresses by name.
+pub(super) async fn start(
+    broker: &Arc<Broker>,
+    registration: Arc<Registration>,
+    bound: Vec<Socket>,
+) -> Vec<(String, SocketAddr)> {
+    let file = &registration.node;
+    let mut listeners = ChangingListeners {
+        broker: broker.clone(),
+        registration: registration.clone(),
+        layers: broker.layers().clone(),
+        wanted: file.clone(),
+        open: Vec::new(),
+        failures: BTreeSet::new(),
+    };
+    listeners.read_settings();
+
+    // No client may get in by the file's settings if the stored ones are stricter.
+    transport::reload(broker.security(), false).await;
+
+    let mut addresses = Vec::new();
+    for (socket, listener) in bound.into_iter().zip(&file.broker_listeners) {
+        if file.advertises(&listener.name) {
+            addresses.push((socket.name.clone(), socket.address));
+            socket.accept(broker);
+        } else if listeners.wanted.broker_listeners.contains(listener) {
+            listeners.accept(listener, socket);
+        } else {
+            broker.security().transport().remove(&listener.name);
+        }
+    }
+
+    listeners.adjust().await;
+    addresses.extend(
+        listeners
+            .open
+            .iter()
+            .map(|open| (open.listener.name.clone(), open.address)),
+    );
+    broker
+        .environment()
+        .spawn(Place::Control, move || listeners.follow());
+    addresses
+}
+
+impl ChangingListeners {
+    async fn follow(mut self) {
+        loop {
+            let broker = self.broker.clone();
+            let changed = broker.security().transport().listeners_may_have_changed();
+            if self.failures.is_empty() {
+                changed.await;
+            } else {
+                let _ = tokio::time::timeout(Duration::from_millis(LISTEN_RETRY_MS), changed).await;
+            }
+
+            if !Arc::ptr_eq(&self.layers, &broker.layers()) {
+                self.read_settings();
+            }
+            self.adjust().await;
+        }
+    }
+
+    fn read_settings(&mut self) {
+        self.layers = self.broker.layers().clone();
+        if !stored_listeners::exist(&self.layers) {
+            self.wanted = self.registration.node.clone();
+            return;
+        }
+
+        match stored_listeners::node(&self.layers) {
+            Ok(wanted) => self.wanted = wanted,
+            Err(conflict) => self.warn(&format!(
+                "ignoring the listeners that were set at run time, until they are corrected or deleted: {conflict}"
+            )),
+        }
+    }
+
+    async fn adjust(&mut self) {
+        // Closing comes first, since a new listener may want the same port.
+        for open in std::mem::take(&mut self.open) {
+            if self.wanted.broker_listeners.contains(&open.listener) {
+                self.open.push(open);
+                continue;
+            }
+            let name = open.listener.name;
+            open.accepting.close().await;
+            self.broker.security().transport().remove(&name);
+            let text = format!("listener {name} no longer listens on {}", open.address);
+            self.broker
+                .tell(Event::new(EventKind::Reload, &name, &text));
+        }
+
+        let told = std::mem::take(&mut self.failures);
+        for listener in self.wanted.broker_listeners.clone() {
+            let is_open = self.registration.node.advertises(&listener.name)
+                || self.open.iter().any(|open| open.listener == listener);
+            if !is_open && let Err(error) = self.add(&listener).await {
+                self.failures.insert(format!("{error}; trying again"));
+            }
+        }
+        for failure in self.failures.difference(&told) {
+            self.warn(failure);
+        }
+
+        let advertised = self
+            .open
+            .iter()
+            .filter(|open| self.wanted.advertises(&open.listener.name))
+            .map(|open| Listener {
+                port: open.address.port(),
+                ..open.listener.clone()
+            });
+        self.registration
+            .advertise_added(&self.broker, advertised.collect());
+    }
+
+    async fn add(&mut self, listener: &Listener) -> Result<(), StartError> {
+        let broker = self.broker.clone();
+        let config = Arc::clone(&broker.config());
+        let socket = Socket::open(
+            broker.environment(),
+            &config,
+            listener,
+            ListenerRole::Broker,
+        )
+        .await?;
+        transport::add(broker.security(), self.layers.clone(), listener)
+            .await?
+            .map_err(SecurityError::from)?;
+        sockets::warn_of_exposure(std::slice::from_ref(&socket), broker.security());
+
+        let name = &listener.name;
+        let is_hidden = !self.wanted.advertises(name);
+        let mut text = format!("listener {name} listens on {}", socket.address);
+        if is_hidden {
+            text.push_str(
+                ", but its clients find no broker, because advertised.listeners lacks it",
+            );
+        }
+
+        self.accept(listener, socket);
+        broker.tell(Event::new(EventKind::Reload, name, &text).warning_if(is_hidden));
+        Ok(())
+    }
+
+    fn accept(&mut self, listener: &Listener, socket: Socket) {
+        self.open.push(Open {
+            listener: listener.clone(),
+            address: socket.address,
+            accepting: socket.accept_until_closed(&self.broker),
+        });
+    }
+
+    fn warn(&self, text: &str) {
+        self.broker
+            .tell(Event::new(EventKind::Reload, "listeners", text).warning_if(true));
+    }
+}
