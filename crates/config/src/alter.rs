@@ -10,6 +10,7 @@ use crate::setting::{Kind, Mode, Scope, Setting};
 use crate::stored_listeners;
 use crate::table;
 use crate::topic_config::{self, TopicConfig, TopicConfigError, did_you_mean};
+use crate::topic_rules;
 use crate::value::{FromValue, InvalidValue, Value};
 
 /// The resource whose settings change, with what the change is checked against.
@@ -326,6 +327,8 @@ impl Resource<'_> {
         }
 
         let after = apply(current, edits);
+        let is_of_cluster = matches!(self, Self::ClusterDefault(_) | Self::OtherBrokers);
+        topic_rules::check_change(current, &after, is_of_cluster)?;
         match self {
             Self::Topic(defaults) => check_topic(defaults, current, &after),
             Self::Broker(layers) => {

@@ -5,6 +5,7 @@ use crate::names;
 use crate::setting::{Kind, Scope, Setting, Shown};
 use crate::table;
 use crate::topic_config;
+use crate::topic_rules;
 use crate::value::Value;
 
 /// One setting of a resource.
@@ -167,7 +168,8 @@ fn broker_entry(
     Entry {
         name: name.to_owned(),
         value,
-        read_only: !table::find(Scope::Broker, name).is_some_and(Setting::is_dynamic),
+        read_only: !table::find(Scope::Broker, name).is_some_and(Setting::is_dynamic)
+            && !topic_rules::is_clause(name),
         source: synonyms
             .first()
             .map_or(Source::Default, |synonym| synonym.source),

@@ -29,6 +29,7 @@ pub mod reference;
 pub mod setting;
 pub mod stored_listeners;
 pub mod table;
+pub mod topic_rules;
 pub mod validity;
 pub mod value;
 

@@ -17,6 +17,8 @@ use crate::broker_config::BrokerConfig;
 use crate::layers::{Layers, Values};
 use crate::names::{self, Name};
 use crate::node_config::NodeConfig;
+use crate::topic_rules;
+use crate::value::InvalidValue;
 
 /// The options of `klamm start` that decide the settings.
 #[derive(Debug, Clone, Default)]
@@ -371,6 +373,10 @@ fn controller_port(client: u16) -> u16 {
 
 fn check(name: &str, value: &str, origin: &Origin) -> Result<Option<Note>, Problem> {
     match names::classify(name) {
+        Name::Known(_) if topic_rules::is_clause(name) => Err(Problem::Value {
+            origin: origin.clone(),
+            error: InvalidValue::new(name, value, topic_rules::ONLY_FOR_THE_CLUSTER),
+        }),
         Name::Known(setting) | Name::OfListener(setting)
             if names::is_ignored_class(setting, value) =>
         {

@@ -2,12 +2,12 @@
 //! those of plugins, removed ones and mistyped ones.
 
 use crate::setting::{Scope, Setting, Status};
-use crate::table;
+use crate::{table, topic_rules};
 
 /// What a name in a broker's settings stands for.
 #[derive(Debug, Clone, Copy)]
 pub enum Name {
-    /// A row of the table.
+    /// A row of the table, or a clause of a rule for topics.
     Known(&'static Setting),
     /// A row of the table, for one listener: `listener.name.<listener>.<setting>`, for some also
     /// `listener.name.<listener>.<mechanism>.<setting>`.
@@ -109,6 +109,7 @@ const REMOVED_PREFIXES: &[&str] = &[
 /// names of one row are alternatives to each other.
 const UNSAFE_TO_MISS: &[&[&str]] = &[
     &["authorizer.class.name"],
+    &["klamm.acl.wildcard.topics.only"],
     &["klamm.console.oidc.issuer.url"],
     &["klamm.console.read.only"],
     &["klamm.sasl.oauthbearer.groups.claim.name"],
@@ -152,6 +153,8 @@ pub fn classify(name: &str) -> Name {
         Name::Known(setting)
     } else if let Some(setting) = listener_setting(name) {
         Name::OfListener(setting)
+    } else if topic_rules::is_clause(name) {
+        Name::Known(topic_rules::CLAUSE)
     } else if AUTHORIZER_NAMES.contains(&name) {
         Name::OfAuthorizer
     } else if has_prefix(PLUGIN_PREFIXES) {

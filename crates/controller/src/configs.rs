@@ -231,6 +231,7 @@ impl Controller {
         self.rules
             .validate(&self.image.configs, resource, &changes, forwarded)
             .map_err(invalid)?;
+        self.check_topic_settings(resource, &changes)?;
 
         let record = |(name, value): (&Arc<str>, &Option<Arc<str>>)| {
             config_record(resource, name, value.as_deref())

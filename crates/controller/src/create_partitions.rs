@@ -87,6 +87,7 @@ impl Controller {
             None => self.place_partitions(step, additional, replicas)?,
         };
 
+        self.check_growth(topic, &partitions)?;
         charge(quota, additional)?;
         Ok(self
             .partition_records(topic.id, present as i32, &partitions)

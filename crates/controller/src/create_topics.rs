@@ -101,6 +101,7 @@ impl Controller {
         config_records.extend(self.clear_elr_records(&config_records));
 
         let partitions = self.initial_partitions(step, wanted)?;
+        self.check_new_topic(&wanted.name, &partitions, &overrides)?;
         charge(quota, partitions.len())?;
 
         let topic_id = self.unused_topic_id(step);

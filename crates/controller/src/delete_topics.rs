@@ -47,13 +47,15 @@ impl Controller {
         for (naming, topic) in found {
             responses.push(match topic {
                 Ok(topic) if !in_both_ways.contains(&topic.id) => {
-                    let charged = charge(quota, topic.partition_count());
-                    if charged.is_ok() {
+                    let allowed = self
+                        .check_deletion(topic)
+                        .and_then(|()| charge(quota, topic.partition_count()));
+                    if allowed.is_ok() {
                         records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord {
                             topic_id: topic.id,
                         }));
                     }
-                    result(Some(&topic.name), topic.id, charged)
+                    result(Some(&topic.name), topic.id, allowed)
                 }
                 // The entry with the name gets the response for both.
                 Ok(_) if naming.name.is_none() => continue,

@@ -51,6 +51,7 @@ mod repeated;
 mod scram_credentials;
 mod sick_brokers;
 mod state;
+mod topic_rules;
 mod undelete_topic;
 
 pub use activation::bootstrap_records;

@@ -89,6 +89,9 @@ impl Controller {
                 if !may_change_factor {
                     check_factor(partition, replicas.len())?;
                 }
+                if replicas.len() != staying_replicas(partition) {
+                    self.check_replica_count(topic, id.partition, replicas.len())?;
+                }
                 Ok(self.start_reassignment(topic, id, partition, replicas))
             }
         }
@@ -234,12 +237,17 @@ fn difference(ids: &[i32], without: &[i32]) -> Vec<i32> {
     left.into_iter().collect()
 }
 
-fn check_factor(partition: &Partition, wanted: usize) -> Result<(), Refusal> {
-    let staying = partition
+/// Returns the number of replicas that a partition has once its reassignment is complete.
+pub(crate) fn staying_replicas(partition: &Partition) -> usize {
+    partition
         .replicas
         .iter()
         .filter(|id| !partition.removing_replicas.contains(id))
-        .count();
+        .count()
+}
+
+fn check_factor(partition: &Partition, wanted: usize) -> Result<(), Refusal> {
+    let staying = staying_replicas(partition);
     if staying == wanted {
         return Ok(());
     }

@@ -1,8 +1,10 @@
 //! The controller's state, and how records change it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use klamm_config::Values;
+use klamm_config::topic_rules::TopicRules;
 use klamm_metadata::cluster::BrokerRegistration;
 use klamm_metadata::features::VersionRange;
 use klamm_metadata::partition::Partition;
@@ -114,6 +116,10 @@ pub struct Controller {
     pub(crate) collisions: BTreeMap<String, BTreeSet<Arc<str>>>,
     /// Where in the log each broker's newest registration is.
     pub(crate) registration_offsets: BTreeMap<i32, i64>,
+    /// The image's rules for topics, compiled when a decision first needs them.
+    pub(crate) topic_rules: OnceLock<TopicRules>,
+    /// The inherited values that those rules judge, read when a decision first needs them.
+    pub(crate) topic_defaults: OnceLock<Values>,
 }
 
 impl Controller {
@@ -137,6 +143,8 @@ impl Controller {
                 .map(|broker| (broker.id, broker.epoch))
                 .collect(),
             collisions: BTreeMap::new(),
+            topic_rules: OnceLock::new(),
+            topic_defaults: OnceLock::new(),
             config,
             rules,
             heartbeats,
@@ -196,6 +204,7 @@ impl Controller {
         self.image.provenance.last_offset = appended.offset + run.len() as i64 - 1;
         self.image.provenance.last_timestamp_ms = appended.timestamp_ms;
         self.follow_topics(&before, &delta);
+        self.follow_topic_rules(run);
         self.follow_brokers(&before, &delta, appended, &run[0]);
         Ok(())
     }

@@ -5,6 +5,7 @@
 //! clients take it for the same log.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use klamm_metadata::MetadataRecord;
 use klamm_metadata::configs::ConfigResource;
@@ -60,15 +61,20 @@ impl Controller {
             .map(|(index, former)| self.undeleted_partition(index, former, &holders))
             .collect::<Result<Vec<_>, _>>()?;
 
-        let settings = request
+        let overrides: BTreeMap<Arc<str>, Arc<str>> = request
             .configs
             .iter()
-            .map(|config| ((*config.name).into(), Some((*config.value).into())));
+            .map(|config| ((*config.name).into(), (*config.value).into()))
+            .collect();
+        let settings = overrides
+            .iter()
+            .map(|(name, value)| (name.clone(), Some(value.clone())));
         let config_records = self.config_records(
             &ConfigResource::topic(name),
             settings.collect(),
             /* forwarded */ true,
         )?;
+        self.check_new_topic(name, &partitions, &overrides)?;
 
         let topic = TopicRecord {
             name: name.to_owned().into(),

@@ -45,6 +45,7 @@ pub mod shown;
 pub mod stopping;
 pub mod tables;
 pub mod time;
+pub mod topic_rules;
 pub mod trash;
 pub mod units;
 

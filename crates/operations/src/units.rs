@@ -2,6 +2,7 @@
 
 use klamm_config::setting::{Kind, Scope};
 use klamm_config::table;
+use klamm_config::topic_rules::{self, RANGE};
 
 use crate::time::parse_duration;
 
@@ -52,6 +53,10 @@ impl Counts {
 /// Returns the value of a setting as a broker takes it: `7d` of `retention.ms` as `604800000`.
 /// Anything else stays as it is.
 pub fn without_unit(scope: Scope, name: &str, value: &str) -> String {
+    if let Some((_, clause)) = topic_rules::split(name).filter(|_| scope == Scope::Broker) {
+        return bound_without_units(clause, value);
+    }
+
     let is_number = table::find(scope, name)
         .is_none_or(|setting| matches!(setting.kind, Kind::Short | Kind::Int | Kind::Long));
     let is_plain = value.parse::<f64>().is_ok();
@@ -64,6 +69,16 @@ pub fn without_unit(scope: Scope, name: &str, value: &str) -> String {
         None => None,
     };
     number.map_or_else(|| value.to_owned(), |number| number.to_string())
+}
+
+/// Converts each number in the range or list of a rule's clause. Blanks stay, so that an export gives the same text.
+fn bound_without_units(clause: &str, bound: &str) -> String {
+    let separator = if bound.contains(RANGE) { RANGE } else { "," };
+    let numbers = bound.split(separator).map(|part| {
+        let number = without_unit(Scope::Topic, clause, part.trim());
+        part.replacen(part.trim(), &number, 1)
+    });
+    numbers.collect::<Vec<_>>().join(separator)
 }
 
 /// Parses a number with a unit of bytes, as `1GiB` or `500 MB`.

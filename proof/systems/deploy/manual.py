@@ -71,6 +71,7 @@ TESTS = {
     "security.md": [ACCESS + "a_secure_cluster_in_five_minutes"] * 8,
     "sick-nodes.md": [PAGES + "test_events_tell_of_a_rebalance"],
     "tiered-storage.md": [TIERS] * 2,
+    "topic-rules.md": ["proof/systems/platform_team/test_rules.py::test_the_commands_of_the_page_run"],
     "zones.md": ["proof/systems/zones/test_bill.py::test_the_manuals_commands_lower_the_bill"] * 2,
     "tls.md": [
         PAGES + "test_a_certificate_is_served_and_replaced",

@@ -438,7 +438,7 @@ impl Restore {
         let new: Vec<_> = self
             .targets
             .iter()
-            .map(|target| target.topic.clone())
+            .map(Target::pinned_topic)
             .filter(|topic| !exists(&topic.name))
             .collect();
 
@@ -467,6 +467,16 @@ impl Restore {
 }
 
 impl Target {
+    /// Returns the topic with the inherited values that it keeps, which a rule for topics may refuse too.
+    fn pinned_topic(&self) -> NewTopic {
+        let mut configs = self.inherited.clone();
+        configs.extend(self.topic.configs.clone());
+        NewTopic {
+            configs,
+            ..self.topic.clone()
+        }
+    }
+
     /// Returns the topic's mirror state in a role. Each later role has the next epoch.
     fn state(&self, role: MirrorRole) -> MirrorState {
         let epoch = [MirrorRole::Copy, MirrorRole::Promoting]

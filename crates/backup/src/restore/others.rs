@@ -182,10 +182,9 @@ impl Restore {
             }
 
             self.plan.changes.push(change.to_string());
-            // Quotas come after the records, because they could slow the restore.
-            self.changes[usize::from(matches!(change, Change::Quotas(..)))]
-                .changes
-                .push(change);
+            // Quotas come after the records, because they could slow the restore. Rules could refuse an older topic.
+            let is_late = matches!(change, Change::Quotas(..)) || change.topic_rule().is_some();
+            self.changes[usize::from(is_late)].changes.push(change);
         }
         Ok(())
     }

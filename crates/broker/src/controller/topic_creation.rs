@@ -7,7 +7,14 @@ use klamm_protocol::messages::create_topics_request::CreatableTopic;
 use super::ControllerClient;
 
 /// Topics that were not created, and why.
-pub(crate) type Failures = Vec<(String, String)>;
+pub(crate) type Failures = Vec<NotCreated>;
+
+pub(crate) struct NotCreated {
+    pub(crate) name: String,
+    pub(crate) reason: String,
+    /// The controller's answer; `None` if it gave none.
+    pub(crate) code: Option<ErrorCode>,
+}
 
 impl ControllerClient {
     /// Creates topics that a client needs without having asked for them. Says which could not be.
@@ -25,7 +32,11 @@ impl ControllerClient {
         if self.node().is_cut_off() {
             return names
                 .into_iter()
-                .map(|name| (name, "this broker has lost its cluster".to_owned()))
+                .map(|name| NotCreated {
+                    name,
+                    reason: "this broker has lost its cluster".to_owned(),
+                    code: None,
+                })
                 .collect();
         }
 
@@ -41,7 +52,11 @@ impl ControllerClient {
                 }
                 return names
                     .into_iter()
-                    .map(|name| (name, reason.clone()))
+                    .map(|name| NotCreated {
+                        name,
+                        reason: reason.clone(),
+                        code: None,
+                    })
                     .collect();
             }
         };
@@ -55,13 +70,14 @@ impl ControllerClient {
         let failures: Failures = failed
             .map(|topic| {
                 let message = topic.error_message.as_deref().unwrap_or_default();
-                (
-                    topic.name.to_string(),
-                    format!("{}: {message}", topic.error_code),
-                )
+                NotCreated {
+                    name: topic.name.to_string(),
+                    reason: format!("{}: {message}", topic.error_code),
+                    code: Some(topic.error_code),
+                }
             })
             .collect();
-        for (name, reason) in &failures {
+        for NotCreated { name, reason, .. } in &failures {
             tracing::warn!("topic {name} was not created automatically: {reason}");
         }
 

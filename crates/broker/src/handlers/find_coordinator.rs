@@ -66,7 +66,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             .await;
         let reason = failures
             .first()
-            .map(|(name, reason)| format!("{name} was not created: {reason}"));
+            .map(|topic| format!("{} was not created: {}", topic.name, topic.reason));
         responder.encode(&answer(&broker, &peer, responder.version, &request, reason))
     })))
 }

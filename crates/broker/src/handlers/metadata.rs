@@ -18,6 +18,7 @@ use klamm_protocol::{ApiKey, ErrorCode, Reader, Uuid};
 use klamm_security::acl::Operation;
 
 use crate::broker::Broker;
+use crate::controller::Failures;
 use crate::internal_topics;
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError};
@@ -79,12 +80,32 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
 
     Ok(Outcome::BlocksConnection(Box::pin(async move {
-        broker
+        let failures = broker
             .coordinators()
             .create_topics_automatically(missing)
             .await;
-        responder.encode(&answer(&broker, &peer, responder.version, &request))
+        let mut response = answer(&broker, &peer, responder.version, &request);
+        note_violations(&mut response, &failures);
+        responder.encode(&response)
     })))
+}
+
+/// Marks the topics that a rule has refused. A client would wait for a topic that is merely unknown.
+fn note_violations(response: &mut MetadataResponse<'_>, failures: &Failures) {
+    let refused: HashSet<&str> = failures
+        .iter()
+        .filter(|topic| topic.code == Some(ErrorCode::POLICY_VIOLATION))
+        .map(|topic| topic.name.as_str())
+        .collect();
+    for topic in &mut response.topics {
+        let is_refused = topic
+            .name
+            .as_deref()
+            .is_some_and(|name| refused.contains(name));
+        if is_refused && topic.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+            topic.error_code = ErrorCode::POLICY_VIOLATION;
+        }
+    }
 }
 
 /// Returns a refusal of all topics if a request before v12 names one by id, or without a name.

@@ -151,7 +151,10 @@ async fn create(
         return Ok(());
     };
     match failures.first() {
-        Some((name, reason)) => Err(format!("Internal topic {name} cannot be created: {reason}")),
+        Some(topic) => Err(format!(
+            "Internal topic {} cannot be created: {}",
+            topic.name, topic.reason
+        )),
         None => Ok(()),
     }
 }

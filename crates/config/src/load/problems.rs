@@ -8,6 +8,7 @@ use klamm_text::providers::Unresolved;
 use crate::conflict::Conflict;
 use crate::setting::{Setting, Status};
 use crate::topic_config::did_you_mean;
+use crate::topic_rules::POLICY_CLASSES;
 use crate::value::InvalidValue;
 
 /// Where a setting was set.
@@ -67,6 +68,8 @@ pub enum Note {
     ListenerInCapitals,
     /// Its value is UTF-8, where Kafka reads ISO 8859-1.
     Misread,
+    /// It names a Java class whose work the rules for topics do.
+    PolicyClass,
 }
 
 impl fmt::Display for Warning {
@@ -97,6 +100,9 @@ impl fmt::Display for Note {
             Self::ListenerInCapitals => {
                 "has no effect: write the listener's name in lower case here"
             }
+            Self::PolicyClass => {
+                "has no effect, since Klamm runs no Java class: write its checks as rules, see `klamm manual topic-rules`"
+            }
             Self::Misread => {
                 "holds UTF-8, which is read as ISO 8859-1, as Kafka reads it: write \\u00fc for ü"
             }
@@ -109,6 +115,7 @@ impl Note {
     /// setting.
     pub fn of(setting: &Setting) -> Option<Self> {
         match setting.status {
+            _ if POLICY_CLASSES.contains(&setting.name) => Some(Self::PolicyClass),
             Status::Done => None,
             Status::JavaClass => Some(Self::JavaClass),
             Status::Moot => Some(Self::Moot),

@@ -16,7 +16,7 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-fn alter(
+pub(crate) fn alter(
     cluster: &mut Cluster,
     resource: (i8, &'static str),
     changes: &[(&'static str, i8, Option<&'static str>)],

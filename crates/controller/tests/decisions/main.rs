@@ -11,5 +11,6 @@ mod random;
 mod several_brokers;
 mod sick_brokers;
 mod single_node;
+mod topic_rules;
 mod topics;
 mod undelete;

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use klamm_operations::definitions::{Change, Cluster, Definitions, File, Options};
+use klamm_operations::topic_rules;
 use klamm_text::encoding::{TextReader, read_file};
 use serde_json::{Value, json};
 
@@ -161,6 +162,7 @@ impl Worker {
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 enum Part {
     Topics,
+    TopicRules,
     Brokers,
     Groups,
     ClientMetrics,
@@ -179,6 +181,7 @@ impl Parts {
 
     fn keep_in(&self, file: &mut File) {
         file.definitions = self.select(std::mem::take(&mut file.definitions));
+        file.topic_rules.take_if(|_| !self.has(Part::TopicRules));
         file.copies.take_if(|_| !self.has(Part::Copies));
         file.connectors.take_if(|_| !self.has(Part::Connectors));
         file.records.take_if(|_| !self.has(Part::Records));
@@ -245,6 +248,11 @@ impl Export {
 
         let mut file = File::protecting(definitions);
         file.copies = copies;
+        if self.parts.only.contains(&Part::TopicRules) {
+            file.topic_rules = Some(topic_rules::stored(&admin).await?);
+        }
+        self.parts.keep_in(&mut file);
+
         let mut output = Output::stdout();
         if self.json {
             output.json(&yaml::to_json(&file.to_yaml())?)?;
@@ -322,7 +330,8 @@ impl Apply {
         }
 
         self.parts.keep_in(&mut wanted.file);
-        let has_definitions = wanted.file.definitions != Definitions::default();
+        let has_definitions =
+            wanted.file.definitions != Definitions::default() || wanted.file.topic_rules.is_some();
         if !has_definitions && !wanted.needs_worker() && wanted.file.records.is_none() {
             return Err(Failure::usage(
                 "the file has none of the parts that --only names",
@@ -400,6 +409,7 @@ fn as_json(changes: &Changes, made: usize) -> Value {
         "irreversible": plan.irreversible,
         "destructive": plan.destructive,
         "obstacles": plan.obstacles,
+        "warnings": plan.warnings,
         "not_in_file": plan.spared.iter().map(Change::to_string).collect::<Value>(),
         "made": made,
     })

@@ -74,8 +74,10 @@ pub(super) fn batches(changes: &[Change]) -> Vec<&[Change]> {
         | Change::DeleteTopic(_) => CHANGES_MAX,
         _ => 1,
     };
+    // All rules belong to one resource, which a request names only once. The topics after a rule must also see it.
+    let is_rule = |change: &Change| change.topic_rule().is_some();
     changes
-        .chunk_by(|a, b| discriminant(a) == discriminant(b))
+        .chunk_by(|a, b| discriminant(a) == discriminant(b) && !is_rule(a) && !is_rule(b))
         .flat_map(|run| run.chunks(size(&run[0])))
         .collect()
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use klamm_client::{ConfigResource, QuotaEntity, ResourceType};
+use klamm_config::topic_rules;
 
 use super::{AclEntry, TopicDefinition, Version};
 
@@ -70,6 +71,10 @@ impl fmt::Display for Change {
         };
 
         match self {
+            Self::Settings(_, differences) if let Some(rule) = self.topic_rule() => {
+                let clauses: Vec<_> = differences.iter().filter_map(of_clause).collect();
+                write!(f, "~ topic rule {rule}: {}", all(&clauses))
+            }
             Self::Settings(resource, differences) => {
                 write!(f, "~ {}: {}", name_of(resource), all(differences))
             }
@@ -122,6 +127,15 @@ impl fmt::Display for Change {
             Self::DeleteAcl(acl) => write!(f, "- ACL: {acl}"),
         }
     }
+}
+
+/// Returns a difference of a rule's setting under the name of its clause.
+fn of_clause(difference: &Difference) -> Option<Difference> {
+    let (_, clause) = topic_rules::split(&difference.name)?;
+    Some(Difference {
+        name: clause.to_owned(),
+        ..difference.clone()
+    })
 }
 
 pub(super) fn name_of(resource: &ConfigResource) -> String {

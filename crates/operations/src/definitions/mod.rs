@@ -7,6 +7,7 @@
 //! - A part that is `None` is not managed: a plan leaves it alone.
 //! - Everything that the definitions name gets exactly their settings. Other things stay, unless the plan prunes.
 //! - Passwords, and settings that a move or a mirror makes for itself, are never read, set or removed.
+//! - Rules for topics are defaults of all brokers. A file has them as a part of its own, and only that part prunes them.
 //! - An interrupted plan is continued by making and applying it again.
 
 mod apply;
@@ -15,6 +16,7 @@ mod file;
 mod plan;
 mod read;
 mod registry;
+mod rule_plan;
 mod schema_plan;
 #[cfg(test)]
 mod tests;

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{ConfigResource, QuotaEntity, ResourceType};
 use klamm_config::setting::Scope;
-use klamm_config::table;
+use klamm_config::{table, topic_rules};
 
+use super::rule_plan::RuleSettings;
 use super::{
     ALL_BROKERS, AclEntry, Change, Definitions, Difference, Quota, Settings, TopicDefinition,
     is_managed,
@@ -36,6 +37,8 @@ pub struct Plan {
     pub irreversible: Vec<String>,
     /// The changes that can destroy records.
     pub destructive: Vec<String>,
+    /// Sentences on the topics that are accepted only because the rule that they break is new.
+    pub warnings: Vec<String>,
     prunes: bool,
 }
 
@@ -49,6 +52,20 @@ impl Options {
 impl Plan {
     /// Returns the changes from `have` to `want`. [`Plan::make`] also has the cluster check them.
     pub fn between(have: &Definitions, want: &Definitions, options: &Options) -> Self {
+        Self::with_rules(
+            have,
+            want,
+            &RuleSettings::among_defaults(have, want),
+            options,
+        )
+    }
+
+    pub(super) fn with_rules(
+        have: &Definitions,
+        want: &Definitions,
+        rules: &RuleSettings,
+        options: &Options,
+    ) -> Self {
         let mut plan = Self {
             prunes: options.prunes,
             ..Self::default()
@@ -69,9 +86,12 @@ impl Plan {
             }
         }
 
+        let new_rules = plan.topic_rules(rules);
         if let Some(want) = &want.topics {
             plan.topics(have.topics.as_ref().unwrap_or(&BTreeMap::new()), want);
         }
+        plan.changes.extend(new_rules);
+
         match (&have.schemas, &want.schemas) {
             (Some(have), Some(want)) => plan.schemas(have, want),
             (None, Some(_)) => plan
@@ -266,6 +286,10 @@ fn settings(resource: ConfigResource, have: &Settings, want: &Settings) -> Optio
             && difference.new.is_none()
     };
     differences.retain(|difference| is_managed(&difference.name) && !is_fixed(difference));
+    if resource == ConfigResource::broker(None) {
+        // Each rule for topics gets a change of its own.
+        differences.retain(|difference| topic_rules::split(&difference.name).is_none());
+    }
     (!differences.is_empty()).then_some(Change::Settings(resource, differences))
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{
     AclFilter, Admin, AdminError, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, Refusal,
-    RequestError, ResourceType, TopicPartition,
+    RequestError, ResourceType,
 };
 use klamm_metadata::broker_modes::{DRAINING, MAINTENANCE};
 use klamm_metadata::mirror_state::MIRROR_STATE;
@@ -15,6 +15,7 @@ use super::{
     ALL_BROKERS, AclEntry, Cluster, Definitions, Quota, Settings, TopicDefinition, registry,
 };
 use crate::error::all;
+use crate::topic_rules::layouts;
 use crate::{Error, Operation};
 
 /// The resources of one DescribeConfigs. Its answer has some kilobytes for each.
@@ -91,34 +92,21 @@ async fn topics(
     admin: &Admin,
     unread: &mut Vec<String>,
 ) -> Result<BTreeMap<String, TopicDefinition>, Error> {
-    let mut topics = admin.list_topics(false).await?;
-    topics.retain(|topic| !topic.name.starts_with("__"));
-    let resources = topics
-        .iter()
-        .map(|topic| ConfigResource::topic(&*topic.name))
-        .collect();
+    let mut topics = layouts(admin).await?;
+    topics.retain(|name, _| !name.starts_with("__"));
+    let resources = topics.keys().map(ConfigResource::topic).collect();
     let mut settings = settings(admin, resources, unread).await?;
 
-    // A partition that is moving has both its old and its new replicas. Few users have the right to
-    // list moves.
-    let moves = admin
-        .list_partition_reassignments(None)
-        .await
-        .unwrap_or_default();
-
-    let topics = topics.iter().filter_map(|topic| {
-        let replicas = topic.partitions.iter().map(|partition| {
-            let moving = moves.get(&TopicPartition::new(&topic.name, partition.index));
-            moving.map_or(partition.replicas.len(), |reassignment| {
-                reassignment.target().len()
-            })
-        });
+    let topics = topics.into_iter().filter_map(|(name, topic)| {
         let definition = TopicDefinition {
-            partitions: topic.partitions.len().try_into().ok(),
-            replication_factor: replicas.min().and_then(|count| count.try_into().ok()),
-            settings: settings.remove(&*topic.name)?,
+            partitions: topic.partitions.and_then(|count| count.try_into().ok()),
+            replication_factor: topic
+                .replicas
+                .first()
+                .and_then(|count| (*count).try_into().ok()),
+            settings: settings.remove(&name)?,
         };
-        Some((topic.name.to_string(), definition))
+        Some((name, definition))
     });
     Ok(topics.collect())
 }

@@ -243,3 +243,35 @@ fn a_schema_without_its_rules_is_not_the_wanted_one() {
         [[""; 0]; 2]
     );
 }
+
+#[test]
+fn rules_for_topics_survive_the_file() {
+    let read = |text: &str| File::parse(text, &|_| Ok(String::new()));
+    let file = read(r"topic-rules: {r: {topics: ['a\..*', b], settings: {retention.ms: 1s..1m}}}")
+        .unwrap();
+    let rules = file.topic_rules.as_ref().unwrap();
+    assert_eq!(rules["klamm.topic.rule.r.topics"], r"a\..*|b");
+    assert_eq!(rules["klamm.topic.rule.r.retention.ms"], "1000..60000");
+    assert_eq!(read(&file.to_yaml()).unwrap(), file);
+
+    let error = read("topic-rules:\n  r: {partitions: 3}").unwrap_err();
+    assert!(
+        error.to_string().starts_with("line 2: rule 'r': it needs"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_rule_changes_before_the_topics_and_begins_after_them() {
+    let have =
+        "brokers: {default: {klamm.topic.rule.a.topics: x, klamm.topic.rule.kept.topics: x}}";
+    let want = "brokers: {default: {klamm.topic.rule.a.topics: z, klamm.topic.rule.b.topics: t}}\ntopics: {t: {}}";
+    assert_eq!(
+        plan(have, want, true),
+        [
+            "~ topic rule a: topics x -> z",
+            "+ topic t",
+            "~ topic rule b: set topics=t"
+        ]
+    );
+}

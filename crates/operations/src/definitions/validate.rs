@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_client::ConfigResource;
+use klamm_client::{ConfigResource, ErrorCode};
 use klamm_serdes::Client;
 
 use super::apply::{alterations, batches, make};
 use super::change::name_of;
+use super::rule_plan::RuleSettings;
 use super::schema_plan::are_same;
-use super::{Change, Cluster, Definitions, Options, Plan, Schemas, registry};
-use crate::{Error, Operation, retention};
+use super::{Change, Cluster, Definitions, Options, Plan, Schemas, Settings, registry};
+use crate::{Error, Operation, retention, topic_rules};
 
 impl Plan {
     /// Reads the cluster, and returns the changes that lead to `want`. A change that the cluster would refuse is
@@ -18,6 +19,17 @@ impl Plan {
     pub fn make<'a>(
         cluster: Cluster<'a>,
         want: &'a Definitions,
+        options: &'a Options,
+    ) -> Operation<'a, Self> {
+        Self::make_with_rules(cluster, want, None, options)
+    }
+
+    /// Like [`Plan::make`], with a file's [rules for topics](super::File::topic_rules).
+    #[inline(never)]
+    pub fn make_with_rules<'a>(
+        cluster: Cluster<'a>,
+        want: &'a Definitions,
+        wanted_rules: Option<&'a Settings>,
         options: &'a Options,
     ) -> Operation<'a, Self> {
         Box::pin(async move {
@@ -29,12 +41,29 @@ impl Plan {
                 adopt_spellings(client, have, want).await?;
             }
 
-            let mut plan = Self::between(&have, &want, options);
+            let mut rules = RuleSettings::among_defaults(&have, &want);
+            if let Some(wanted) = wanted_rules {
+                rules = RuleSettings {
+                    have: topic_rules::stored(cluster.admin).await?,
+                    want: wanted.clone(),
+                    is_part: true,
+                };
+            } else if have.brokers.is_none() && want.topics.is_some() && options.prunes {
+                // A rule may protect a topic that is to be pruned.
+                rules.have = topic_rules::stored_if_shown(cluster.admin).await?;
+            }
+
+            let mut plan = Self::with_rules(&have, &want, &rules, options);
+            plan.check_topic_rules(cluster.admin, &rules.have).await?;
+            let outdated = plan
+                .outdates_rule_checks(&rules.have)
+                .then_some(ErrorCode::POLICY_VIOLATION);
             for batch in batches(&plan.changes) {
                 match make(cluster, batch, true).await {
                     Err(Error::Refused(refused)) => plan.obstacles.extend(
                         refused
                             .iter()
+                            .filter(|(_, refusal)| Some(refusal.code) != outdated)
                             .map(|(item, refusal)| format!("{item}: {refusal}")),
                     ),
                     outcome => outcome?,

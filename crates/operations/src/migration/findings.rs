@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use klamm_config::setting::{Kind, Scope};
+use klamm_config::topic_rules::POLICY_CLASSES;
 use klamm_config::{Name, classify, table};
 
 use super::{Inventory, SCHEMAS_TOPIC, Way};
@@ -137,7 +138,12 @@ impl Inventory {
             class.contains('.') && !KAFKAS_OWN.iter().any(|package| class.starts_with(package))
         });
 
-        let finding = |(name, class)| {
+        let finding = |(name, class): (&String, &str)| {
+            let advice = if POLICY_CLASSES.contains(&name.as_str()) {
+                "klamm manual topic-rules"
+            } else {
+                "klamm settings"
+            };
             Finding::new(
                 Warning,
                 "java-class",
@@ -145,7 +151,7 @@ impl Inventory {
             )
             .because("Klamm loads no Java classes, so nothing does its work there.")
             .step("do without it, or take Klamm's own setting for its purpose:")
-            .run("klamm settings")
+            .run(advice)
         };
         let mut findings: Vec<_> = foreign.map(finding).collect();
 

@@ -11,6 +11,7 @@ use super::queue::own_settings;
 use crate::error::all;
 use crate::schedules::reading::find_topic;
 use crate::schedules::{Inbox, count_schedulers, schedulers};
+use crate::topic_rules::check_deletion;
 use crate::{Error, Operation};
 
 /// The client id of the schedulers in `klamm dev`. A user cannot stop one of them alone, so it stops by itself when
@@ -62,6 +63,7 @@ impl Deletion {
                     topics.push(candidate);
                 }
             }
+            check_deletion(admin, &topics).await?;
             Ok(Self {
                 queue: queue.clone(),
                 topics,

@@ -3,6 +3,7 @@
 use clap::Args;
 use klamm_client::{Admin, ErrorCode};
 use klamm_operations::databases::{DatabaseCopy, Engine};
+use klamm_operations::topic_rules::check_deletion;
 
 use super::worker;
 use crate::commands::connect::Api;
@@ -44,6 +45,8 @@ impl Delete {
         let copy = worker::find(&self.api, &self.name).await?;
         let admin = self.connection.admin()?;
         let topics = worker::topics(&admin, &copy.topic_prefix()).await?;
+        // Dropping the slot cannot be taken back, so a protected topic stops the command before that.
+        check_deletion(&admin, &topics).await?;
         let topics = counted(topics.len() as u64, "topic");
         self.caution.confirm(|| {
             format!(

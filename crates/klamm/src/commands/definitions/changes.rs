@@ -77,7 +77,11 @@ impl Changes {
         let file = &wanted.file;
         let mut want = file.definitions.clone();
         let copies = plan_copies(target, wanted, &mut want).await?;
-        let mut plan = Plan::make(target.cluster, &want, options).await?;
+        let rules = file.topic_rules.as_ref();
+        let mut plan = Plan::make_with_rules(target.cluster, &want, rules, options).await?;
+        for warning in &plan.warnings {
+            note(warning);
+        }
         plan.obstacles
             .extend(copies.iter().flat_map(|copies| copies.obstacles.clone()));
 

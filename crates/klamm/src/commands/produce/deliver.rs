@@ -305,6 +305,12 @@ fn header((name, value): &(String, Option<Vec<u8>>)) -> Header<'_> {
 
 fn not_sent(place: &InputPosition, error: SendError) -> Failure {
     match error {
+        SendError::UnknownTopic {
+            topic,
+            code: ErrorCode::POLICY_VIOLATION,
+        } => Failure::new(format!(
+            "topic {topic} does not exist, and a rule for topics refuses to create it; klamm topic create says why"
+        )),
         SendError::UnknownTopic { topic, code } => {
             Failure::new(format!("topic {topic}: {}", explain_code(code)))
         }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use klamm_client::Refusal;
+use klamm_operations::topic_rules;
 use klamm_protocol::ErrorCode;
 
 use crate::connection::Connection;
@@ -46,6 +47,9 @@ impl Delete {
         let topics = users_topics_matching(&admin, &self.topics).await?;
         if self.dry_run {
             let found = admin.describe_topics(&topics).await?;
+            let existing = found.iter().filter(|(_, outcome)| outcome.is_ok());
+            let existing: Vec<_> = existing.map(|(name, _)| name.clone()).collect();
+            topic_rules::check_deletion(&admin, &existing).await?;
             return self.report(found, "would delete");
         }
 

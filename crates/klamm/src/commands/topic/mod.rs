@@ -4,12 +4,13 @@ mod alter;
 mod copy;
 mod create;
 mod delete;
-mod delete_records;
+pub(crate) mod delete_records;
 mod describe;
 mod list;
 mod offsets;
 mod partitions;
 pub(crate) mod remote_catalog;
+mod rules;
 mod size;
 mod tiers;
 mod undelete;
@@ -37,6 +38,7 @@ pub(crate) enum TopicCommand {
     Offsets(offsets::Offsets),
     Size(size::Size),
     DeleteRecords(delete_records::DeleteRecords),
+    Rules(rules::Rules),
 }
 
 impl TopicCommand {
@@ -52,6 +54,7 @@ impl TopicCommand {
             Self::Offsets(command) => command.run().await,
             Self::Size(command) => command.run().await,
             Self::DeleteRecords(command) => command.run().await,
+            Self::Rules(command) => command.run().await,
         }
     }
 }

@@ -129,6 +129,7 @@ pub(super) const COMMANDS: &[Row] = &[
     row("topic offsets", Reads, Shows, Cluster(&[Topic("DESCRIBE")])),
     row("topic size", Reads, Shows, Cluster(&[Topic("DESCRIBE (and READ, if it is tiered)"), Whole("DESCRIBE")])),
     row("topic delete-records", Plans, Destroys, Cluster(&[Topic("DELETE")])),
+    row("topic rules", Reads, Shows, Cluster(&[Whole("DESCRIBE_CONFIGS"), Topic("DESCRIBE and DESCRIBE_CONFIGS")])),
     row("produce", Acts, Changes, Cluster(&[Topic("WRITE (and CREATE, with --create)"), Whole("WRITE on any topic, or IDEMPOTENT_WRITE"), TransactionalId("WRITE")])),
     row("consume", ReadsUnless("--group or --share"), Shows, Cluster(&[Topic("READ"), Group("READ")])),
     row("schema list", Reads, Shows, Cluster(CHECKED_ELSEWHERE)),

@@ -7,13 +7,16 @@ mod copies;
 mod parse;
 mod queues;
 mod records;
+mod topic_rules;
 mod tree;
 mod write;
 
 use std::collections::BTreeMap;
 
+use klamm_config::topic_rules::split;
+
 pub use self::records::FirstRecord;
-use super::{Definitions, Settings};
+use super::{ALL_BROKERS, Definitions, Settings};
 use crate::databases::CopyDefinition;
 
 const PROTECT_RECORDS: &str = "protect-records";
@@ -35,11 +38,22 @@ pub struct File {
     pub connectors: Option<BTreeMap<String, Settings>>,
     /// The records for topics that have never had one, by topic.
     pub records: Option<BTreeMap<String, Vec<FirstRecord>>>,
+    /// The rules for topics, as the settings that store them. `None` leaves the rules alone.
+    pub topic_rules: Option<Settings>,
 }
 
 impl File {
-    /// Returns a file that protects records, as an export does.
-    pub fn protecting(definitions: Definitions) -> Self {
+    /// Returns a file that protects records, as an export does. Rules for topics become a part of their own.
+    pub fn protecting(mut definitions: Definitions) -> Self {
+        let defaults = definitions
+            .brokers
+            .as_mut()
+            .and_then(|brokers| brokers.get_mut(ALL_BROKERS));
+        let rules: Option<Settings> = defaults.map(|defaults| {
+            defaults
+                .extract_if(.., |name, _| split(name).is_some())
+                .collect()
+        });
         Self {
             definitions,
             protects_records: true,
@@ -47,6 +61,7 @@ impl File {
             copies: None,
             connectors: None,
             records: None,
+            topic_rules: rules.filter(|rules| !rules.is_empty()),
         }
     }
 
@@ -58,6 +73,7 @@ impl File {
             String::new()
         };
         let parts = [
+            self.topic_rules.as_ref().map(write::topic_rules),
             self.copies.as_ref().map(write::copies),
             self.connectors.as_ref().map(write::connectors),
             self.records.as_ref().map(write::records),

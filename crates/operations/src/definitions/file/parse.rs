@@ -15,10 +15,10 @@ use super::super::{
     Version, is_managed, word,
 };
 use super::tree::{self, Node};
-use super::{File, PROTECT_RECORDS, Result, copies, queues, records};
+use super::{File, PROTECT_RECORDS, Result, copies, queues, records, topic_rules};
 use crate::units::{QUOTAS, parse_quota, without_unit};
 
-const PARTS: [&str; 11] = [
+const PARTS: [&str; 12] = [
     "topics",
     "queues",
     "brokers",
@@ -30,6 +30,7 @@ const PARTS: [&str; 11] = [
     "copies",
     "connectors",
     "records",
+    "topic-rules",
 ];
 const ENTITIES: [&str; 3] = ["user", "client-id", "ip"];
 const CLUSTER_NAME: &str = "kafka-cluster";
@@ -88,7 +89,13 @@ impl File {
             forbids_pruning = definitions.topics.is_none() || definitions.groups.is_none();
             queues::add(node, &mut definitions)?;
         }
+
+        let rules = parts.get("topic-rules");
+        if let Some(node) = rules.filter(|_| !definitions.topic_rules().is_empty()) {
+            return Err(node.error("rules for topics also stand under brokers; move those here"));
+        }
         Ok(Self {
+            topic_rules: rules.map(|node| topic_rules::read(node)).transpose()?,
             definitions,
             protects_records,
             forbids_pruning,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use klamm_config::topic_rules::{FIELDS, by_rule};
 use klamm_serdes::{Schema, SchemaType};
 use serde_json::json;
 
@@ -72,6 +73,27 @@ impl Definitions {
         }
         out.text
     }
+}
+
+/// Returns the part `topic-rules` of a file.
+pub(super) fn topic_rules(settings: &Settings) -> String {
+    let mut out = Writer::default();
+    out.map(
+        0,
+        "topic-rules",
+        &by_rule(settings),
+        |out, name, clauses| {
+            out.line(1, &format!("{}:", quoted(name)));
+            let mut clauses = clauses.clone();
+            for field in FIELDS {
+                if let Some(text) = clauses.remove(field) {
+                    out.field(2, field, &text);
+                }
+            }
+            out.settings(2, "settings", &clauses);
+        },
+    );
+    out.text
 }
 
 /// Returns the part `copies` of a file.

@@ -1,0 +1,56 @@
+//! Reads the part `topic-rules` of a file into the settings that store the rules.
+
+use klamm_config::setting::Scope;
+use klamm_config::topic_rules::{FIELDS, PATTERN_FIELDS, check_rule, setting_name};
+
+use super::super::Settings;
+use super::Result;
+use super::tree::Node;
+use crate::units::without_unit;
+
+pub(super) fn read(node: &Node) -> Result<Settings> {
+    let mut settings = Settings::new();
+    for (rule, node) in node.entries()? {
+        let clauses = clauses(rule, node)?;
+        check_rule(rule, &clauses).map_err(|fault| node.error(fault.to_string()))?;
+        for (clause, text) in clauses {
+            settings.insert(setting_name(rule, &clause), text);
+        }
+    }
+    Ok(settings)
+}
+
+fn clauses(rule: &str, node: &Node) -> Result<Settings> {
+    let mut fields = node.fields(&[&FIELDS[..], &["settings"]].concat())?;
+    if let Some(settings) = fields.remove("settings") {
+        for (name, value) in settings.entries()? {
+            if FIELDS.contains(&name.as_str()) {
+                return Err(value.error(format!("{name} is no setting; put it beside settings")));
+            }
+            fields.insert(name.as_str(), value);
+        }
+    }
+
+    let mut clauses = Settings::new();
+    for (clause, value) in fields {
+        let items: Vec<_> = value
+            .items()
+            .iter()
+            .map(Node::text)
+            .collect::<Result<_>>()?;
+        let text = if PATTERN_FIELDS.contains(&clause) {
+            // Joined, the first pattern would decide for all whether a part of a name is enough.
+            let prefixes = items.iter().filter(|item| item.starts_with('^')).count();
+            if prefixes != 0 && prefixes != items.len() {
+                return Err(value.error("begin all patterns of a list with ^, or none"));
+            }
+            items.join("|")
+        } else {
+            items.join(", ")
+        };
+
+        let text = without_unit(Scope::Broker, &setting_name(rule, clause), text.trim());
+        clauses.insert(clause.to_owned(), text);
+    }
+    Ok(clauses)
+}
