@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use klamm_client::AclOperation;
+use klamm_client::unstable::{Grants, grants_on_names};
 use tokio::time::Instant;
 
 use crate::callers::{Caller, NoCaller};
@@ -15,7 +16,7 @@ use crate::limits::{
 #[derive(Default)]
 pub struct Remembered(Mutex<Answers>);
 
-type Answers = HashMap<String, (Vec<AclOperation>, Instant)>;
+type Answers = HashMap<String, (Grants, Instant)>;
 
 impl Caller<Remembered> {
     /// Returns this caller's operations on each of these topic resources.
@@ -26,12 +27,23 @@ impl Caller<Remembered> {
         &self,
         names: Vec<String>,
     ) -> Result<HashMap<String, Vec<AclOperation>>, NoCaller> {
+        let rights = self.grants_on(names).await?.into_iter();
+        Ok(rights.map(|(name, grants)| (name, grants.all)).collect())
+    }
+
+    /// The same, and which of the operations need no grant on `*`.
+    ///
+    /// # Errors
+    /// If the cluster no longer accepts the caller, or cannot be asked.
+    pub async fn grants_on(&self, names: Vec<String>) -> Result<HashMap<String, Grants>, NoCaller> {
         let mut rights = HashMap::new();
         let mut unknown = Vec::new();
         for name in names {
             match self.state.get(&name) {
                 Some(operations) => rights.extend([(name, operations)]),
-                None if name.len() > RESOURCE_BYTES_MAX => rights.extend([(name, Vec::new())]),
+                None if name.len() > RESOURCE_BYTES_MAX => {
+                    rights.extend([(name, Grants::default())])
+                }
                 None => unknown.push(name),
             }
         }
@@ -39,7 +51,7 @@ impl Caller<Remembered> {
         for names in unknown.chunks(NAMES_PER_QUESTION_MAX) {
             let asked = Instant::now();
             let answers = self
-                .ask(self.admin.authorized_operations_on_names(names))
+                .ask(Box::pin(grants_on_names(&self.admin, names)))
                 .await?;
             self.state.add(names, &answers, asked);
             rights.extend(names.iter().cloned().zip(answers));
@@ -49,14 +61,14 @@ impl Caller<Remembered> {
 }
 
 impl Remembered {
-    fn get(&self, name: &str) -> Option<Vec<AclOperation>> {
+    fn get(&self, name: &str) -> Option<Grants> {
         self.lock()
             .get(name)
             .filter(|(_, at)| at.elapsed() < RIGHTS_AGE_MAX)
             .map(|(operations, _)| operations.clone())
     }
 
-    fn add(&self, names: &[String], answers: &[Vec<AclOperation>], asked: Instant) {
+    fn add(&self, names: &[String], answers: &[Grants], asked: Instant) {
         let mut known = self.lock();
         known.retain(|_, (_, at)| at.elapsed() < RIGHTS_AGE_MAX);
         let room = REMEMBERED_RIGHTS_MAX.saturating_sub(known.len());

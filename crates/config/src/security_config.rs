@@ -12,6 +12,7 @@ use crate::value::Value;
 snapshot! {
     /// The settings of TLS and SASL, as they apply to one listener.
     pub SecurityConfig of Broker {
+        acl_wildcard_topics_only: bool = "klamm.acl.wildcard.topics.only",
         authorizer_class_name: String = "authorizer.class.name",
         connection_failed_authentication_delay_ms: i32 = "connection.failed.authentication.delay.ms",
         delegation_token_expiry_check_interval_ms: i64 = "delegation.token.expiry.check.interval.ms",

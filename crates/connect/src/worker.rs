@@ -170,7 +170,7 @@ impl Worker {
             {
                 let submitted = validation::submit(settings.clone());
                 let outcome = if is_trial {
-                    self.herder.accept(&submitted).await.map(drop)
+                    self.herder.accept(&submitted, |_| ()).await.map(drop)
                 } else {
                     self.herder
                         .put_connector(name, &submitted, *initial_state, false)

@@ -63,7 +63,7 @@ class GuardedBroker(Broker):
 
     def prepare(self) -> list[str]:
         self.users, controller = address(), address()
-        logins = " ".join(f"user_{name}={PASSWORD}" for name in ["admin", "ann", "watcher"])
+        logins = " ".join(f"user_{name}={PASSWORD}" for name in ["admin", "ann", "watcher", "robot"])
         settings = f"""
             process.roles=broker,controller node.id=1 controller.quorum.voters=1@{controller}
             listeners=OPEN://{self.address},USERS://{self.users},CONTROLLER://{controller}
@@ -102,6 +102,8 @@ class BehindKlamm(unittest.TestCase):
             "--allow ann --operation all --prefixed --connector shop",
             "--deny ann --operation all --connector shop-secret",
             "--allow ann --operation read --topic t",
+            "--allow robot --operation describe,alter-configs --topic *",
+            "--allow robot --operation alter --cluster",
             "--allow watcher --operation describe --connector shop-java",
             "--allow watcher --operation describe --topic letters",
             "--allow watcher --operation describe,describe-configs --connector shop-secret",
@@ -238,6 +240,20 @@ class BehindKlamm(unittest.TestCase):
         # A console needs the sources of dead letters for its masks.
         sinks = self.ok("GET", "/klamm/dead-letters", user="watcher")["sinks"]
         self.assertEqual([sink["topics"] for sink in sinks], ["t", "t"])
+
+    def test_a_grant_on_all_topics_gives_no_secret_of_a_java_connector(self) -> None:
+        self.ok("PUT", "/connectors/pay/config", FAILING | {"pin": "hush"})
+        self.ok("PUT", "/connectors/feed/config", SOURCE | {"topic": "fed"})
+        until(lambda: "Exception" in str(self.ask("GET", "/connectors/pay/status")))
+        until(lambda: self.ok("GET", "/connectors/feed/offsets")["offsets"])
+
+        paths = [f"/pay{end}" for end in ["", "/config", "/tasks", "/status", "/tasks/0/status", "/offsets"]]
+        for path in [*paths, "?expand=info&expand=status"]:
+            self.assertNotRegex(str(self.ok("GET", f"/connectors{path}", user="robot")), "hush|Exception")
+        self.assertEqual(self.ask("GET", "/connectors/feed/offsets", user="robot")[0], 403)
+        self.assertEqual(self.ask("PATCH", "/connectors/pay/config", {"url": "other"}, "robot")[0], 403)
+        self.assertEqual(self.ask("PUT", "/connectors/pay/config", FAILING | {"pin": "[hidden]"}, "robot")[0], 400)
+        self.assertEqual(self.ask("PUT", "/connectors/pay/config", FAILING | {"pin": "own"}, "robot")[0], 200)
 
     def test_without_the_java_worker_no_list_looks_complete_and_no_name_looks_free(self) -> None:
         self.ok("PUT", "/connectors/own/config", OWN)

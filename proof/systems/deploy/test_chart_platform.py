@@ -248,6 +248,7 @@ def test_a_visitor_signs_on_and_the_rest_proxy_keeps_rights(cluster):
         oauth = {"issuer": provider.issuer, "jwksUrl": f"{provider.issuer}/keys", "caSecretName": "tls"}
         values["auth"] = cluster.values["auth"] | {"oauth": values.pop("auth")["oauth"] | oauth}
         values["console"] |= {"publicUrl": console, "replicas": 2}
+        values["settings"] |= cluster.values["settings"]
         values |= example("topics") | {"registry": on | {"rights": True}, "rest": on, "connect": on, "racks": on}
         values["topics"]["orders"]["replicationFactor"] = 1
         values["users"]["shop"]["acls"].append({"operations": ["write"], "topic": "/subjects/orders-value"})

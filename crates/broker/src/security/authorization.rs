@@ -3,7 +3,7 @@
 
 use klamm_protocol::{ApiKey, ErrorCode};
 use klamm_security::Principal;
-use klamm_security::acl::{CLUSTER_NAME, Operation, ResourceType, Rule};
+use klamm_security::acl::{CLUSTER_NAME, Operation, ResourceType, Rule, services};
 
 use super::Security;
 use super::audit;
@@ -102,9 +102,23 @@ impl Security {
 
     /// Returns a client's authorized operations on a resource, as the bit field of responses.
     pub(crate) fn allowed_operations(&self, peer: &Peer, resource: Resource<'_>) -> i32 {
-        let operations = resource.kind().operations().iter();
-        let allowed = operations.filter(|operation| self.may_see(peer, **operation, resource));
-        allowed.fold(0, |bits, operation| bits | 1 << operation.code())
+        let allowed = bit_field(resource, |operation| {
+            self.may_see(peer, operation, resource)
+        });
+        let is_of_service = services::is_resource(resource.kind(), resource.name());
+        let Some(authorizer) = self.authorizer().filter(|_| is_of_service) else {
+            return allowed;
+        };
+
+        // Connect shows no secret for a grant on `*`, and only a broker knows which ACLs are the client's.
+        let Client {
+            principal, groups, ..
+        } = peer.session.client();
+        let host = peer.address.ip();
+        let named = bit_field(resource, |operation| {
+            authorizer.allows_by_name(&principal, &groups, host, operation, resource.name())
+        });
+        services::with_named_bits(allowed, named & allowed)
     }
 
     /// The same if the request asks for them. Those on the cluster need the right to describe it.
@@ -209,4 +223,11 @@ impl Security {
             && !client.by_delegation_token
             && self.is_own_identity(&peer.listener, &client.principal)
     }
+}
+
+/// Returns some of a resource's operations, each as the bit of its code.
+fn bit_field(resource: Resource<'_>, has: impl Fn(Operation) -> bool) -> i32 {
+    let operations = resource.kind().operations().iter();
+    let chosen = operations.filter(|operation| has(**operation));
+    chosen.fold(0, |bits, operation| bits | 1 << operation.code())
 }

@@ -184,8 +184,8 @@ fn authorizer(
         .text("allow.everyone.if.no.acl.found")
         .unwrap_or_default();
     let super_users = layers.text("super.users").unwrap_or_default();
-    Ok(Some(Authorizer::new(
-        super_users,
-        allows.trim().eq_ignore_ascii_case("true"),
-    )?))
+    let authorizer = Authorizer::new(super_users, allows.trim().eq_ignore_ascii_case("true"))?;
+    Ok(Some(authorizer.with_wildcard_for_topics_only(
+        config.acl_wildcard_topics_only,
+    )))
 }

@@ -11,6 +11,7 @@ use klamm_protocol::messages::{
     DescribeClusterRequest, MetadataRequest,
 };
 use klamm_protocol::{ErrorCode, Uuid};
+use klamm_security::acl::services;
 
 use super::{
     Acl, AclOperation, AclResourceType, Admin, AdminError, Outcomes, PatternType, Permission,
@@ -201,28 +202,8 @@ erased!(
             &self,
             names: &[String],
         ) -> Result<Vec<Vec<AclOperation>>, AdminError> {
-            let topic = |name: &String| MetadataRequestTopic {
-                topic_id: Uuid::ZERO,
-                name: Some(name.clone().into()),
-            };
-            let request = MetadataRequest {
-                topics: Some(names.iter().map(topic).collect()),
-                allow_auto_topic_creation: false,
-                include_topic_authorized_operations: true,
-                ..Default::default()
-            };
-
-            let response = self.cluster.call_any(&request).await?;
-            AdminError::check("the topics", response.error_code, None)?;
-
-            let bits = response.topics.iter().filter_map(|answer| {
-                Some((answer.name.as_deref()?, answer.topic_authorized_operations))
-            });
-            let bits: HashMap<&str, i32> = bits.collect();
-            Ok(names
-                .iter()
-                .map(|name| operations(bits.get(name.as_str()).copied().unwrap_or(0)))
-                .collect())
+            let all = grants_on_names(self, names).await?;
+            Ok(all.into_iter().map(|grants| grants.all).collect())
         }
 
         /// Deletes the ACLs that each filter selects, and returns them.
@@ -250,6 +231,47 @@ erased!(
         }
     }
 );
+
+/// A client's operations on a topic resource.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Grants {
+    /// All that are allowed; none without DESCRIBE.
+    pub all: Vec<AclOperation>,
+    /// Those that need no grant on `*`. Only Klamm's brokers tell them, for the resources of services.
+    pub by_name: Option<Vec<AclOperation>>,
+}
+
+/// Returns the client's operations on each name, in order.
+pub async fn grants_on_names(admin: &Admin, names: &[String]) -> Result<Vec<Grants>, AdminError> {
+    let topic = |name: &String| MetadataRequestTopic {
+        topic_id: Uuid::ZERO,
+        name: Some(name.clone().into()),
+    };
+    let request = MetadataRequest {
+        topics: Some(names.iter().map(topic).collect()),
+        allow_auto_topic_creation: false,
+        include_topic_authorized_operations: true,
+        ..Default::default()
+    };
+
+    let response = admin.cluster.call_any(&request).await?;
+    AdminError::check("the topics", response.error_code, None)?;
+
+    let bits = response
+        .topics
+        .iter()
+        .filter_map(|answer| Some((answer.name.as_deref()?, answer.topic_authorized_operations)));
+    let bits: HashMap<&str, i32> = bits.collect();
+    let grants = |name: &String| {
+        let authorized = bits.get(name.as_str()).copied().unwrap_or(0);
+        Grants {
+            all: operations(authorized),
+            by_name: services::named_bits(authorized).map(operations),
+        }
+    };
+    Ok(names.iter().map(grants).collect())
+}
 
 /// Returns the operations of a bit field in which each has the bit of its code.
 fn operations(bits: i32) -> Vec<AclOperation> {

@@ -3,7 +3,7 @@
 //! A method fails as a whole with an [`AdminError`] when no answer came. An item that the cluster refused
 //! comes back with its [`Refusal`].
 
-mod acls;
+pub(crate) mod acls;
 mod assigned_groups;
 mod cluster;
 mod configs;

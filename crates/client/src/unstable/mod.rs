@@ -21,6 +21,7 @@ pub use self::fetch::{
 pub use self::nearby::{Nearby, nearby_replica};
 pub use self::produce::{SentWrites, Write, produce, send_mirror_writes};
 pub use self::streams::{last_committed, members_tags};
+pub use crate::admin::acls::{Grants, grants_on_names};
 pub use crate::any_error::of_code as kind_of_code;
 pub use crate::connection::own_broker::note_own_listener;
 pub use crate::group::topic_ids::TopicIds;

@@ -3,6 +3,8 @@
 use crate::setting::settings;
 
 settings! { pub(super) KLAMM:
+    boolean "klamm.acl.wildcard.topics.only" = "false", any, read_only, done:
+        "Whether a [grant on all topics](acls.md#grants-on-all-topics) matches no connector, subject, secret, plug-in or mask.";
     boolean "klamm.balance.enable" = "false", any, cluster_wide, done:
         "Whether the cluster [balances itself](balancing.md): it fills new brokers, relieves full disks, and rebuilds the replicas of a broker that stays away.";
     int "klamm.balance.disk.max.percent" = "85", between(1, 100), cluster_wide, done:

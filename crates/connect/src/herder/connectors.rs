@@ -7,7 +7,7 @@ use crate::config::{Config, Settings};
 use crate::job::Job;
 use crate::store::config_state::{ConnectorState, TargetState, connector_record, target_record};
 use crate::store::statuses::JobState;
-use crate::validation::{self, BAD_REQUEST, Submitted, definitions};
+use crate::validation::{self, BAD_REQUEST, Findings, Submitted, definitions};
 use crate::{Error, Plugin};
 
 impl Herder {
@@ -34,8 +34,12 @@ impl Herder {
         ))
     }
 
-    /// Returns the settings to store, or a refusal with all their errors.
-    pub(crate) async fn accept(&self, submitted: &Submitted) -> Result<Settings, Refusal> {
+    /// Returns the settings to store, or a refusal with all their errors, which `filter` may reword.
+    pub(crate) async fn accept(
+        &self,
+        submitted: &Submitted,
+        filter: impl FnOnce(&mut Findings),
+    ) -> Result<Settings, Refusal> {
         let refusal = |error: Error| {
             Refusal::new(
                 if error.class() == BAD_REQUEST {
@@ -47,9 +51,10 @@ impl Herder {
             )
         };
 
-        let findings = validation::validate(&self.settings, &self.plugins, submitted, &[])
+        let mut findings = validation::validate(&self.settings, &self.plugins, submitted, &[])
             .await
             .map_err(refusal)?;
+        filter(&mut findings);
         let errors = findings.errors();
         if errors.is_empty() {
             return Ok(validation::without_nulls(submitted));
@@ -73,7 +78,7 @@ impl Herder {
         may_replace: bool,
     ) -> Result<Option<ConnectorState>, Refusal> {
         self.check_leader()?;
-        let settings = self.accept(submitted).await?;
+        let settings = self.accept(submitted, |_| ()).await?;
 
         let mut lead = self.lead().await?;
         let before = self.connector(name).ok();

@@ -1,15 +1,15 @@
 //! Routes that create, show, change and delete connectors.
 
-use klamm_client::AclOperation::{AlterConfigs, Describe, DescribeConfigs};
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
 use super::body::{ENTITIES, Node, null_pointer};
-use super::java::{Java, Placement, Sight};
+use super::java::{self, Java, Placement};
 use super::{Answer, Request, empty, lifecycle, path, reply, set_header};
-use crate::config::{Secrets, Settings};
+use crate::config::Settings;
 use crate::herder::{Herder, Refusal};
 use crate::limits::RETRY_PAUSE;
+use crate::rights::{Edit, Hidden, Sight, has_placeholder, refuse_placeholders};
 use crate::store::config_state::{ConnectorState, TargetState, connector_record, deletion_records};
 use crate::validation::{self, Submitted};
 
@@ -30,46 +30,32 @@ pub(super) async fn list(request: &Request) -> Answer {
     names.extend(of_java.keys().cloned());
     names.sort();
 
-    let allowed = match &request.rights {
-        Some(rights) => Some(rights.on_connectors(&names).await?),
+    let sights = match &request.rights {
+        Some(rights) => Some(rights.sights(&names).await?),
         None => None,
     };
-    let allows = |operation, name: &str| {
-        allowed
-            .as_ref()
-            .is_none_or(|allowed| allowed.on_connector(operation, name))
-    };
-    names.retain(|name| allows(Describe, name));
+    let sight_of = |name: &str| sights.as_ref().map_or(Sight::ALL, |sights| sights[name]);
+    names.retain(|name| sight_of(name).has_state);
 
     if asked.is_empty() {
         return reply(200, json!(names));
     }
 
     let expand = |name: String| {
+        let sight = sight_of(&name);
         if let Some(mut parts) = of_java.remove(&name) {
-            let sight = Sight {
-                has_details: allows(DescribeConfigs, &name),
-                has_secrets: allows(AlterConfigs, &name),
-            };
-            sight.filter_parts(&mut parts);
+            java::filter_parts(sight, &name, &mut parts);
             return Some((name, parts));
         }
 
         let mut parts = Map::new();
         for part in &asked {
             let value = match part.as_str() {
-                "status" => {
-                    lifecycle::status_json(herder, &name, None, allows(DescribeConfigs, &name))
-                        .ok()?
-                }
-                "info" if allows(DescribeConfigs, &name) => info(
+                "status" => lifecycle::status_json(herder, &name, None, sight).ok()?,
+                "info" if sight.has_settings => info(
                     herder,
                     &name,
-                    &as_shown(
-                        herder,
-                        herder.connector(&name).ok()?,
-                        allows(AlterConfigs, &name),
-                    ),
+                    &as_shown(herder, herder.connector(&name).ok()?, sight),
                 ),
                 _ => continue,
             };
@@ -92,17 +78,17 @@ pub(super) async fn config(request: &Request) -> Answer {
 }
 
 pub(super) async fn tasks(request: &Request) -> Answer {
+    let sight = request.sight(request.name()).await?;
+    let mut tasks = current(request).await?.tasks;
+    if !sight.has_secrets {
+        // A connector may pass a secret to its tasks under any name.
+        for settings in &mut tasks {
+            *settings = Hidden::without_definition(settings).shown;
+        }
+    }
+
     let task = |(task, config)| json!({ "id": { "connector": request.name(), "task": task }, "config": config });
-    reply(
-        200,
-        current(request)
-            .await?
-            .tasks
-            .iter()
-            .enumerate()
-            .map(task)
-            .collect(),
-    )
+    reply(200, tasks.iter().enumerate().map(task).collect())
 }
 
 pub(super) async fn create(request: &Request) -> Answer {
@@ -141,10 +127,8 @@ pub(super) async fn put_config(request: &Request) -> Answer {
     .await
 }
 
-/// A null removes a setting. The patch is merged again if the settings change while it is validated.
+/// A null removes a setting.
 pub(super) async fn patch_config(request: &Request) -> Answer {
-    let herder = &request.herder;
-    let name = request.name();
     let patch = request.json()?;
     if patch.is_null() {
         return Err(null_pointer(
@@ -154,19 +138,42 @@ pub(super) async fn patch_config(request: &Request) -> Answer {
     }
     let patch = patch.settings("patch")?;
 
+    edit(request, |present| {
+        let mut merged = validation::submit(present.clone());
+        merged.extend(patch.clone());
+        validation::without_nulls(&merged)
+    })
+    .await
+}
+
+/// Changes the connector that the path names. `change` gets its settings as the caller sees them,
+/// and is applied again if they change while the result is validated.
+async fn edit(request: &Request, change: impl Fn(&Settings) -> Settings) -> Answer {
+    let herder = &request.herder;
+    let name = request.name();
+    let sight = request.sight(name).await?;
+
     loop {
         let before = herder.lead().await.and_then(|_| herder.connector(name))?;
-        let mut merged = validation::submit(before.settings.clone());
-        merged.extend(patch.clone());
-        merged.retain(|_, value| value.is_some());
-        check_rights(request, name, &merged).await?;
-        let settings = herder.accept(&merged).await?;
+        let edit = if sight.has_secrets {
+            Edit::open(validation::submit(change(&before.settings)))
+        } else {
+            let hidden = Hidden::of(&herder.plugins, &before.settings);
+            let edit = hidden.edit(name, &change(&hidden.shown));
+            edit.map_err(|lack| Refusal::new(403, lack.to_string()))?
+        };
+        check_rights(request, name, &edit.settings).await?;
+        let settings = herder
+            .accept(&edit.settings, |findings| {
+                findings.withhold(&edit.kept, &edit.changed)
+            })
+            .await?;
 
         let mut lead = herder.lead().await?;
         if herder.connector(name)?.configured_at == before.configured_at {
             lead.write(&[connector_record(name, &settings)]).await?;
             drop(lead);
-            return stored(herder, name, settings, Some(before)).await;
+            return stored(herder, name, settings, Some(before), sight).await;
         }
     }
 }
@@ -219,25 +226,13 @@ async fn shown(request: &Request) -> Result<ConnectorState, Refusal> {
     Ok(as_shown(
         &request.herder,
         current(request).await?,
-        request.allows(AlterConfigs).await?,
+        request.sight(request.name()).await?,
     ))
 }
 
-/// Only a caller who may change a connector sees its secrets. Monitoring often has DESCRIBE_CONFIGS on every name.
-fn as_shown(herder: &Herder, mut connector: ConnectorState, shows_secrets: bool) -> ConnectorState {
-    if !shows_secrets {
-        let class = connector.settings.get("connector.class");
-        let definition = class
-            .and_then(|class| herder.plugins.connector(class.trim()))
-            .map(|plugin| plugin.config());
-        let is_password = |name: &str| {
-            definition
-                .as_ref()
-                .is_some_and(|definition| definition.is_password(name))
-        };
-        connector.settings = Secrets::of(&connector.settings, is_password)
-            .shown()
-            .clone();
+fn as_shown(herder: &Herder, mut connector: ConnectorState, sight: Sight) -> ConnectorState {
+    if !sight.has_secrets {
+        connector.settings = Hidden::of(&herder.plugins, &connector.settings).shown;
     }
     connector
 }
@@ -311,6 +306,16 @@ async fn store(
         return Err(Refusal::new(400, message));
     }
 
+    let herder = &request.herder;
+    let sight = request.sight(name).await?;
+    let written = validation::without_nulls(&submitted);
+    if !sight.has_secrets && has_placeholder(&written) {
+        if may_replace && current(request).await.is_ok() {
+            return edit(request, |_| written.clone()).await;
+        }
+        refuse_placeholders(&written)?;
+    }
+
     check_rights(request, name, &submitted).await?;
     let placement = match Java::of(request)? {
         Some(java) => java.place(name, &submitted, initial, may_replace).await?,
@@ -320,11 +325,10 @@ async fn store(
         return Ok(response);
     }
 
-    let herder = &request.herder;
     let before = herder
         .put_connector(name, &submitted, initial, may_replace)
         .await?;
-    stored(herder, name, validation::without_nulls(&submitted), before).await
+    stored(herder, name, written, before, sight).await
 }
 
 /// A distributed worker answers with the tasks from before the change, a standalone one waits for the new
@@ -334,6 +338,7 @@ async fn stored(
     name: &str,
     settings: Settings,
     before: Option<ConnectorState>,
+    sight: Sight,
 ) -> Answer {
     let is_new = before.is_none();
     let mut shown = before.unwrap_or_default();
@@ -343,6 +348,7 @@ async fn stored(
         shown = herder.connector(name)?;
     }
 
+    let shown = as_shown(herder, shown, sight);
     let mut response = reply(if is_new { 201 } else { 200 }, info(herder, name, &shown))?;
     if is_new {
         set_header(&mut response, "location", &path::location(name));

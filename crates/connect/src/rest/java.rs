@@ -10,28 +10,20 @@ use std::sync::Arc;
 
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
-use klamm_client::AclOperation::{AlterConfigs, DescribeConfigs};
+use klamm_client::AclOperation::AlterConfigs;
 use serde_json::{Map, Value, json};
 
 use super::connectors::catch_up;
-use super::{Answer, Request, empty, path, reply, set_header};
-use crate::config::{Secrets, Settings};
+use super::{Answer, Request, empty, path, reply, set_header, withheld};
+use crate::config::Settings;
 use crate::herder::{Herder, Refusal};
 use crate::java_worker::{Claim, JAVA_WORKER, JavaWorker, RELAY_HEADER, Reply};
 use crate::rest_client::CANNOT_COMPLETE;
+use crate::rights::{Hidden, Sight, by_name};
 use crate::store::config_state::TargetState;
-use crate::validation::{DEAD_LETTERS, Submitted};
+use crate::validation::Submitted;
 
 const CLASS: &str = "connector.class";
-/// The settings that a caller sees who may not change a connector. Any other one might be a secret of its class.
-const PUBLIC_SETTINGS: [&str; 6] = [
-    "name",
-    CLASS,
-    "tasks.max",
-    "topics",
-    "topics.regex",
-    DEAD_LETTERS,
-];
 
 /// The Java worker, as one request uses it.
 pub(super) struct Java<'r> {
@@ -45,14 +37,6 @@ pub(super) enum Placement {
     Here { _claim: Option<Claim> },
     /// The Java worker has given this answer.
     There(Response),
-}
-
-/// The parts of a connector that a caller may see.
-#[derive(Clone, Copy)]
-pub(super) struct Sight {
-    /// The settings, and the traces of failures.
-    pub(super) has_details: bool,
-    pub(super) has_secrets: bool,
 }
 
 impl<'r> Java<'r> {
@@ -80,20 +64,41 @@ impl<'r> Java<'r> {
             return Ok(None);
         }
 
-        if rest == ["config"] && method == Method::PATCH {
+        let name = request.name();
+        let sight = request.sight(name).await?;
+        let is_patch = rest == ["config"] && method == Method::PATCH;
+        if is_patch {
             self.require_administrator().await?;
+            if !sight.has_secrets {
+                let message = format!(
+                    "User is denied a patch in the Java worker, which could send a stored secret elsewhere. Replace \
+                     all settings, or get {}",
+                    by_name(AlterConfigs, name)
+                );
+                return Err(Refusal::new(403, message));
+            }
         }
-        let sight = Sight {
-            has_details: request.allows(DescribeConfigs).await?,
-            has_secrets: request.allows(AlterConfigs).await?,
-        };
         let Reply { status, mut body } = self.relay(request.body.to_vec()).await?;
 
+        let guards_offsets = method.is_safe() && !sight.has_messages;
         match rest[..] {
+            ["offsets"] if guards_offsets && status.is_server_error() => {
+                return Err(Refusal::new(status.as_u16(), withheld::note(name)));
+            }
             _ if !status.is_success() => {}
-            [] => sight.filter_settings(body.get_mut("config")),
-            ["config"] if method != Method::PATCH => sight.filter_settings(Some(&mut body)),
-            ["status" | "restart"] | ["tasks", _, "status"] => sight.filter_status(&mut body),
+            [] => filter_settings(sight, body.get_mut("config")),
+            ["config"] if !is_patch => filter_settings(sight, Some(&mut body)),
+            ["tasks"] => {
+                for task in body.as_array_mut().into_iter().flatten() {
+                    filter_settings(sight, task.get_mut("config"));
+                }
+            }
+            ["offsets"] if guards_offsets && !are_of_sink(&body) => {
+                return Err(withheld::offsets(name));
+            }
+            ["status" | "restart"] | ["tasks", _, "status"] => {
+                withheld::filter_status(sight, name, &mut body)
+            }
             _ => {}
         }
         respond(Reply { status, body }).map(Some)
@@ -307,40 +312,37 @@ impl<'r> Java<'r> {
     }
 }
 
-impl Sight {
-    /// Filters an entry of an expanded list of connectors.
-    pub(super) fn filter_parts(self, parts: &mut Value) {
-        if let Some(status) = parts.get_mut("status") {
-            self.filter_status(status);
-        }
-        if self.has_details {
-            self.filter_settings(parts.pointer_mut("/info/config"));
-        } else if let Some(parts) = parts.as_object_mut() {
-            parts.retain(|part, _| part == "status");
-        }
+/// Filters an entry of the Java worker's expanded list of connectors.
+pub(super) fn filter_parts(sight: Sight, name: &str, parts: &mut Value) {
+    if let Some(status) = parts.get_mut("status") {
+        withheld::filter_status(sight, name, status);
     }
+    if sight.has_settings {
+        filter_settings(sight, parts.pointer_mut("/info/config"));
+    } else if let Some(parts) = parts.as_object_mut() {
+        parts.retain(|part, _| part == "status");
+    }
+}
 
-    fn filter_settings(self, settings: Option<&mut Value>) {
-        if let Some(settings) = settings.filter(|_| !self.has_secrets) {
-            let secrets = Secrets::of(&texts(settings), |name| !PUBLIC_SETTINGS.contains(&name));
-            *settings = json!(secrets.shown());
-        }
+fn filter_settings(sight: Sight, settings: Option<&mut Value>) {
+    if let Some(settings) = settings.filter(|_| !sight.has_secrets) {
+        *settings = json!(Hidden::without_definition(&texts(settings)).shown);
     }
+}
 
-    /// Removes the traces, which can quote settings and records, from the status of a connector or a task.
-    fn filter_status(self, status: &mut Value) {
-        match status {
-            _ if self.has_details => {}
-            Value::Object(members) => {
-                members.retain(|name, _| name != "trace");
-                members
-                    .values_mut()
-                    .for_each(|member| self.filter_status(member));
-            }
-            Value::Array(tasks) => tasks.iter_mut().for_each(|task| self.filter_status(task)),
-            _ => {}
-        }
-    }
+/// Returns whether an answer has only positions in Kafka's partitions.
+fn are_of_sink(answer: &Value) -> bool {
+    let mut entries = answer["offsets"].as_array().into_iter().flatten();
+    entries.all(|entry| {
+        let parts = ["partition", "offset"].map(|part| entry[part].as_object());
+        let mut names = parts.into_iter().flatten().flat_map(Map::keys);
+        names.all(|name| {
+            matches!(
+                name.as_str(),
+                "kafka_topic" | "kafka_partition" | "kafka_offset"
+            )
+        })
+    })
 }
 
 /// Returns whether this worker's group has the connector. Another worker may have stored it just now.

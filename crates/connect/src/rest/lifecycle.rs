@@ -1,14 +1,14 @@
 //! Routes for the state of connectors and tasks: status, pause, stop, restart, and the two that only workers
 //! call.
 
-use klamm_client::AclOperation::DescribeConfigs;
 use serde_json::{Value, json};
 
 use super::connectors::{current, type_name};
-use super::{Answer, Request, empty, reply};
+use super::{Answer, Request, empty, reply, withheld};
 use crate::config::Settings;
 use crate::herder::{ALGORITHM_HEADER, Herder, Refusal, SIGNATURE_HEADER};
 use crate::job::Job;
+use crate::rights::Sight;
 use crate::store::config_state::{
     Restart, TargetState, restart_record, target_record, task_records,
 };
@@ -22,7 +22,7 @@ pub(super) async fn status(request: &Request) -> Answer {
             &request.herder,
             request.name(),
             None,
-            request.allows(DescribeConfigs).await?,
+            request.sight(request.name()).await?,
         )?,
     )
 }
@@ -30,28 +30,23 @@ pub(super) async fn status(request: &Request) -> Answer {
 pub(super) async fn task_status(request: &Request) -> Answer {
     let herder = &request.herder;
     let task = request.task()?;
+    let sight = request.sight(request.name()).await?;
     let status = herder
         .connector(request.name())
         .ok()
         .and_then(|_| herder.statuses.state().jobs.get(&task).cloned());
-    reply(
-        200,
-        job_json(
-            &task,
-            &status.ok_or_else(|| no_status(&task))?,
-            None,
-            request.allows(DescribeConfigs).await?,
-        ),
-    )
+
+    let mut shown = job_json(&task, &status.ok_or_else(|| no_status(&task))?, None);
+    withheld::filter_status(sight, request.name(), &mut shown);
+    reply(200, shown)
 }
 
-/// With a restart, the jobs that it covers are shown as RESTARTING. Traces and warnings can quote settings and
-/// records, so they are shown only `with_messages`.
+/// With a restart, the jobs that it covers are shown as RESTARTING.
 pub(super) fn status_json(
     herder: &Herder,
     name: &str,
     restart: Option<Restart>,
-    with_messages: bool,
+    sight: Sight,
 ) -> Result<Value, Refusal> {
     let job = Job::connector(name);
     let settings = herder
@@ -64,18 +59,18 @@ pub(super) fn status_json(
         &job,
         jobs.get(&job).ok_or_else(|| no_status(&job))?,
         restart,
-        with_messages,
     );
     let tasks: Value = jobs
         .range(Job::tasks_of(name))
-        .map(|(task, status)| job_json(task, status, restart, with_messages))
+        .map(|(task, status)| job_json(task, status, restart))
         .collect();
-    Ok(
-        json!({ "name": name, "connector": connector, "tasks": tasks, "type": type_name(herder, &settings) }),
-    )
+
+    let mut shown = json!({ "name": name, "connector": connector, "tasks": tasks, "type": type_name(herder, &settings) });
+    withheld::filter_status(sight, name, &mut shown);
+    Ok(shown)
 }
 
-fn job_json(job: &Job, status: &Status, restart: Option<Restart>, with_messages: bool) -> Value {
+fn job_json(job: &Job, status: &Status, restart: Option<Restart>) -> Value {
     let is_restarting =
         restart.is_some_and(|restart| restart.covers(job, status.state == JobState::Failed));
     let members = [
@@ -90,13 +85,8 @@ fn job_json(job: &Job, status: &Status, restart: Option<Restart>, with_messages:
         )),
         Some(("worker_id", json!(status.worker_id))),
         Some(("version", json!(status.version))),
-        status
-            .trace
-            .as_ref()
-            .filter(|_| with_messages)
-            .map(|trace| ("trace", json!(trace))),
-        (with_messages && !status.warnings.is_empty())
-            .then(|| ("warnings", json!(status.warnings))),
+        status.trace.as_ref().map(|trace| ("trace", json!(trace))),
+        (!status.warnings.is_empty()).then(|| ("warnings", json!(status.warnings))),
         status.facts.clone().map(|facts| ("facts", facts)),
     ];
     members.into_iter().flatten().collect()
@@ -157,9 +147,9 @@ pub(super) async fn restart(request: &Request) -> Answer {
         include_tasks,
         only_failed,
     };
-    let with_messages = request.allows(DescribeConfigs).await?;
+    let sight = request.sight(name).await?;
     let mut lead = herder.lead().await?;
-    let plan = status_json(herder, name, Some(restart), with_messages)?;
+    let plan = status_json(herder, name, Some(restart), sight)?;
     lead.write(&[restart_record(name, restart)]).await?;
     reply(202, plan)
 }

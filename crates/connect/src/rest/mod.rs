@@ -16,6 +16,7 @@ mod path;
 mod plugins;
 mod response_headers;
 mod routes;
+mod withheld;
 mod worker;
 
 use std::sync::{Arc, LazyLock};
@@ -26,7 +27,6 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use klamm_callers::{Deed, challenge, host_of};
-use klamm_client::AclOperation;
 use klamm_http::server::Bodies;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -41,7 +41,7 @@ use crate::herder::{ALGORITHM_HEADER, Herder, Refusal, SIGNATURE_HEADER};
 use crate::job::Job;
 use crate::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
 use crate::rest_client::{CANNOT_COMPLETE, JSON};
-use crate::rights::{Logins, Rights};
+use crate::rights::{Logins, Rights, Sight};
 
 const METRICS: &str = klamm_http::exposition::CONTENT_TYPE;
 /// Tells a console that this worker checks the rights of its visitors.
@@ -241,11 +241,11 @@ impl Request {
         }
     }
 
-    /// Returns whether the caller has a right on the connector that the path names.
-    async fn allows(&self, operation: AclOperation) -> Result<bool, Refusal> {
+    /// Returns what the caller may see of a connector.
+    async fn sight(&self, connector: &str) -> Result<Sight, Refusal> {
         match &self.rights {
-            Some(rights) => rights.allows(operation, self.name()).await,
-            None => Ok(true),
+            Some(rights) => Ok(rights.sights(&[connector.to_owned()]).await?[connector]),
+            None => Ok(Sight::ALL),
         }
     }
 

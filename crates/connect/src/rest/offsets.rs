@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::body::{ENTITIES, Node};
 use super::connectors::current;
-use super::{Answer, Request, reply};
+use super::{Answer, Request, reply, withheld};
 use crate::config::Config;
 use crate::herder::{Herder, Refusal};
 use crate::job::Job;
@@ -23,14 +23,33 @@ type Listed = Vec<(Value, Value)>;
 pub(super) async fn list(request: &Request) -> Answer {
     let herder = &*request.herder;
     let name = request.name();
-    let (plugin, config) = herder.configure(&current(request).await?.settings)?;
+    let sight = request.sight(name).await?;
+    // An error can quote the settings.
+    let shown = |refusal| match refusal {
+        Refusal::Status(status, _) if !sight.has_messages => {
+            Refusal::new(status, withheld::note(name))
+        }
+        refusal => refusal,
+    };
+
+    let stored = current(request).await?.settings;
+    let (plugin, config) = herder
+        .configure(&stored)
+        .map_err(|error| shown(Refusal::from(error)))?;
+    if !sight.has_messages && !matches!(plugin.kind(), PluginKind::Sink(_)) {
+        return Err(withheld::offsets(name));
+    }
     let connector = Connector {
         herder,
         name,
         config,
     };
 
-    let listed = connector.stored(plugin.kind()).await?.into_iter();
+    let listed = connector
+        .stored(plugin.kind())
+        .await
+        .map_err(|error| shown(Refusal::from(error)))?
+        .into_iter();
     let offsets: Value = listed
         .map(|(partition, offset)| json!({ "partition": partition, "offset": offset }))
         .collect();

@@ -1,10 +1,14 @@
 //! Routes below `/connector-plugins`.
 
+use klamm_client::AclOperation::AlterConfigs;
 use serde_json::{Value, json};
 
+use super::connectors::catch_up;
 use super::java::Java;
 use super::{Answer, Request, reply};
+use crate::config::Settings;
 use crate::herder::Refusal;
+use crate::rights::{Edit, Hidden, has_placeholder};
 use crate::unstable::PluginRole;
 use crate::validation::versions::VersionRange;
 use crate::validation::{self, definition_json, definitions};
@@ -130,25 +134,43 @@ pub(super) async fn validate(request: &Request) -> Answer {
 
     let herder = &request.herder;
     let written = validation::without_nulls(&submitted);
+    let connector = written.get("name").map_or("", |name| name.trim_ascii());
+
     // A form needs the definitions before it has a name, so missing rights are findings and no refusal.
-    let lacks = match &request.rights {
-        Some(rights) => {
-            rights
-                .lacks(
-                    herder,
-                    written.get("name").map_or("", |name| name.trim_ascii()),
-                    &written,
-                )
-                .await?
+    let mut lacks = Vec::new();
+    let mut edit = Edit::open(submitted.clone());
+    if let Some(hidden) = hidden_for(request, connector, &written).await? {
+        match hidden.edit(connector, &written) {
+            Ok(with_secrets) => edit = with_secrets,
+            Err(lack) => lacks.push(lack),
         }
-        None => Vec::new(),
-    };
+    }
+    if let Some(rights) = &request.rights {
+        let settings = validation::without_nulls(&edit.settings);
+        lacks.extend(rights.lacks(herder, connector, &settings).await?);
+    }
 
     let findings =
-        validation::validate(&herder.settings, &herder.plugins, &submitted, &lacks).await;
-    let findings = findings.map_err(|error| Refusal::new(500, error.trace()))?;
+        validation::validate(&herder.settings, &herder.plugins, &edit.settings, &lacks).await;
+    let mut findings = findings.map_err(|error| Refusal::new(500, error.trace()))?;
+    // A missing right is named also at a setting that has not changed.
+    if !edit.kept.is_empty() {
+        findings.withhold(&edit.kept, &edit.changed);
+        for lack in lacks
+            .iter()
+            .filter(|lack| !edit.changed.contains(&lack.setting))
+        {
+            let shown = edit.kept.get(&lack.setting).unwrap_or(&lack.setting);
+            findings.value(shown).errors = vec![lack.message.clone()];
+        }
+    }
+
     let mut answer = findings.to_json(class);
-    if request.flag("check") == Some(true) && findings.errors().is_empty() {
+    let is_checked = request.flag("check") == Some(true) && findings.errors().is_empty();
+    if is_checked && !edit.kept.is_empty() {
+        let message = "the connection is not tested with secrets that are hidden from you";
+        answer["problems"] = json!([{ "severity": "warning", "message": message, "remedies": [] }]);
+    } else if is_checked {
         answer["problems"] = validation::other_side::check(
             &request.herder.settings,
             &request.herder.plugins,
@@ -158,4 +180,25 @@ pub(super) async fn validate(request: &Request) -> Answer {
         .await;
     }
     reply(200, answer)
+}
+
+/// Returns the stored settings that the placeholders in a form stand for. `None` unless the caller
+/// may edit the connector without seeing its secrets.
+async fn hidden_for(
+    request: &Request,
+    connector: &str,
+    written: &Settings,
+) -> Result<Option<Hidden>, Refusal> {
+    let Some(rights) = request.rights.as_ref().filter(|_| has_placeholder(written)) else {
+        return Ok(None);
+    };
+    if !rights.allows(AlterConfigs, connector).await? || request.sight(connector).await?.has_secrets
+    {
+        return Ok(None);
+    }
+
+    let herder = &request.herder;
+    catch_up(herder).await;
+    let stored = herder.connector(connector).unwrap_or_default();
+    Ok(Some(Hidden::of(&herder.plugins, &stored.settings)))
 }

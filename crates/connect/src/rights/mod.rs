@@ -2,9 +2,12 @@
 //!
 //! A caller logs in to the cluster with her own password or token, and the cluster's ACLs decide. They have no type
 //! for connectors, so the rights on one are those on the topic resource `/connectors/NAME`, as with the registry's
-//! subjects. Writing a connector's settings also takes every right that they [demand](demands).
+//! subjects. Writing a connector's settings also takes every right that they [demand](demands). A grant
+//! on all topics gives only a limited [`Sight`].
 
 mod demands;
+mod hidden;
+mod sight;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -18,6 +21,8 @@ use klamm_protocol::messages::HeartbeatRequest;
 use tokio::sync::OnceCell;
 
 use self::demands::{Demand, Need};
+pub(crate) use self::hidden::{Edit, Hidden, has_placeholder, refuse_placeholders};
+pub(crate) use self::sight::Sight;
 use crate::Error;
 use crate::config::Settings;
 use crate::herder::{Herder, Refusal};
@@ -45,6 +50,10 @@ pub(crate) struct Rights {
     pub(crate) logins: Arc<Logins>,
     on_cluster: OnceCell<Vec<AclOperation>>,
     denials: OnceCell<Vec<Acl>>,
+    /// The ALLOW entries that are certainly the caller's.
+    own_grants: OnceCell<Vec<Acl>>,
+    /// Whether the caller has DESCRIBE_CONFIGS on all topics.
+    reads_all_configs: OnceCell<bool>,
 }
 
 /// The operations on some resources.
@@ -108,16 +117,13 @@ impl Rights {
             logins,
             on_cluster: OnceCell::new(),
             denials: OnceCell::new(),
+            own_grants: OnceCell::new(),
+            reads_all_configs: OnceCell::new(),
         }
     }
 
     pub(crate) async fn on_topics(&self, names: Vec<String>) -> Result<Allowed, Refusal> {
         Ok(Allowed(self.caller.rights_on(names).await?))
-    }
-
-    pub(crate) async fn on_connectors(&self, names: &[String]) -> Result<Allowed, Refusal> {
-        self.on_topics(names.iter().map(|name| resource(name)).collect())
-            .await
     }
 
     pub(crate) async fn allows(
@@ -178,10 +184,7 @@ impl Rights {
     ) -> Result<(), Refusal> {
         self.require(AclOperation::AlterConfigs, name).await?;
         let lacks = self.lacks(herder, name, written).await?;
-        let named = lacks
-            .iter()
-            .take(NAMED_LACKS_MAX)
-            .map(|lack| format!("{}: {}", lack.setting, lack.message));
+        let named = lacks.iter().take(NAMED_LACKS_MAX).map(Lack::to_string);
         if lacks.is_empty() {
             Ok(())
         } else {
@@ -335,14 +338,7 @@ impl Rights {
             permission: Some(Permission::Deny),
             ..AclFilter::default()
         };
-        let may_list = self.allows_on_cluster(AclOperation::Describe).await?;
-        let admin = if may_list {
-            &self.caller.admin
-        } else {
-            &self.logins.own
-        };
-
-        match admin.describe_acls(&filter).await {
+        match self.lister().await?.describe_acls(&filter).await {
             Ok(denials) => Ok(denials),
             Err(AdminError::Refused { refusal, .. })
                 if refusal.code == ErrorCode::SECURITY_DISABLED =>
@@ -357,6 +353,16 @@ impl Rights {
                 ),
             )),
         }
+    }
+
+    /// Returns the client that lists ACLs.
+    async fn lister(&self) -> Result<&Admin, Refusal> {
+        let may_list = self.allows_on_cluster(AclOperation::Describe).await?;
+        Ok(if may_list {
+            &self.caller.admin
+        } else {
+            &self.logins.own
+        })
     }
 
     async fn allows_on_cluster(&self, operation: AclOperation) -> Result<bool, Refusal> {
@@ -417,6 +423,15 @@ impl From<NoCaller> for Refusal {
             NoCaller::Unavailable(_) => Self::new(503, error.to_string()),
         }
     }
+}
+
+/// Names the right that a caller with a grant on all topics lacks.
+pub(crate) fn by_name(operation: AclOperation, connector: &str) -> String {
+    format!(
+        "{} on the topic resource '{}' by its name or a prefix, not by '*'",
+        operation.name(),
+        resource(connector)
+    )
 }
 
 fn resource(connector: &str) -> String {

@@ -1,6 +1,6 @@
 //! The result of a validation, and its JSON: Kafka's `ConfigInfos`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -37,7 +37,7 @@ impl Findings {
         }
     }
 
-    pub(super) fn value(&mut self, name: &str) -> &mut ConfigValue {
+    pub(crate) fn value(&mut self, name: &str) -> &mut ConfigValue {
         &mut self.entry(name).1
     }
 
@@ -79,6 +79,32 @@ impl Findings {
                 for error in &mut found.errors {
                     *error = error.replace(secret, variable);
                 }
+            }
+        }
+    }
+
+    /// Removes all that could quote a stored secret which the author may not see. `kept` has the
+    /// name to show for each of them. Only the `changed` settings keep their messages, since
+    /// replacing a secret inside a message would confirm a guess of it.
+    pub(crate) fn withhold(&mut self, kept: &BTreeMap<String, String>, changed: &BTreeSet<String>) {
+        if kept.is_empty() {
+            return;
+        }
+
+        self.warnings.retain(|name, _| changed.contains(name));
+        for (setting, found) in &mut self.entries {
+            if let Some(shown) = kept.get(&found.name) {
+                found.value = Some(HIDDEN.to_owned());
+                found.name.clone_from(shown);
+                if let Some(setting) = setting {
+                    setting.name.clone_from(shown);
+                }
+            }
+            if !found.errors.is_empty() && !changed.contains(&found.name) {
+                found.errors = vec![format!(
+                    "{} is not valid; the reason is hidden, because it can quote a stored secret",
+                    found.name
+                )];
             }
         }
     }

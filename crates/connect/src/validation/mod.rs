@@ -6,9 +6,9 @@ pub(crate) mod other_side;
 mod plugin_settings;
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use self::findings::Findings;
-pub(crate) use self::findings::definition_json;
+pub(crate) use self::findings::{Findings, definition_json};
 use self::versions::VersionRange;
 use crate::config::{ConfigDef, Harm, Pattern, Settings};
 use crate::topic_scope::{TOPIC_SCOPE, TopicScope};
@@ -32,6 +32,12 @@ pub(crate) const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
 pub(crate) struct Lack {
     pub(crate) setting: String,
     pub(crate) message: String,
+}
+
+impl fmt::Display for Lack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.setting, self.message)
+    }
 }
 
 /// Fails only if the settings cannot be examined at all. While their author lacks a right, no variable is resolved and

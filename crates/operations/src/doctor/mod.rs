@@ -20,8 +20,10 @@ mod skew;
 #[cfg(test)]
 mod tests;
 mod tier;
+mod topic_rules;
 mod transactions;
 mod trash;
+mod wildcards;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -77,7 +79,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks are listed here.
-const LATER_CHECKS: [&str; 30] = [
+const LATER_CHECKS: [&str; 34] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -104,6 +106,10 @@ const LATER_CHECKS: [&str; 30] = [
     "scrub-overdue",
     "coordinator-unloadable",
     "trash-stays",
+    "topic-breaks-rule",
+    "topic-rule-faulty",
+    "wildcard-grants",
+    "config-topic-open",
     "dead-letters-unwritten",
     "dead-letter-topic",
     "share-group-paused",
@@ -222,10 +228,14 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             .findings
             .extend(skew::of_partitions(&patient.directories));
 
-        let subjects: [(&str, Operation<'_, Report>); 10] = [
+        let subjects: [(&str, Operation<'_, Report>); 11] = [
             ("the nodes", Box::pin(disks::examine(&patient))),
             ("the replicas", Box::pin(copies::examine(&patient))),
             ("the trash", Box::pin(trash::examine(&patient))),
+            (
+                "the rules for topics",
+                Box::pin(topic_rules::examine(&patient)),
+            ),
             ("the groups", Box::pin(groups::examine(&patient))),
             (
                 "the transactions",

@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use super::words::{Operation, PatternType, Permission, ResourceType};
-use super::{Acl, WILDCARD};
+use super::{Acl, WILDCARD, services};
 use crate::{Groups, InvalidPrincipal, Principal};
 
 /// The entries of one type of resource.
@@ -27,7 +27,18 @@ struct TypeEntries {
 pub struct Authorizer {
     super_users: BTreeSet<Principal>,
     allows_without_acls: bool,
+    /// The setting [`services::TOPICS_ONLY`].
+    is_wildcard_for_topics_only: bool,
     entries: HashMap<ResourceType, TypeEntries>,
+}
+
+/// An operation on a resource that is to be decided.
+struct Question<'n> {
+    operation: Operation,
+    kind: ResourceType,
+    name: &'n str,
+    /// Whether an ALLOW on `*` counts. A DENY on `*` always does.
+    accepts_wildcard: bool,
 }
 
 /// A decision and the rule that made it. An audit log needs both.
@@ -93,8 +104,16 @@ impl Authorizer {
         Ok(Self {
             super_users,
             allows_without_acls,
-            entries: HashMap::new(),
+            ..Self::default()
         })
+    }
+
+    /// Returns this authorizer with the setting [`services::TOPICS_ONLY`].
+    pub fn with_wildcard_for_topics_only(self, is_wildcard_for_topics_only: bool) -> Self {
+        Self {
+            is_wildcard_for_topics_only,
+            ..self
+        }
     }
 
     /// Returns an authorizer with the same settings and other entries.
@@ -138,6 +157,41 @@ impl Authorizer {
         kind: ResourceType,
         name: &str,
     ) -> Decision<'_> {
+        let question = Question {
+            operation,
+            kind,
+            name,
+            accepts_wildcard: !(self.is_wildcard_for_topics_only
+                && services::is_resource(kind, name)),
+        };
+        self.answer(principal, groups, host, &question)
+    }
+
+    /// Returns whether an operation on a topic resource is allowed without any grant on `*`.
+    pub fn allows_by_name(
+        &self,
+        principal: &Principal,
+        groups: &Groups,
+        host: IpAddr,
+        operation: Operation,
+        name: &str,
+    ) -> bool {
+        let question = Question {
+            operation,
+            kind: ResourceType::Topic,
+            name,
+            accepts_wildcard: false,
+        };
+        self.answer(principal, groups, host, &question).allowed
+    }
+
+    fn answer(
+        &self,
+        principal: &Principal,
+        groups: &Groups,
+        host: IpAddr,
+        question: &Question<'_>,
+    ) -> Decision<'_> {
         let has_super_group = || {
             self.super_users
                 .iter()
@@ -153,9 +207,11 @@ impl Authorizer {
         // An ALLOW does not end the search, since any DENY overrides it.
         let mut has_entries = false;
         let mut allowing = None;
-        for acl in self.entries_for(kind, name) {
+        for acl in self.entries_for(question.kind, question.name) {
+            // A grant that does not count is still an entry. Otherwise ignoring it would open the
+            // resource to everybody under `allow.everyone.if.no.acl.found`.
             has_entries = true;
-            if !concerns(acl, principal, groups, host) || !covers(acl, operation) {
+            if !concerns(acl, principal, groups, host) || !covers(acl, question.operation) {
                 continue;
             }
             match acl.permission {
@@ -165,6 +221,8 @@ impl Authorizer {
                         rule: Rule::Entry(acl),
                     };
                 }
+                Permission::Allow
+                    if !question.accepts_wildcard && *acl.resource_name == *WILDCARD => {}
                 Permission::Allow => allowing = Some(acl),
             }
         }

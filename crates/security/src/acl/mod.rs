@@ -3,6 +3,7 @@
 mod authorizer;
 mod entry;
 mod host;
+pub mod services;
 mod words;
 
 pub use authorizer::{Authorizer, Decision, Rule};

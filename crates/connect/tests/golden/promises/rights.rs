@@ -7,7 +7,9 @@ use std::fs;
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
-use klamm_client::AclOperation::{self, All, Alter, Describe, DescribeConfigs, Read, Write};
+use klamm_client::AclOperation::{
+    self, All, Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write,
+};
 use klamm_client::{
     Acl, AclResourceType, Admin, AdminConfig, NewTopic, PatternType, Permission, Producer,
     ProducerConfig, ProducerRecord,
@@ -430,6 +432,40 @@ async fn a_reader_sees_no_secret_and_a_watcher_no_trace() {
     assert_eq!(
         feeds("eve").await,
         json!({ "sinks": [], "complete": false })
+    );
+}
+
+#[tokio::test]
+async fn a_grant_on_all_topics_neither_shows_nor_moves_a_secret() {
+    let (stage, none) = (Stage::start().await, Value::Null);
+    let plugins = format!("{FILE_PLUGINS}*");
+    for (user, operation, resource) in [
+        ("ann", AlterConfigs, "*"),
+        ("eve", AlterConfigs, "*"),
+        ("eve", Read, "*"),
+        ("eve", Alter, &plugins),
+    ] {
+        add_acl(&stage.admin, Permission::Allow, user, operation, resource).await;
+    }
+    let [get, put, patch] =
+        ["GET", "PUT", "PATCH"].map(|method| format!("{method} /connectors/shop.sink/config"));
+    let config = stage.sink(json!({ "topics": "shop.orders", "db.password": "SECRET" }));
+    stage.expect(201, "ann", &put, &config).await;
+
+    let shown = stage.expect(200, "eve", &get, &none).await;
+    assert_eq!(shown["db.password"], "[hidden]");
+    for (status, change) in [
+        (403, json!({ "file": stage.path("other") })),
+        (200, json!({ "tasks.max": "2" })),
+    ] {
+        for (line, body) in [(&put, with(&shown, &change)), (&patch, change)] {
+            let answer = stage.expect(status, "eve", line, &body).await;
+            assert!(!answer.to_string().contains("SECRET"), "{answer}");
+        }
+    }
+    assert_eq!(
+        stage.expect(200, "ann", &get, &none).await,
+        with(&config, &json!({ "name": "shop.sink", "tasks.max": "2" }))
     );
 }
 

@@ -3,16 +3,16 @@
 use std::net::IpAddr;
 
 use clap::Args;
-use klamm_client::{PatternFilter, Principal};
+use klamm_client::{Admin, ConfigResource, PatternFilter, Principal};
 use klamm_security::Groups;
-use klamm_security::acl::{Authorizer, Operation, WILDCARD};
+use klamm_security::acl::{Authorizer, Operation, WILDCARD, services};
 use serde_json::json;
 
 use super::list::find;
 use super::rules::{Resources, filters, operation};
 use crate::connection::Connection;
 use crate::terminal::arguments::principal;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::table::Table;
 
@@ -116,7 +116,8 @@ impl Check {
 
     async fn authorizer(&self) -> Result<Authorizer, Failure> {
         let filters = filters(&self.resources.required()?, PatternFilter::Match);
-        let acls = find(&self.connection.admin()?, &filters).await?;
+        let admin = self.connection.admin()?;
+        let acls = find(&admin, &filters).await?;
 
         let groups = self.groups();
         let mut own = acls.iter().filter(|acl| {
@@ -133,8 +134,43 @@ impl Check {
             )));
         }
 
+        let mut is_of_service = false;
+        for (kind, name) in self.resources.named() {
+            is_of_service |= services::is_resource(kind, name);
+        }
+        let has_wildcard = acls.iter().any(|acl| *acl.resource_name == *WILDCARD);
+        let is_for_topics_only = is_of_service && has_wildcard && has_topics_only(&admin).await?;
+
         Ok(Authorizer::new("", self.allow_if_no_acl)
             .unwrap_or_default()
+            .with_wildcard_for_topics_only(is_for_topics_only)
             .with_entries(acls))
     }
+}
+
+/// Returns whether all brokers have [`services::TOPICS_ONLY`]. A service may ask any of them.
+async fn has_topics_only(admin: &Admin) -> Result<bool, Failure> {
+    let brokers = admin.describe_cluster(false).await?.brokers;
+    let resources = Vec::from_iter(
+        brokers
+            .iter()
+            .map(|node| ConfigResource::broker(Some(node.broker.id))),
+    );
+
+    for (_, described) in admin.describe_configs(&resources, false).await? {
+        let Ok(entries) = described else {
+            note(&format!(
+                "this assumes {}=false; reading it takes DESCRIBE_CONFIGS on the cluster",
+                services::TOPICS_ONLY
+            ));
+            return Ok(false);
+        };
+        let entry = entries
+            .iter()
+            .find(|entry| entry.name == services::TOPICS_ONLY);
+        if entry.and_then(|entry| entry.value.as_deref()) != Some("true") {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use klamm_client::Admin;
+use klamm_connect::config::HIDDEN;
 use klamm_operations::databases::{CopyDefinition, DatabaseCopy};
 use klamm_operations::definitions::Definitions;
 
@@ -31,9 +32,15 @@ pub(crate) async fn export_copies(
     for copy in worker::all(api).await? {
         let name = &copy.name;
         let Some(definition) = CopyDefinition::of(&copy, &is_hidden) else {
-            others.unread.push(format!(
-                "copy {name} is left out, since its connectors were changed by hand"
-            ));
+            let mut urls = copy.source_url().into_iter().chain(copy.target_urls());
+            let reason = if urls.any(|url| url == HIDDEN) {
+                "its URLs are hidden without ALTER_CONFIGS on its connectors by name or prefix"
+            } else {
+                "its connectors were changed by hand"
+            };
+            others
+                .unread
+                .push(format!("copy {name} is left out, since {reason}"));
             continue;
         };
 
