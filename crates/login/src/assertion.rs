@@ -11,8 +11,8 @@ use klamm_net::{SecuritySettings, SettingError};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Map, Value};
 
+use crate::clock::now_ms;
 use crate::endpoint::{BODY_BYTES_MAX, read_bounded};
-use crate::token::now_ms;
 
 pub(crate) const FILE: &str = "sasl.oauthbearer.assertion.file";
 pub(crate) const ISSUER: &str = "sasl.oauthbearer.assertion.claim.iss";

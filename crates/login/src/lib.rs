@@ -5,6 +5,7 @@
 //! tickets through [`kerberos`].
 
 mod assertion;
+mod clock;
 mod endpoint;
 mod java_options;
 pub mod kerberos;

@@ -4,7 +4,6 @@
 //! passed; while the identity provider is down, the old one is used until it expires.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use klamm_net::peer::{Authenticator, Begun, LoginError};
 use klamm_net::{BoxFuture, HeldToken, SecuritySettings, SettingError};
@@ -15,6 +14,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 
 use crate::JAAS;
+use crate::clock::now_ms;
 use crate::endpoint::Endpoint;
 use crate::token_request::TokenRequest;
 
@@ -164,11 +164,4 @@ impl Grant {
             expires_ms,
         })
     }
-}
-
-pub(crate) fn now_ms() -> i64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis() as i64
 }
