@@ -3,6 +3,8 @@
 //! As little as possible moves: replicas on brokers that stay allowed stay where they are. A replica that
 //! must move goes to the allowed broker with the fewest replicas, if possible on a rack that the partition is
 //! not on yet. Leaders are spread by the order of the replicas: the first is the preferred one.
+//!
+//! Only [`spread`] disregards where the replicas are, so that an empty broker gets its share.
 
 use std::collections::BTreeMap;
 
@@ -96,6 +98,56 @@ pub fn place(
     Ok(planned)
 }
 
+/// Deals the partitions out to these brokers in turn, as if they were new. Each keeps its number
+/// of replicas, and has them on as many racks as possible.
+pub fn spread(current: &Assignment, places: &Places) -> Result<Assignment, TooFewBrokers> {
+    let ring = alternating_racks(places);
+    // Plans for one small topic each would otherwise all begin at the same broker.
+    let first = current.keys().next();
+    let start: usize = first.map_or(0, |first| first.topic.bytes().map(usize::from).sum());
+
+    let mut planned = Assignment::new();
+    for (turn, (partition, before)) in current.iter().enumerate() {
+        if before.len() > ring.len() || ring.is_empty() {
+            return Err(TooFewBrokers {
+                partition: partition.clone(),
+                replicas: before.len(),
+                brokers: ring.len(),
+            });
+        }
+
+        let mut free = ring.clone();
+        free.rotate_left((start + turn) % ring.len());
+        let mut after = vec![free.remove(0)];
+        // A leader gets other followers in each round, so that several brokers take over when it fails.
+        let shift = (turn / ring.len()) % free.len().max(1);
+        free.rotate_left(shift);
+
+        while after.len() < before.len() {
+            let on_same_rack = |at: &usize| {
+                let rack = &places[&free[*at]].rack;
+                after.iter().filter(|id| places[*id].rack == *rack).count()
+            };
+            let best = (0..free.len()).min_by_key(on_same_rack).unwrap_or(0);
+            after.push(free.remove(best));
+        }
+        planned.insert(partition.clone(), after);
+    }
+    Ok(planned)
+}
+
+/// Returns the brokers that take replicas: the first of each rack, then the second of each, and so on.
+fn alternating_racks(places: &Places) -> Vec<i32> {
+    let open = places.iter().filter(|(_, place)| place.takes_more);
+    let mut ring: Vec<i32> = open.map(|(id, _)| *id).collect();
+    ring.sort_by_cached_key(|id| {
+        let rack = &places[id].rack;
+        let earlier = places.range(..*id).filter(|(_, place)| place.rack == *rack);
+        (earlier.count(), rack.clone())
+    });
+    ring
+}
+
 /// Returns the new replicas of one partition. They are fewer than `count` if there are not enough
 /// brokers.
 fn place_one(before: &[i32], places: &Places, count: usize, load: &mut Load) -> Vec<i32> {
@@ -169,6 +221,29 @@ mod tests {
             .zip(partitions)
             .map(|(index, replicas)| (name(index), replicas.to_vec()))
             .collect()
+    }
+
+    #[test]
+    fn a_spread_gives_each_broker_its_share_and_each_partition_all_racks() {
+        let rack_of = |id: i32| id / 2;
+        let places: Places = (0..6)
+            .map(|id| (id, Place::new(Some(rack_of(id).to_string()), true)))
+            .collect();
+        let current: Assignment = (0..30)
+            .map(|index| (TopicPartition::new("t", index), vec![0, 1, 2]))
+            .collect();
+
+        let planned = spread(&current, &places).unwrap();
+        assert_eq!(
+            load_of(&planned),
+            (0..6).map(|id| (id, 15)).collect::<Load>()
+        );
+        for replicas in planned.values() {
+            let mut racks: Vec<i32> = replicas.iter().copied().map(rack_of).collect();
+            racks.sort_unstable();
+            assert_eq!(racks, [0, 1, 2]);
+        }
+        assert!(spread(&current, &Places::new()).is_err());
     }
 
     #[test]

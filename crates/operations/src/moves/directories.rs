@@ -13,13 +13,22 @@ pub type Places = BTreeMap<TopicPartition, String>;
 
 /// Returns the directory that each replica is served from.
 pub fn places(directories: &[LogDir]) -> Places {
+    places_of_kind(directories, /* is_future */ false)
+}
+
+/// Returns the directory that each moving replica is being copied to.
+pub fn future_places(directories: &[LogDir]) -> Places {
+    places_of_kind(directories, /* is_future */ true)
+}
+
+fn places_of_kind(directories: &[LogDir], is_future: bool) -> Places {
     let mut places = Places::new();
     for directory in directories {
-        let current = directory
+        let replicas = directory
             .replicas
             .iter()
-            .filter(|replica| !replica.is_future);
-        places.extend(current.map(|replica| (replica.partition.clone(), directory.path.clone())));
+            .filter(|replica| replica.is_future == is_future);
+        places.extend(replicas.map(|replica| (replica.partition.clone(), directory.path.clone())));
     }
     places
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use klamm_client::{Admin, Outcomes, Reassignment, TopicPartition};
 
+pub use self::throttles::{remove_throttles, set_directory_throttle, set_throttle};
 use crate::error::all;
 use crate::placement::Assignment;
 use crate::shown::{self, Replicas};
@@ -114,25 +115,50 @@ pub fn settled(mut current: Assignment, under_way: &UnderWay) -> Assignment {
     current
 }
 
+/// Returns the moves under way, together with one for each planned partition. A partition that is
+/// moving already is still copied from the replicas that it had at first.
+pub fn including(under_way: &UnderWay, current: &Assignment, planned: &Assignment) -> Moves {
+    let mut moves = as_moves(under_way);
+    for (partition, after) in planned {
+        let begun = moves.get(partition).map(|begun| &begun.before);
+        if let Some(before) = begun.or(current.get(partition)).cloned() {
+            let after = after.clone();
+            moves.insert(partition.clone(), Move { before, after });
+        }
+    }
+    moves
+}
+
 /// Begins the moves without a throttle, and does not wait for them.
 #[inline(never)]
 pub fn begin<'a>(admin: &'a Admin, moves: &'a Moves) -> Operation<'a, ()> {
-    Box::pin(async move {
-        let moves: Vec<_> = moves.iter().collect();
-        for batch in moves.chunks(BATCH) {
-            let mut targets = BTreeMap::new();
-            targets.extend(
-                batch
-                    .iter()
-                    .map(|&(partition, planned)| (partition.clone(), Some(planned.after.clone()))),
-            );
-            all(
-                admin.alter_partition_reassignments(&targets).await?,
-                ToString::to_string,
-            )?;
-        }
-        Ok(())
-    })
+    let targets = moves
+        .iter()
+        .map(|(partition, planned)| (partition.clone(), planned.after.clone()));
+    let outcomes = assign(admin, targets.collect());
+    Box::pin(async move { all(outcomes.await?, ToString::to_string).map(drop) })
+}
+
+/// Gives partitions these replicas, and returns the outcome of each. It does not wait for the moves.
+#[inline(never)]
+pub fn assign(admin: &Admin, planned: Assignment) -> Operation<'_, Outcomes<TopicPartition, ()>> {
+    let targets = planned
+        .into_iter()
+        .map(|(partition, replicas)| (partition, Some(replicas)));
+    Box::pin(alter_in_batches(admin, targets.collect()))
+}
+
+/// A target of `None` cancels the partition's reassignment.
+async fn alter_in_batches(
+    admin: &Admin,
+    targets: Vec<(TopicPartition, Option<Vec<i32>>)>,
+) -> Result<Outcomes<TopicPartition, ()>, Error> {
+    let mut outcomes = Outcomes::new();
+    for batch in targets.chunks(BATCH) {
+        let batch = batch.iter().cloned().collect();
+        outcomes.extend(admin.alter_partition_reassignments(&batch).await?);
+    }
+    Ok(outcomes)
 }
 
 /// Begins the moves and waits until they are done, or until `stop` is. `throttle` is in bytes per second.
@@ -149,7 +175,7 @@ pub fn carry_out<'a>(
     Box::pin(async move {
         let moved = async {
             if let Some(rate) = throttle {
-                throttles::set(admin, moves, rate).await?;
+                set_throttle(admin, moves, rate).await?;
             }
             begin(admin, moves).await?;
             wait(admin, moves, throttle.is_some(), watcher).await?;
@@ -174,9 +200,8 @@ pub fn cancel<'a>(
     admin: &'a Admin,
     under_way: &UnderWay,
 ) -> Operation<'a, Outcomes<TopicPartition, ()>> {
-    let mut targets = BTreeMap::new();
-    targets.extend(under_way.keys().map(|partition| (partition.clone(), None)));
-    Box::pin(async move { Ok(admin.alter_partition_reassignments(&targets).await?) })
+    let targets = under_way.keys().map(|partition| (partition.clone(), None));
+    Box::pin(alter_in_batches(admin, targets.collect()))
 }
 
 /// Takes off the throttles of reassignments that have ended, since the program that set them may be gone. A

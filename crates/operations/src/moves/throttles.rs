@@ -5,35 +5,56 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ResourceType};
 
 use super::{Moves, brokers, topics};
-use crate::Error;
 use crate::error::all;
+use crate::{Error, Operation};
 
 const RATES: [&str; 2] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
 ];
+const DIRECTORY_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const THROTTLED: [&str; 2] = [
     "leader.replication.throttled.replicas",
     "follower.replication.throttled.replicas",
 ];
 
-/// Limits what the moves may take of the network, in bytes per second.
-pub(super) async fn set(admin: &Admin, moves: &Moves, rate: u64) -> Result<(), Error> {
-    let rates = |broker| {
-        (
-            ConfigResource::broker(Some(broker)),
-            RATES.map(|name| setting(name, rate.to_string())).into(),
-        )
+type Changes = Vec<(ConfigResource, Vec<AlterConfig>)>;
+
+/// Limits what the moves may take of the network, in bytes per second. The throttle stays until
+/// [`remove_throttles`] takes it off.
+#[inline(never)]
+pub fn set_throttle<'a>(admin: &'a Admin, moves: &Moves, rate: u64) -> Operation<'a, ()> {
+    let mut changes: Changes = lists(moves).collect();
+    for broker in brokers(moves) {
+        let rates = RATES.map(|name| setting(name, rate.to_string()));
+        changes.push((ConfigResource::broker(Some(broker)), rates.into()));
+    }
+    Box::pin(alter(admin, changes))
+}
+
+/// Limits how fast these brokers copy between their log directories, in bytes per second.
+#[inline(never)]
+pub fn set_directory_throttle<'a>(
+    admin: &'a Admin,
+    brokers: &[i32],
+    rate: u64,
+) -> Operation<'a, ()> {
+    let change = |broker: &i32| {
+        let rate = setting(DIRECTORY_RATE, rate.to_string());
+        (ConfigResource::broker(Some(*broker)), vec![rate])
     };
-    alter(
-        admin,
-        brokers(moves)
-            .into_iter()
-            .map(rates)
-            .chain(lists(moves))
-            .collect(),
-    )
-    .await
+    Box::pin(alter(admin, brokers.iter().map(change).collect()))
+}
+
+/// Takes both kinds of throttle off these topics and brokers, even if a move is still under them.
+#[inline(never)]
+pub fn remove_throttles<'a>(
+    admin: &'a Admin,
+    topics: &BTreeSet<&str>,
+    brokers: &BTreeSet<i32>,
+) -> Operation<'a, ()> {
+    let rates = [RATES[0], RATES[1], DIRECTORY_RATE];
+    Box::pin(alter(admin, removals(topics, brokers, &rates)))
 }
 
 /// Sets the lists of throttled replicas again on the topics that have lost them. Strimzi's topic operator and other
@@ -68,33 +89,41 @@ fn setting(name: &str, value: String) -> AlterConfig {
 
 /// Takes away the throttles of `moves`, except on the topics and brokers that `others` have a part in.
 pub(super) async fn clear(admin: &Admin, moves: &Moves, others: &Moves) -> Result<(), Error> {
+    let (topics, brokers) = without(moves, others);
+    alter(admin, removals(&topics, &brokers, &RATES)).await
+}
+
+/// Returns the changes that delete the topics' lists of throttled replicas, and these rates of the brokers.
+fn removals(topics: &BTreeSet<&str>, brokers: &BTreeSet<i32>, rates: &[&str]) -> Changes {
     let delete = |name: &str| AlterConfig {
         name: name.to_owned(),
         change: ConfigChange::Delete,
     };
-    let (topics, brokers) = without(moves, others);
 
-    let mut changes: Vec<(ConfigResource, Vec<AlterConfig>)> = Vec::new();
-    changes.extend(
-        topics
-            .into_iter()
-            .map(|topic| (ConfigResource::topic(topic), THROTTLED.map(delete).into())),
-    );
-    changes.extend(
-        brokers
-            .into_iter()
-            .map(|id| (ConfigResource::broker(Some(id)), RATES.map(delete).into())),
-    );
-    alter(admin, changes).await
+    let mut changes = Changes::new();
+    for &topic in topics {
+        changes.push((ConfigResource::topic(topic), THROTTLED.map(delete).into()));
+    }
+    for &broker in brokers {
+        let deletions = rates.iter().copied().map(delete).collect();
+        changes.push((ConfigResource::broker(Some(broker)), deletions));
+    }
+    changes
 }
 
-async fn alter(
-    admin: &Admin,
-    changes: Vec<(ConfigResource, Vec<AlterConfig>)>,
-) -> Result<(), Error> {
+async fn alter(admin: &Admin, mut changes: Changes) -> Result<(), Error> {
     if changes.is_empty() {
         return Ok(());
     }
+
+    // Only a broker itself takes a change of its settings. One that is down is left out, or no
+    // throttled move could replace it.
+    let serving = admin.describe_cluster(false).await?.brokers;
+    changes.retain(|(resource, _)| {
+        let mut ids = serving.iter().map(|node| node.broker.id.to_string());
+        resource.kind == ResourceType::Topic || ids.any(|id| id == resource.name)
+    });
+
     let name = |resource: &ConfigResource| match resource.kind {
         ResourceType::Topic => format!("topic {}", resource.name),
         _ => format!("broker {}", resource.name),
