@@ -1,48 +1,96 @@
 //! The tools that ask about the cluster itself: `kafka-broker-api-versions`, `kafka-cluster` and
 //! `kafka-metadata-quorum`.
 
-use klamm_client::{Broker, ClusterNode, Quorum, QuorumReplica, Uuid};
+use klamm_client::{Admin, Broker, ClusterNode, Quorum, QuorumReplica, Uuid};
 use klamm_protocol::ApiKey;
-use klamm_protocol::messages::ApiVersionsRequest;
 use klamm_protocol::messages::api_versions_response::ApiVersion;
+use klamm_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::flags::Flags;
-use super::print;
+use super::{print, print_deprecation};
 use crate::terminal::failure::Failure;
 
-pub(super) const OPTIONS: &str = "b= c= config= include-fenced-brokers";
+pub(super) const OPTIONS: &str = "b= c= C= bootstrap-controller= config= include-fenced-brokers";
 
 pub(super) async fn api_versions(flags: &Flags) -> Result<(), Failure> {
     // Health checks rely on this tool to give up at once, as Kafka's does.
-    let admin = flags.connection()?.impatient().admin()?;
-    // Any metadata gives the client the addresses under which it finds brokers by their ids.
-    admin.describe_topics([""; 0]).await?;
+    print_api_versions(flags, &flags.connection()?.impatient().admin()?).await
+}
 
+async fn print_api_versions(flags: &Flags, admin: &Admin) -> Result<(), Failure> {
+    for node in serving(admin).await? {
+        // An address that only the container's host can reach is no failure for Kafka's tool either.
+        let text = match versions_of(flags, admin, &node).await {
+            Ok(response) => format!("(\n{}\n)", api_lines(&response.api_keys).join(",\n")),
+            Err(error) => format!("ERROR: {error}"),
+        };
+        let Broker {
+            id,
+            host,
+            port,
+            rack,
+        } = node;
+        let rack = rack.as_deref().unwrap_or("null");
+        print([format!(
+            "{host}:{port} (id: {id} rack: {rack} isFenced: false) -> {text}"
+        )])?;
+    }
+    Ok(())
+}
+
+/// Returns the brokers that are not fenced, or the controllers if the client asks those, by id.
+pub(super) async fn serving(admin: &Admin) -> Result<Vec<Broker>, Failure> {
+    let cluster = admin.describe_cluster(false).await?;
+    let mut nodes: Vec<_> = cluster
+        .brokers
+        .into_iter()
+        .map(|node| node.broker)
+        .collect();
+    nodes.sort_by_key(|node| node.id);
+    Ok(nodes)
+}
+
+/// Returns the ids of the [`serving`] nodes.
+pub(super) async fn serving_ids(admin: &Admin) -> Result<Vec<i32>, Failure> {
+    Ok(serving(admin).await?.iter().map(|node| node.id).collect())
+}
+
+/// Asks one of the [`serving`] nodes for its requests and features.
+pub(super) async fn versions_of(
+    flags: &Flags,
+    admin: &Admin,
+    node: &Broker,
+) -> Result<ApiVersionsResponse<'static>, Failure> {
     let request = ApiVersionsRequest {
         client_software_name: "klamm".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..ApiVersionsRequest::default()
     };
 
-    for node in admin.describe_cluster(false).await?.brokers {
-        let Broker {
-            id,
-            host,
-            port,
-            rack,
-        } = node.broker;
-        let node = format!(
-            "{host}:{port} (id: {id} rack: {} isFenced: false)",
-            rack.as_deref().unwrap_or("null")
-        );
-        // An address that only the container's host can reach is no failure for Kafka's tool either.
-        let text = match async { admin.connection(Some(id)).await?.call(&request).await }.await {
-            Ok(response) => format!("(\n{}\n)", api_lines(&response.api_keys).join(",\n")),
-            Err(error) => format!("ERROR: {error}"),
-        };
-        print([format!("{node} -> {text}")])?;
+    if flags.controllers().is_none() {
+        // Any metadata gives the client the addresses under which it finds brokers by their ids.
+        admin.describe_topics([""; 0]).await?;
+        return Ok(admin
+            .connection(Some(node.id))
+            .await?
+            .call(&request)
+            .await?);
     }
-    Ok(())
+
+    // Controllers serve no metadata.
+    let admin = admin_of_controller(flags, node)?;
+    Ok(admin.connection(None).await?.call(&request).await?)
+}
+
+/// Returns a client that knows the address of this controller, and no other.
+pub(super) fn admin_of_controller(flags: &Flags, node: &Broker) -> Result<Admin, Failure> {
+    let Broker { host, port, .. } = node;
+    let address = if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    };
+    flags.admin_for(Some(&address))
 }
 
 fn api_lines(offered: &[ApiVersion]) -> Vec<String> {
@@ -69,8 +117,12 @@ fn api_lines(offered: &[ApiVersion]) -> Vec<String> {
 }
 
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
-    let admin = flags.connection_with(&["c", "config"], &[])?.admin()?;
+    let admin = flags.admin()?;
     match flags.words.join(" ").as_str() {
+        "api-versions" => {
+            print_deprecation(flags, "config")?;
+            print_api_versions(flags, &admin).await
+        }
         "cluster-id" => print([format!(
             "Cluster ID: {}",
             admin.describe_cluster(false).await?.cluster_id
@@ -80,14 +132,15 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
                 .describe_cluster(flags.has("include-fenced-brokers"))
                 .await?
                 .brokers,
+            flags.controllers().is_some(),
         ),
         _ => Err(Failure::new(
-            "kafka-cluster has cluster-id and list-endpoints here; see klamm broker decommission",
+            "kafka-cluster has api-versions, cluster-id and list-endpoints here; see klamm broker decommission",
         )),
     }
 }
 
-fn endpoints(nodes: &[ClusterNode]) -> Result<(), Failure> {
+fn endpoints(nodes: &[ClusterNode], are_controllers: bool) -> Result<(), Failure> {
     let host_width = nodes
         .iter()
         .map(|node| node.broker.host.len())
@@ -101,9 +154,12 @@ fn endpoints(nodes: &[ClusterNode]) -> Result<(), Failure> {
         .unwrap_or(10);
 
     let line = |[id, host, port, rack, state, kind]: [&str; 6]| {
-        format!(
-            "{id:<10} {host:<host_width$} {port:<10} {rack:<rack_width$} {state:<10} {kind:<15}"
-        )
+        let state = if are_controllers {
+            String::new()
+        } else {
+            format!("{state:<10} ")
+        };
+        format!("{id:<10} {host:<host_width$} {port:<10} {rack:<rack_width$} {state}{kind:<15}")
     };
     let header = line(["ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE"]);
     let rows = nodes.iter().map(|node: &ClusterNode| {
@@ -115,7 +171,11 @@ fn endpoints(nodes: &[ClusterNode]) -> Result<(), Failure> {
             &broker.port.to_string(),
             broker.rack.as_deref().unwrap_or("null"),
             state,
-            "broker",
+            if are_controllers {
+                "controller"
+            } else {
+                "broker"
+            },
         ])
     });
 
@@ -130,7 +190,7 @@ pub(super) async fn quorum(flags: &Flags) -> Result<(), Failure> {
     }
     let action = flags.action(&["status", "replication"])?;
 
-    let admin = flags.connection()?.admin()?;
+    let admin = flags.admin()?;
     let quorum = admin.describe_quorum().await?;
     let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
     let leader = leader.ok_or_else(|| Failure::new("the metadata quorum has no leader"))?;

@@ -10,7 +10,6 @@ use klamm_text::properties;
 use super::flags::Flags;
 use super::print;
 use super::topics::all_done;
-use crate::kafka_tools::translation::config::settings;
 use crate::terminal::failure::{Context, Failure};
 
 pub(super) const OPTIONS: &str = "describe alter all entity-type= entity-name= entity-default add-config= \
@@ -183,6 +182,21 @@ fn changes(flags: &Flags) -> Result<Vec<Change>, Failure> {
         .flat_map(|list| list.split(','));
     changes.extend(deleted.map(|name| (name.trim().to_owned(), None)));
     Ok(changes)
+}
+
+/// Splits `a=1,b=[2,3]` into settings. Commas within brackets belong to the value, and the brackets
+/// do not.
+pub(super) fn settings(text: &str) -> Vec<String> {
+    let mut settings = vec![String::new()];
+    let mut is_inside = false;
+    for c in text.chars() {
+        match c {
+            '[' | ']' => is_inside = c == '[',
+            ',' if !is_inside => settings.push(String::new()),
+            _ => settings.last_mut().expect("there is always one").push(c),
+        }
+    }
+    settings
 }
 
 async fn describe(

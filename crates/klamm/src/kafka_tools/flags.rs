@@ -1,14 +1,20 @@
 //! Options as Kafka's tools read them: with one dash or two, with `=` or a space, and cut short where that is clear.
 
+use std::iter::Peekable;
 use std::str::FromStr;
 
+use klamm_client::Admin;
+
 use crate::connection::Connection;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, note};
 
 const OF_ALL: &str = "bootstrap-server= command-config= command-property= help version";
 
+/// The name under which [`Flags::among`] lists an argument that is none of Kafka's options.
+pub(super) const OTHER: &str = "";
+
 /// A tool's command line, checked against its options.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Flags {
     given: Vec<(&'static str, String)>,
     /// The arguments that belong to no option.
@@ -17,43 +23,59 @@ pub(super) struct Flags {
 
 impl Flags {
     pub(super) fn parse(options: &'static str, arguments: &[String]) -> Result<Self, Failure> {
-        let mut flags = Self {
-            given: Vec::new(),
-            words: Vec::new(),
-        };
-
-        let mut arguments = arguments.iter().peekable();
+        let mut flags = Self::default();
+        let mut arguments = arguments.iter().map(String::as_str).peekable();
         while let Some(argument) = arguments.next() {
             let Some(text) = argument.strip_prefix("--").or(argument.strip_prefix('-')) else {
-                flags.words.push(argument.clone());
+                flags.words.push(argument.to_owned());
                 continue;
             };
-            let (name, joined) = text
-                .split_once('=')
-                .map_or((text, None), |(name, value)| (name, Some(value)));
-            let option = find(options, name)?;
-            let name = bare(option);
-
-            let value = match (joined, option.chars().last()) {
-                (Some(value), Some('=' | '?')) => Some(value),
-                (Some(_), _) => return Err(Failure::new(format!("--{name} takes no value"))),
-                (None, Some('=')) => {
-                    let value = arguments
-                        .next()
-                        .ok_or_else(|| Failure::new(format!("--{name} needs a value")))?;
-                    Some(value.as_str())
-                }
-                (None, Some('?')) => arguments
-                    .next_if(|next| !next.starts_with('-'))
-                    .map(String::as_str),
-                (None, _) => None,
-            };
-
-            flags
-                .given
-                .push((name, value.unwrap_or_default().to_owned()));
+            let (name, joined) = name_and_value(text);
+            flags.take(find(options, name)?, joined, &mut arguments)?;
         }
         Ok(flags)
+    }
+
+    /// Finds these options among the arguments of one of Klamm's own commands. They count only with
+    /// two dashes and their whole name. Each other argument keeps its place, as a value of [`OTHER`].
+    pub(super) fn among(options: &[&'static str], arguments: &[&str]) -> Result<Self, Failure> {
+        let mut flags = Self::default();
+        let mut have_options_ended = false;
+        let mut arguments = arguments.iter().copied().peekable();
+        while let Some(argument) = arguments.next() {
+            have_options_ended |= argument == "--";
+            let (name, joined) = name_and_value(argument.strip_prefix("--").unwrap_or_default());
+            match options.iter().find(|option| bare(option) == name) {
+                Some(option) if !have_options_ended => {
+                    flags.take(option, joined, &mut arguments)?
+                }
+                _ => flags.given.push((OTHER, argument.to_owned())),
+            }
+        }
+        Ok(flags)
+    }
+
+    /// Adds an option. Its value is `joined` to it by `=`, or is the next argument.
+    fn take<'a>(
+        &mut self,
+        option: &'static str,
+        joined: Option<&'a str>,
+        arguments: &mut Peekable<impl Iterator<Item = &'a str>>,
+    ) -> Result<(), Failure> {
+        let name = bare(option);
+        let value = match (joined, option.chars().last()) {
+            (Some(value), Some('=' | '?')) => value,
+            (Some(_), _) => return Err(Failure::new(format!("--{name} takes no value"))),
+            (None, Some('=')) => arguments
+                .next()
+                .ok_or_else(|| Failure::new(format!("--{name} needs a value")))?,
+            (None, Some('?')) => arguments
+                .next_if(|next| !next.starts_with('-'))
+                .unwrap_or_default(),
+            (None, _) => "",
+        };
+        self.given.push((name, value.to_owned()));
+        Ok(())
     }
 
     pub(super) fn usage(options: &'static str) -> impl Iterator<Item = String> {
@@ -114,6 +136,20 @@ impl Flags {
         self.value(name)?.map(parse).transpose()
     }
 
+    /// Returns the items of a value with commas. An option that is not given has none.
+    pub(super) fn list<T: FromStr>(&self, name: &str) -> Result<Vec<T>, Failure> {
+        let parse = |item: &str| {
+            item.parse()
+                .map_err(|_| Failure::new(format!("--{name}: '{item}' is not valid")))
+        };
+        let items = self
+            .value(name)?
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim);
+        items.filter(|item| !item.is_empty()).map(parse).collect()
+    }
+
     /// Returns the `name=value` of these options. A value is kept as it is, since it may be a separator.
     pub(super) fn pairs(&self, names: &[&str]) -> Result<Vec<(String, String)>, Failure> {
         let pair = |text: &str| {
@@ -150,6 +186,39 @@ impl Flags {
         }
     }
 
+    /// Names the arguments that Kafka's tools pass over in silence, as the 2 of `--broker-list 1, 2`.
+    pub(super) fn note_ignored_words(&self) {
+        for word in &self.words {
+            note(&format!("'{word}' belongs to no option, and is ignored"));
+        }
+    }
+
+    /// Returns the addresses of `--bootstrap-controller`.
+    pub(super) fn controllers(&self) -> Option<&str> {
+        self.values(&["bootstrap-controller", "C"]).pop()
+    }
+
+    /// Returns the client of a tool that operates a cluster. It asks the brokers or the controllers.
+    pub(super) fn admin(&self) -> Result<Admin, Failure> {
+        self.admin_for(self.controllers())
+    }
+
+    /// Like [`Self::admin`], with these controllers in place of the given ones.
+    pub(super) fn admin_for(&self, controllers: Option<&str>) -> Result<Admin, Failure> {
+        // The `--broker-list` of these tools has ids, and not addresses as that of older ones.
+        let mut flags = self.clone();
+        flags.given.retain(|(name, _)| *name != "broker-list");
+        let connection = flags.connection_with(&["c", "config", "admin.config"], &[])?;
+
+        match controllers {
+            Some(_) if self.has("bootstrap-server") || self.has("b") => Err(Failure::new(
+                "give either --bootstrap-server or --bootstrap-controller",
+            )),
+            Some(controllers) => connection.controllers_admin(controllers),
+            None => connection.admin(),
+        }
+    }
+
     pub(super) fn connection(&self) -> Result<Connection, Failure> {
         self.connection_with(&[], &[])
     }
@@ -167,7 +236,7 @@ impl Flags {
             "b",
         ]);
         let file = self.values(&[&["command-config"], files].concat()).pop();
-        if servers.is_empty() && file.is_none() {
+        if servers.is_empty() && file.is_none() && self.controllers().is_none() {
             return Err(Failure::new("--bootstrap-server is needed"));
         }
 
@@ -190,7 +259,13 @@ fn all(options: &'static str) -> impl Iterator<Item = &'static str> {
     options.split_whitespace().chain(OF_ALL.split(' '))
 }
 
-fn bare(option: &str) -> &str {
+fn name_and_value(text: &str) -> (&str, Option<&str>) {
+    text.split_once('=')
+        .map_or((text, None), |(name, value)| (name, Some(value)))
+}
+
+/// Returns an option's name, without the sign for its value.
+pub(super) fn bare(option: &str) -> &str {
     option.trim_end_matches(['=', '?'])
 }
 
@@ -201,6 +276,8 @@ fn find(options: &'static str, name: &str) -> Result<&'static str, Failure> {
         .collect();
     match (exact, &begun[..]) {
         (Some(option), _) | (None, &[option]) => Ok(option),
+        // `--bootstrap` means the brokers, also in a tool that can ask controllers.
+        (None, &["bootstrap-controller=", option @ "bootstrap-server="]) => Ok(option),
         _ if name == "zookeeper" => Err(Failure::new(
             "Klamm has no ZooKeeper; give --bootstrap-server",
         )),

@@ -1,18 +1,25 @@
-//! The binary under the names of Kafka's scripts, for health checks and init containers.
+//! The binary under the names of Kafka's scripts, for health checks, init containers and runbooks.
 //!
 //! Such callers read the scripts' output and rely on their patience, so these tools print Kafka's text, wait for a
 //! broker as long as Kafka's do, and end with 1 for every failure. Scripts whose flags Klamm's own commands share
-//! become those commands.
+//! become those commands. Each other script names the command to use.
 
 mod acls;
 mod cluster;
 mod configs;
 mod consumer;
 mod cub;
+mod delete_records;
+mod election;
+mod exceptions;
+mod features;
 mod flags;
 mod groups;
+mod log_dirs;
 mod offsets;
 mod producer;
+mod reassign;
+mod replaced;
 mod topics;
 pub(crate) mod translation;
 
@@ -33,7 +40,7 @@ pub(crate) struct Tool {
     run: fn(&Flags) -> Result<(), Failure>,
 }
 
-static TOOLS: [Tool; 11] = [
+static TOOLS: [Tool; 16] = [
     Tool {
         name: "kafka-acls",
         options: acls::OPTIONS,
@@ -70,14 +77,39 @@ static TOOLS: [Tool; 11] = [
         run: |flags| block_on(groups::run(flags)),
     },
     Tool {
+        name: "kafka-delete-records",
+        options: delete_records::OPTIONS,
+        run: |flags| block_on(delete_records::run(flags)),
+    },
+    Tool {
+        name: "kafka-features",
+        options: features::OPTIONS,
+        run: |flags| block_on(features::run(flags)),
+    },
+    Tool {
         name: "kafka-get-offsets",
         options: offsets::OPTIONS,
         run: |flags| block_on(offsets::run(flags)),
     },
     Tool {
+        name: "kafka-leader-election",
+        options: election::OPTIONS,
+        run: |flags| block_on(election::run(flags)),
+    },
+    Tool {
+        name: "kafka-log-dirs",
+        options: log_dirs::OPTIONS,
+        run: |flags| block_on(log_dirs::run(flags)),
+    },
+    Tool {
         name: "kafka-metadata-quorum",
-        options: "status replication",
+        options: "status replication bootstrap-controller=",
         run: |flags| block_on(cluster::quorum(flags)),
+    },
+    Tool {
+        name: "kafka-reassign-partitions",
+        options: reassign::OPTIONS,
+        run: |flags| block_on(reassign::run(flags)),
     },
     Tool {
         name: "kafka-topics",
@@ -124,6 +156,7 @@ pub(crate) fn links() -> Vec<String> {
         .filter(|name| name.starts_with("kafka-"));
     let paths = names
         .chain([SERVER_START, STORAGE])
+        .chain(replaced::names())
         .flat_map(|name| SCRIPT_FOLDERS.map(|folder| format!("{folder}/{name}")));
     paths
         .flat_map(|path| [format!("{path}.sh"), path])
@@ -135,14 +168,17 @@ pub(crate) fn links() -> Vec<String> {
 pub(crate) fn invocation(arguments: Vec<OsString>) -> Invocation {
     let words: Option<Vec<&str>> = arguments.iter().map(|argument| argument.to_str()).collect();
     let found = words.and_then(|words| {
-        let named = || {
-            words
-                .get(1)
-                .filter(|word| word.starts_with("kafka-") || **word == "cub")
-        };
+        let named = || words.get(1).filter(|word| may_name_script(word));
         script(words.first()?, &words[1..]).or_else(|| script(named()?, &words[2..]))
     });
     found.unwrap_or(Invocation::Own(arguments))
+}
+
+fn may_name_script(word: &str) -> bool {
+    word == "cub"
+        || ["kafka-", "connect-", "trogdor"]
+            .iter()
+            .any(|start| word.starts_with(start))
 }
 
 fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
@@ -170,7 +206,7 @@ fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
         ("run" | "entrypoint", _) => own(&["container", "start"], rest),
         (STORAGE, ["format" | "random-uuid", ..]) => own(&[], rest),
         (STORAGE, _) => Invocation::Refused(Failure::new(
-            "kafka-storage has format and random-uuid here",
+            "kafka-storage has format and random-uuid here; kafka-features has version-mapping and feature-dependencies",
         )),
         (SERVER_START, [file, rest @ ..]) if !file.starts_with('-') => {
             let rest: Vec<_> = rest
@@ -182,13 +218,19 @@ fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
         (SERVER_START, _) => Invocation::Refused(Failure::new(
             "kafka-server-start takes FILE [--override NAME=VALUE]...; instead of -daemon, end the line with &",
         )),
+        ("kafka-cluster", ["unregister", ..]) => Invocation::Refused(Failure::new(
+            "kafka-cluster has no unregister here; use `klamm broker decommission`",
+        )),
         // Kafka's tool asks no question.
         (GROUPS, _) if rest.iter().any(changes_group) => {
             own(&["group"], &[rest, &["--yes"]].concat())
         }
         _ => {
             let name = if name == "ub" { "cub" } else { name };
-            Invocation::Tool(TOOLS.iter().find(|tool| tool.name == name)?, owned())
+            match TOOLS.iter().find(|tool| tool.name == name) {
+                Some(tool) => Invocation::Tool(tool, owned()),
+                None => Invocation::Refused(replaced::refusal(name)?),
+            }
         }
     })
 }
@@ -234,6 +276,21 @@ fn print<S: AsRef<str>>(lines: impl IntoIterator<Item = S>) -> Result<(), Failur
         output.line(line)?;
     }
     output.flush()
+}
+
+/// Prints the line of Kafka's tools for an older name of `--command-config`, if that is given.
+fn print_deprecation(flags: &Flags, option: &str) -> Result<(), Failure> {
+    if !flags.has(option) {
+        return Ok(());
+    }
+    if flags.has("command-config") || flags.has("c") {
+        return Err(Failure::new(format!(
+            "give either --{option} or --command-config"
+        )));
+    }
+    print([format!(
+        "Option --{option} has been deprecated and will be removed in a future version. Use --command-config instead."
+    )])
 }
 
 fn joined<T: ToString>(items: &[T]) -> String {

@@ -11,6 +11,7 @@ pub(crate) mod help;
 pub(crate) mod leading_options;
 pub(crate) mod nearest;
 pub(crate) mod output;
+pub(crate) mod plan_file;
 pub(crate) mod printable;
 pub(crate) mod progress_line;
 pub(crate) mod quantities;

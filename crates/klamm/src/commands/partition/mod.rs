@@ -5,7 +5,7 @@ mod elect_leader;
 mod list_offline;
 mod move_dir;
 pub(crate) mod moving;
-mod reassign;
+pub(crate) mod reassign;
 
 use clap::Subcommand;
 

@@ -1,20 +1,20 @@
 //! `klamm topic delete-records`.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
 use klamm_operations::offsets::look_up;
-use klamm_text::encoding;
 use serde_json::{Value, json};
 
 use crate::commands::topic::partitions_of;
 use crate::connection::Connection;
 use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::TopicPartitions;
-use crate::terminal::failure::{Context, Failure};
+use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::plan_file;
 use crate::terminal::quantities::time_unless_number;
 use crate::terminal::question::{Consent, listed};
 use crate::terminal::table::Table;
@@ -99,7 +99,7 @@ impl DeleteRecords {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
         let wanted = match &self.plan {
-            Some(file) => read_plan(file)?,
+            Some(file) => plan_file::read(file, parse_plan)?,
             None => self.offsets(&admin).await?,
         };
         let ranges = ranges(&admin, wanted.keys()).await?;
@@ -259,35 +259,14 @@ fn plan(
     Ok(plan)
 }
 
-fn read_plan(file: &Path) -> Result<BTreeMap<TopicPartition, Option<i64>>, Failure> {
-    let shown = file.display();
-    let text = encoding::read_file(file).context(|| format!("cannot read {shown}"))?;
-    parse_plan(&text).context(|| format!("{shown} is no plan"))
-}
-
 /// Parses `{"partitions": [{"topic": "t", "partition": 0, "offset": 5}]}`. An offset of −1 is the
 /// end.
-fn parse_plan(text: &str) -> Result<BTreeMap<TopicPartition, Option<i64>>, String> {
-    let plan: Value =
-        serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
-    let partitions = plan["partitions"]
-        .as_array()
-        .ok_or("it has no list \"partitions\"")?;
-
-    let entry = |entry: &Value| {
-        let index = i32::try_from(entry["partition"].as_i64()?).ok()?;
-        let offset = entry["offset"].as_i64().filter(|offset| *offset >= -1)?;
-        Some((
-            TopicPartition::new(entry["topic"].as_str()?, index),
-            Some(offset).filter(|offset| *offset >= 0),
-        ))
-    };
-    let read = |(at, value)| {
-        entry(value).ok_or(format!(
-            "entry {at} lacks \"topic\", \"partition\" or \"offset\""
-        ))
-    };
-    partitions.iter().enumerate().map(read).collect()
+pub(crate) fn parse_plan(text: &str) -> Result<BTreeMap<TopicPartition, Option<i64>>, String> {
+    plan_file::partitions(text, |_, entry| match entry["offset"].as_i64() {
+        Some(-1) => Ok(None),
+        Some(offset @ 0..) => Ok(Some(offset)),
+        _ => Err("no \"offset\" that is a whole number without quotes; -1 is the end".to_owned()),
+    })
 }
 
 #[cfg(test)]

@@ -1,31 +1,40 @@
 //! Translates `kafka-configs`, which gives both the resource and the change by flags.
 
+use crate::kafka_tools::configs::settings;
+use crate::kafka_tools::flags::{Flags, OTHER};
+
+const OPTIONS: [&str; 9] = [
+    "describe",
+    "alter",
+    "entity-type=",
+    "entity-name=",
+    "entity-default",
+    "broker-defaults",
+    "add-config=",
+    "delete-config=",
+    "command-property=",
+];
+
 /// Returns the words after `klamm config` in Klamm's form. `None` if they are not Kafka's.
 pub(super) fn translate(words: &[&str]) -> Option<Vec<String>> {
-    let action = words
-        .iter()
-        .position(|word| matches!(*word, "--describe" | "--alter"))?;
+    let flags = Flags::among(&OPTIONS, words).ok()?;
     let mut change = Change {
-        is_describe: words[action] == "--describe",
+        is_describe: flags.action(&["describe", "alter"]).ok()? == "describe",
         ..Change::default()
     };
 
-    let mut rest = words
-        .iter()
-        .enumerate()
-        .filter(|(at, _)| *at != action)
-        .map(|(_, word)| *word);
-    while let Some(word) = rest.next() {
-        match word {
-            "--entity-type" => change.kind = rest.next()?.to_owned(),
-            "--entity-name" => change.name = Some(rest.next()?.to_owned()),
-            "--entity-default" | "--broker-defaults" => change.name = None,
-            "--add-config" => change.set.extend(settings(rest.next()?)),
-            "--delete-config" => change
-                .delete
-                .extend(rest.next()?.split(',').map(str::to_owned)),
-            "--command-property" => change.flags.push("--property".to_owned()),
-            _ => change.flags.push(word.to_owned()),
+    for (name, value) in flags.iter() {
+        match name {
+            "entity-type" => change.kind = value.to_owned(),
+            "entity-name" => change.name = Some(value.to_owned()),
+            "entity-default" | "broker-defaults" => change.name = None,
+            "add-config" => change.set.extend(settings(value)),
+            "delete-config" => change.delete.extend(value.split(',').map(str::to_owned)),
+            "command-property" => change
+                .flags
+                .extend(["--property", value].map(str::to_owned)),
+            OTHER => change.flags.push(value.to_owned()),
+            _ => {}
         }
     }
     change.words()
@@ -69,21 +78,6 @@ impl Change {
         };
         Some([vec![action.to_owned()], names, whose, self.flags].concat())
     }
-}
-
-/// Splits `a=1,b=[2,3]` into settings. Commas within brackets belong to the value, and the brackets
-/// do not.
-pub(crate) fn settings(text: &str) -> Vec<String> {
-    let mut settings = vec![String::new()];
-    let mut is_inside = false;
-    for c in text.chars() {
-        match c {
-            '[' | ']' => is_inside = c == '[',
-            ',' if !is_inside => settings.push(String::new()),
-            _ => settings.last_mut().expect("there is always one").push(c),
-        }
-    }
-    settings
 }
 
 #[cfg(test)]

@@ -3,10 +3,16 @@
 //!
 //! Kafka names the action, the topic and the group by flags, klamm by their place. Flags that klamm has under
 //! the same name, as `--bootstrap-server`, `--partitions` or `--from-beginning`, pass through.
+//!
+//! The scripts' parser, [`Flags`], finds Kafka's flags. The line is not handed to a script, since these commands
+//! print Klamm's text, and take Klamm's options beside Kafka's.
 
-pub(crate) mod config;
+mod config;
 
 use std::ffi::OsString;
+
+use self::Meaning::{Console, Flag, Implied, Isolation, Pattern, Place, Timeout};
+use super::flags::{Flags, bare};
 
 /// A command whose action Kafka gives as a flag.
 const ACTIONS: [(&str, &[&str]); 3] = [
@@ -24,58 +30,61 @@ const ACTIONS: [(&str, &[&str]); 3] = [
     ),
 ];
 
-/// Flags whose value klamm takes without one, behind the command.
-const BY_PLACE: [(&str, &[&str]); 3] = [
-    (
-        "--topic",
-        &[
-            "topic create",
-            "topic list",
-            "topic describe",
-            "topic alter",
-            "topic delete",
-            "produce",
-            "consume",
-        ],
-    ),
-    ("--include", &["consume"]),
-    (
-        "--group",
-        &[
-            "group describe",
-            "group delete",
-            "group reset-offsets",
-            "group delete-offsets",
-        ],
-    ),
-];
+/// What one of Kafka's options becomes.
+#[derive(Clone, Copy)]
+enum Meaning {
+    /// Its value stands behind the command, without a flag.
+    Place,
+    /// The same, for a pattern that has to match a whole name.
+    Pattern,
+    /// A flag of another name.
+    Flag(&'static str),
+    /// Nothing, because the command does so anyway.
+    Implied,
+    /// A property, which may say how a console tool reads and prints.
+    Console,
+    Timeout,
+    Isolation,
+}
 
-/// Flags that have another name here.
-const RENAMED: [(&str, &str, &str); 16] = [
-    ("consume", "--max-messages", "--max-count"),
-    ("consume", "--offset", "--from"),
-    ("consume", "--partition", "--partitions"),
-    ("consume", "--consumer.config", "--command-config"),
-    ("consume", "--consumer-property", "--property"),
-    ("produce", "--broker-list", "--bootstrap-server"),
-    ("produce", "--compression-codec", "--compression"),
-    ("produce", "--producer.config", "--command-config"),
-    ("produce", "--producer-property", "--property"),
-    ("produce", "--request-required-acks", "--acks"),
+/// The beginning of a command, an option as the scripts declare it, and its meaning there.
+const MEANINGS: &[(&str, &str, Meaning)] = &[
+    ("topic", "topic=", Place),
     (
         "topic describe",
-        "--under-replicated-partitions",
-        "--under-replicated",
+        "under-replicated-partitions",
+        Flag("--under-replicated"),
     ),
     (
         "topic describe",
-        "--unavailable-partitions",
-        "--unavailable",
+        "unavailable-partitions",
+        Flag("--unavailable"),
     ),
-    ("topic list", "--exclude-internal", ""),
-    ("group describe", "--all-groups", ""),
-    ("group describe", "--offsets", ""),
-    ("", "--command-property", "--property"),
+    ("topic list", "exclude-internal", Implied),
+    ("produce", "topic=", Place),
+    ("produce", "broker-list=", Flag("--bootstrap-server")),
+    ("produce", "compression-codec=", Flag("--compression")),
+    ("produce", "producer.config=", Flag("--command-config")),
+    ("produce", "producer-property=", Flag("--property")),
+    ("produce", "request-required-acks=", Flag("--acks")),
+    ("consume", "topic=", Place),
+    ("consume", "include=", Pattern),
+    ("consume", "max-messages=", Flag("--max-count")),
+    ("consume", "offset=", Flag("--from")),
+    ("consume", "partition=", Flag("--partitions")),
+    ("consume", "consumer.config=", Flag("--command-config")),
+    ("consume", "consumer-property=", Flag("--property")),
+    ("consume", "timeout-ms=", Timeout),
+    ("consume", "isolation-level=", Isolation),
+    ("group describe", "group=", Place),
+    ("group describe", "all-groups", Implied),
+    ("group describe", "offsets", Implied),
+    ("group delete", "group=", Place),
+    ("group reset-offsets", "group=", Place),
+    ("", "command-property=", Flag("--property")),
+    ("", "property=", Console),
+    ("", "reader-property=", Console),
+    ("", "formatter-property=", Console),
 ];
 
 /// Returns the arguments in Klamm's form. Arguments that already have it come back unchanged.
@@ -99,25 +108,20 @@ fn translate_words(words: &[&str]) -> Option<Vec<String>> {
 
     let (command, rest) = match actions(command) {
         Some(actions) => action(command, actions, rest)?,
-        None if matches!(*command, "produce" | "consume") => ((*command).to_owned(), split(rest)),
+        None if matches!(*command, "produce" | "consume") => ((*command).to_owned(), rest.to_vec()),
         None => return None,
     };
 
-    let mut line = Line {
-        command,
-        places: Vec::new(),
-        flags: Vec::new(),
-        has_key: false,
-        key_separator: None,
-    };
-    let mut words = rest.into_iter().peekable();
-    while let Some(word) = words.next() {
-        if word == "--" {
-            line.flags.push(word);
-            line.flags.extend(words);
-            break;
+    let meanings = MEANINGS.iter().filter(|(of, ..)| command.starts_with(of));
+    let options: Vec<_> = meanings.clone().map(|(_, option, _)| *option).collect();
+    let flags = Flags::among(&options, &rest).ok()?;
+
+    let mut line = Line::default();
+    for (name, value) in flags.iter() {
+        match meanings.clone().find(|(_, option, _)| bare(option) == name) {
+            Some((_, option, meaning)) => line.take(option, *meaning, value),
+            None => line.add(&[value]),
         }
-        line.take(word, &mut || words.next());
     }
 
     if line.has_key {
@@ -126,7 +130,7 @@ fn translate_words(words: &[&str]) -> Option<Vec<String>> {
             .splice(0..0, ["--key-separator".to_owned(), separator]);
     }
 
-    let command = line.command.split(' ').map(str::to_owned);
+    let command = command.split(' ').map(str::to_owned);
     let all = std::iter::once((*program).to_owned())
         .chain(command)
         .chain(line.places)
@@ -142,16 +146,16 @@ fn actions(command: &str) -> Option<&'static [&'static str]> {
 }
 
 /// Finds the action among the words or flags. `None` if there is none that this file knows.
-fn action(command: &str, actions: &[&str], rest: &[&str]) -> Option<(String, Vec<String>)> {
-    let mut rest = split(rest);
-    let is_action = |word: &String| actions.contains(&word.strip_prefix("--").unwrap_or(word));
+fn action<'a>(command: &str, actions: &[&str], rest: &[&'a str]) -> Option<(String, Vec<&'a str>)> {
+    let mut rest = rest.to_vec();
+    let is_action = |word: &str| actions.contains(&word.strip_prefix("--").unwrap_or(word));
     let at = match rest.first() {
         Some(word) if !word.starts_with('-') => 0,
         _ => rest
             .iter()
             .position(|word| word.starts_with("--") && is_action(word))?,
     };
-    if !is_action(&rest[at]) {
+    if !is_action(rest[at]) {
         return None;
     }
     let action = rest.remove(at);
@@ -161,23 +165,9 @@ fn action(command: &str, actions: &[&str], rest: &[&str]) -> Option<(String, Vec
     ))
 }
 
-/// Splits `--flag=value` into two words if the flag is one of Kafka's.
-fn split(words: &[&str]) -> Vec<String> {
-    let is_kafkas = |flag: &str| {
-        BY_PLACE.iter().any(|(known, _)| *known == flag)
-            || RENAMED.iter().any(|(_, known, _)| *known == flag)
-    };
-    let word = |word: &&str| match word.split_once('=') {
-        Some((flag, value)) if is_kafkas(flag) => vec![flag.to_owned(), value.to_owned()],
-        _ => vec![(*word).to_owned()],
-    };
-    words.iter().flat_map(word).collect()
-}
-
 /// A command line under translation.
+#[derive(Default)]
 struct Line {
-    /// As `topic create`.
-    command: String,
     places: Vec<String>,
     flags: Vec<String>,
     /// `parse.key` or `print.key`, and `key.separator`: properties of how the console tools read and print.
@@ -186,49 +176,29 @@ struct Line {
 }
 
 impl Line {
-    /// Takes a word. If the word has a value, it gets that from `next`.
-    fn take(&mut self, word: String, next: &mut dyn FnMut() -> Option<String>) {
-        let command = self.command.as_str();
-        if BY_PLACE
-            .iter()
-            .any(|(flag, commands)| *flag == word && commands.contains(&command))
-        {
-            let value = next().unwrap_or_default();
-            self.places.push(if word == "--include" {
-                format!("^({value})$")
-            } else {
-                value
-            });
-            return;
+    fn take(&mut self, option: &str, meaning: Meaning, value: &str) {
+        match (meaning, value.split_once('=')) {
+            (Place, _) => self.places.push(value.to_owned()),
+            (Pattern, _) => self.places.push(format!("^({value})$")),
+            (Flag(flag), _) if option.ends_with('=') => self.add(&[flag, value]),
+            (Flag(flag), _) => self.add(&[flag]),
+            (Implied, _) => {}
+            (Console, Some(("parse.key" | "print.key", value))) => self.has_key = value == "true",
+            (Console, Some(("key.separator", value))) => {
+                self.key_separator = Some(value.to_owned())
+            }
+            (Timeout, _) => self.add(&["--timeout", &format!("{value}ms")]),
+            (Isolation, _) if value.eq_ignore_ascii_case("read_committed") => {
+                self.add(&["--read-committed"])
+            }
+            (Isolation, _) if value.eq_ignore_ascii_case("read_uncommitted") => {}
+            // The command takes any other value under the same flag, or refuses it.
+            (Console | Isolation, _) => self.add(&[&format!("--{}", bare(option)), value]),
         }
+    }
 
-        let renamed = RENAMED
-            .iter()
-            .find(|(of, flag, _)| *flag == word && (of.is_empty() || *of == command));
-        match (word.as_str(), renamed) {
-            (_, Some((_, _, ""))) => {}
-            (_, Some((_, _, name))) => self.flags.push((*name).to_owned()),
-            ("--property" | "--reader-property" | "--formatter-property", _) => {
-                let property = next().unwrap_or_default();
-                match property.split_once('=') {
-                    Some(("parse.key" | "print.key", value)) => self.has_key = value == "true",
-                    Some(("key.separator", value)) => self.key_separator = Some(value.to_owned()),
-                    _ => self.flags.extend([word, property]),
-                }
-            }
-            ("--timeout-ms", _) if command == "consume" => {
-                self.flags.extend([
-                    "--timeout".to_owned(),
-                    format!("{}ms", next().unwrap_or_default()),
-                ]);
-            }
-            ("--isolation-level", _) if command == "consume" => {
-                if next().is_some_and(|level| level == "read_committed") {
-                    self.flags.push("--read-committed".to_owned());
-                }
-            }
-            _ => self.flags.push(word),
-        }
+    fn add(&mut self, words: &[&str]) {
+        self.flags.extend(words.iter().copied().map(str::to_owned));
     }
 }
 
@@ -277,6 +247,10 @@ mod tests {
             (
                 "k group --reset-offsets --group g --topic t:0 --to-earliest --execute",
                 "k group reset-offsets g --topic t:0 --to-earliest --execute",
+            ),
+            (
+                "k consume a --isolation-level=READ_COMMITTED",
+                "k consume a --read-committed",
             ),
             ("k produce x.txt --topic a", "k produce a x.txt"),
             (

@@ -1,6 +1,6 @@
 //! `klamm partition reassign`.
 
-mod plan;
+pub(crate) mod plan;
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,6 @@ use klamm_client::{Admin, Reassignment};
 use klamm_operations::moves::directories::move_to;
 use klamm_operations::moves::{self, Moves};
 use klamm_operations::placement::{Assignment, load_of, place, places_of};
-use klamm_text::encoding;
 use serde_json::{Value, json};
 
 use crate::commands::partition::list_offline::ids;
@@ -19,8 +18,9 @@ use crate::commands::topic::partitions_of;
 use crate::connection::Connection;
 use crate::terminal::advice::sort_out;
 use crate::terminal::arguments::TopicPartitions;
-use crate::terminal::failure::{Context, Failure};
+use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
+use crate::terminal::plan_file;
 use crate::terminal::quantities::size;
 use crate::terminal::table::Table;
 
@@ -274,9 +274,7 @@ impl Reassign {
 }
 
 fn read_plan(file: &Path) -> Result<(Assignment, Directories), Failure> {
-    let shown = file.display();
-    let text = encoding::read_file(file).context(|| format!("cannot read {shown}"))?;
-    plan::parse(&text).context(|| format!("{shown} is no plan"))
+    plan_file::read(file, plan::parse)
 }
 
 /// Returns all partitions of the topics that the plan names.

@@ -7,51 +7,40 @@ use klamm_operations::moves::directories::Places;
 use klamm_operations::placement::Assignment;
 use serde_json::{Value, json};
 
+use crate::terminal::plan_file::{self, id};
+
 /// Replicas that are to be in a certain log directory, by broker.
-pub(super) type Directories = BTreeMap<i32, Places>;
+pub(crate) type Directories = BTreeMap<i32, Places>;
 
-/// Parses a plan's text. The error says what is wrong with it.
-pub(super) fn parse(text: &str) -> Result<(Assignment, Directories), String> {
-    let plan: Value =
-        serde_json::from_str(text).map_err(|error| format!("it is no JSON: {error}"))?;
-    if let Some(version) = plan.get("version")
-        && *version != json!(1)
-    {
-        return Err(format!("version {version} is not known"));
-    }
-    let partitions = plan["partitions"]
-        .as_array()
-        .ok_or("it has no list \"partitions\"")?;
-    if partitions.is_empty() {
+/// Parses the text of a plan that names a partition. The error says what is wrong with it.
+pub(crate) fn parse(text: &str) -> Result<(Assignment, Directories), String> {
+    let (assignment, directories) = parse_even_if_empty(text)?;
+    if assignment.is_empty() {
         return Err("its list \"partitions\" is empty".to_owned());
-    }
-
-    let mut assignment = Assignment::new();
-    let mut directories = Directories::new();
-    for (at, partition) in partitions.iter().enumerate() {
-        let in_entry = |what| format!("partition entry {at}: {what}");
-        let (name, replicas) = entry(partition).map_err(in_entry)?;
-        for (broker, directory) in log_dirs(partition, &replicas).map_err(in_entry)? {
-            directories
-                .entry(broker)
-                .or_default()
-                .insert(name.clone(), directory);
-        }
-        if assignment.insert(name.clone(), replicas).is_some() {
-            return Err(format!("{name} is there twice"));
-        }
     }
     Ok((assignment, directories))
 }
 
-fn entry(partition: &Value) -> Result<(TopicPartition, Vec<i32>), String> {
-    let topic = partition["topic"].as_str().ok_or("no \"topic\"")?;
-    let index = id(&partition["partition"]).ok_or("no \"partition\"")?;
+pub(crate) fn parse_even_if_empty(text: &str) -> Result<(Assignment, Directories), String> {
+    let mut directories = Directories::new();
+    let assignment = plan_file::partitions(text, |name, entry| {
+        let replicas = replicas_of(entry)?;
+        for (broker, directory) in log_dirs(entry, &replicas)? {
+            let places = directories.entry(broker).or_default();
+            places.insert(name.clone(), directory);
+        }
+        Ok(replicas)
+    })?;
+    Ok((assignment, directories))
+}
+
+fn replicas_of(partition: &Value) -> Result<Vec<i32>, String> {
     let replicas = partition["replicas"]
         .as_array()
         .ok_or("no list \"replicas\"")?;
     let replicas: Option<Vec<i32>> = replicas.iter().map(id).collect();
-    let replicas = replicas.ok_or("\"replicas\" are ids of brokers")?;
+    let replicas =
+        replicas.ok_or("\"replicas\" are ids of brokers, as whole numbers without quotes")?;
 
     let mut distinct = replicas.clone();
     distinct.sort_unstable();
@@ -59,7 +48,7 @@ fn entry(partition: &Value) -> Result<(TopicPartition, Vec<i32>), String> {
     if replicas.is_empty() || distinct.len() < replicas.len() {
         return Err("\"replicas\" are one or more brokers, each once".to_owned());
     }
-    Ok((TopicPartition::new(topic, index), replicas))
+    Ok(replicas)
 }
 
 /// Returns the log directories of the replicas, as far as the plan names any: `any` leaves it to
@@ -84,15 +73,8 @@ fn log_dirs(partition: &Value, replicas: &[i32]) -> Result<Vec<(i32, String)>, S
         .collect())
 }
 
-fn id(value: &Value) -> Option<i32> {
-    value
-        .as_i64()
-        .and_then(|id| i32::try_from(id).ok())
-        .filter(|id| *id >= 0)
-}
-
 /// Returns the plan that has these replicas as its outcome.
-pub(super) fn as_json<'a>(
+pub(crate) fn as_json<'a>(
     replicas: impl IntoIterator<Item = (&'a TopicPartition, &'a Vec<i32>)>,
 ) -> Value {
     let partition = |(name, replicas): (&TopicPartition, &Vec<i32>)| json!({ "topic": *name.topic, "partition": name.partition, "replicas": replicas });
