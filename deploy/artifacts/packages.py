@@ -3,12 +3,14 @@
 from pathlib import Path
 from string import Template
 
-from . import files
+from . import files, scripts
 from .files import File, Tree, below
 from .release import DEPLOY, SUMMARY, Binary, Release, output
 
 SOURCES = DEPLOY / "packages"
 SETTINGS = "etc/klamm/server.properties"
+# Confluent's packages own the same names in /usr/bin, and a machine has both during a migration.
+KAFKA_SCRIPTS = "usr/lib/klamm/bin"
 DESCRIPTION = "Brokers, controllers, Connect, a schema registry and a console that speak Kafka's protocol."
 
 
@@ -18,6 +20,7 @@ def contents(release: Release, binary: Binary, units: str) -> Tree:
         SETTINGS: File((SOURCES / "server.properties").read_bytes(), 0o640),
         f"{units}/klamm.service": File.of_path(SOURCES / "klamm.service"),
     }
+    tree |= below(KAFKA_SCRIPTS, scripts.of_kafka(release.klamm("container", "links").split()))
     return tree | below("usr/share", release.completions | below("doc/klamm", release.notices))
 
 

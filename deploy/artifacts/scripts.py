@@ -23,5 +23,11 @@ def tree(paths: list[str], owner: int) -> Tree:
     return scripts
 
 
+def of_kafka(paths: list[str]) -> Tree:
+    """Returns the scripts of Kafka's own `bin` folder, by their names."""
+    names = [path.name for path in map(PurePosixPath, paths) if path.is_relative_to("/opt/kafka/bin")]
+    return {name: calling_klamm_as(name) for name in names}
+
+
 def calling_klamm_as(name: str) -> File:
     return File(f'#!/bin/bash\nexec -a {name} /usr/bin/klamm "$@"\n'.encode(), 0o755)

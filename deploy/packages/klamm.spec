@@ -12,7 +12,7 @@ Release: 1
 Summary: $summary
 License: Apache-2.0
 AutoReqProv: no
-Requires: /usr/sbin/useradd, /usr/sbin/groupadd$libraries
+Requires: bash, /usr/sbin/useradd, /usr/sbin/groupadd$libraries
 
 %description
 $description
@@ -30,6 +30,7 @@ $removed
 %dir /etc/klamm
 %config(noreplace) %verify(not group) /etc/klamm/server.properties
 /usr/bin/klamm
+/usr/lib/klamm
 /usr/lib/systemd/system/klamm.service
 /usr/share/bash-completion/completions/klamm
 /usr/share/fish/vendor_completions.d/klamm.fish

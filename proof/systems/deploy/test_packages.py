@@ -27,6 +27,7 @@ def test_a_package_serves_records_and_keeps_them_when_it_goes(machines, kind):
     machine("timeout 60 systemctl enable --now klamm; bash -c '</dev/tcp/127.0.0.1/9092'")
     machine("klamm topic create greetings; echo hello | klamm produce greetings")
     assert machine("klamm consume greetings --group readers --from-beginning --max-count 1") == "hello\n"
+    assert "greetings-0" in machine("/usr/lib/klamm/bin/kafka-log-dirs.sh --describe --bootstrap-server 127.0.0.1:9092")
     process = machine("systemctl show klamm --value --property MainPID").strip()
     assert machine(f"stat -c %U /proc/{process}/") == "klamm\n"
     assert "Seccomp_filters:\t0" not in machine(f"cat /proc/{process}/status")
