@@ -1,35 +1,14 @@
-//! PostgreSQL's types under the short name. One that is not listed, such as an enum or a range, is carried as its text.
+//! PostgreSQL's types under the short name. One without a [`Kind`], such as an enum or a range, is carried as its text.
 
 use klamm_connect_api::data::{Schema, Value};
 
 use super::literals::array;
 use super::pgoutput::Column;
 use super::settings::Capture;
+use super::type_catalog::{item_kind, kind_of, numeric_digits};
 use crate::change::UNAVAILABLE;
 use crate::engine::DecimalMode;
 use crate::types::Kind;
-
-/// The ids of a type and of its array.
-const TYPES: [(u32, u32, Kind); 18] = [
-    (16, 1000, Kind::Boolean),
-    (17, 1001, Kind::Bytes),
-    (20, 1016, Kind::Int64),
-    (21, 1005, Kind::Int16),
-    (23, 1007, Kind::Int32),
-    (25, 1009, Kind::Text),
-    (114, 199, Kind::Json),
-    (700, 1021, Kind::Float32),
-    (701, 1022, Kind::Float64),
-    (1042, 1014, Kind::Text),
-    (1043, 1015, Kind::Text),
-    (1082, 1182, Kind::Date),
-    (1083, 1183, Kind::Time),
-    (1114, 1115, Kind::Timestamp),
-    (1184, 1185, Kind::Instant),
-    (1700, 1231, Kind::Numeric),
-    (2950, 2951, Kind::Uuid),
-    (3802, 3807, Kind::Json),
-];
 
 #[derive(Clone, Copy)]
 pub(super) struct ColumnType {
@@ -39,31 +18,28 @@ pub(super) struct ColumnType {
 
 impl ColumnType {
     pub(super) fn new(column: &Column, capture: &Capture) -> Self {
-        let entry = TYPES.iter().find(|(id, array_id, _)| {
-            *id == column.type_id || (*array_id == column.type_id && !capture.types.has_text_arrays)
-        });
-        let Some(&(id, _, kind)) = entry else {
+        let item = item_kind(column.type_id).filter(|_| !capture.types.has_text_arrays);
+        let Some(kind) = item.or(kind_of(column.type_id)) else {
             return Self {
                 kind: Kind::Text,
                 is_array: false,
             };
         };
 
-        // The modifier of a numeric is 4 more than its precision and scale, side by side.
         let kind = match (
             kind,
             capture.common.modes.decimal,
-            column.modifier.saturating_sub(4),
+            numeric_digits(column.modifier),
         ) {
             (Kind::Numeric, DecimalMode::Double, _) => Kind::Float64,
-            (Kind::Numeric, DecimalMode::Precise, both @ 0..) => {
-                Kind::decimal(Some(both >> 16), both & 0xffff)
+            (Kind::Numeric, DecimalMode::Precise, Some((precision, scale))) => {
+                Kind::decimal(Some(precision), scale)
             }
             _ => kind,
         };
         Self {
             kind,
-            is_array: id != column.type_id,
+            is_array: item.is_some(),
         }
     }
 

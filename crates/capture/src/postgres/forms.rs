@@ -6,7 +6,7 @@ use super::literals::{self, Interval};
 use super::settings::Capture;
 use super::shapes::Shape;
 use crate::engine::{DecimalMode, TimeMode, iso_clock, logical, zoned_timestamp};
-use crate::types::{from_hex, parse_micros, parse_time};
+use crate::types::{Kind, from_hex, parse_micros, parse_time};
 
 const DAY_US: i64 = DAY_MS * 1000;
 
@@ -46,6 +46,28 @@ pub(super) enum Form {
 }
 
 impl Form {
+    /// The scale of a time is its digits after the second.
+    pub(super) fn of_kind(kind: Kind, length: i32, scale: Option<i32>, capture: &Capture) -> Self {
+        let precision = scale.unwrap_or(0).unsigned_abs();
+        match kind {
+            Kind::Boolean => Self::Boolean,
+            Kind::Int16 => Self::Int16,
+            Kind::Int32 => Self::Int32,
+            Kind::Int64 => Self::Int64,
+            Kind::Float32 => Self::Float32,
+            Kind::Float64 => Self::Float64,
+            Kind::Numeric | Kind::Decimal { .. } => {
+                Self::decimal(scale.map(|scale| (length, scale)), capture)
+            }
+            Kind::Text | Kind::Json | Kind::Uuid => Self::Text(kind.schema()),
+            Kind::Bytes => Self::Bytes,
+            Kind::Date => Self::Date,
+            Kind::Time => Self::Time(precision),
+            Kind::Timestamp => Self::Timestamp(precision),
+            Kind::Instant => Self::ZonedTimestamp(precision),
+        }
+    }
+
     /// `digits` are precision and scale.
     pub(super) fn decimal(digits: Option<(i32, i32)>, capture: &Capture) -> Self {
         Self::Decimal {

@@ -11,6 +11,7 @@ use super::pgoutput::{self, malformed};
 use super::settings::Capture;
 use super::shapes::Shape;
 use crate::engine::{Column, logical};
+use crate::types::Kind;
 
 /// Lower ids belong to PostgreSQL's own types.
 const FIRST_USER_ID: u32 = 16384;
@@ -21,6 +22,28 @@ const RANGES: [&str; 6] = [
     "daterange",
     "tsrange",
     "tstzrange",
+];
+
+/// The types that sinks have columns for, under both of the connector's names: the id of each, and that of its array.
+const TYPES: [(u32, u32, Kind); 18] = [
+    (16, 1000, Kind::Boolean),
+    (17, 1001, Kind::Bytes),
+    (20, 1016, Kind::Int64),
+    (21, 1005, Kind::Int16),
+    (23, 1007, Kind::Int32),
+    (25, 1009, Kind::Text),
+    (114, 199, Kind::Json),
+    (700, 1021, Kind::Float32),
+    (701, 1022, Kind::Float64),
+    (1042, 1014, Kind::Text),
+    (1043, 1015, Kind::Text),
+    (1082, 1182, Kind::Date),
+    (1083, 1183, Kind::Time),
+    (1114, 1115, Kind::Timestamp),
+    (1184, 1185, Kind::Instant),
+    (1700, 1231, Kind::Numeric),
+    (2950, 2951, Kind::Uuid),
+    (3802, 3807, Kind::Json),
 ];
 
 #[derive(Default, PartialEq)]
@@ -159,7 +182,10 @@ impl Types {
         }
 
         let (length, scale) = size(&entry.name, modifier);
-        let precision = scale.unwrap_or(0).unsigned_abs();
+        if let Some(kind) = kind_of(id) {
+            return Some(Form::of_kind(kind, length, scale, capture));
+        }
+
         // A composite type of a user may have any name.
         let name = if id < FIRST_USER_ID || entry.is_base_type {
             entry.name.as_str()
@@ -168,34 +194,19 @@ impl Types {
         };
 
         Some(match name {
-            "bool" => Form::Boolean,
-            "int2" => Form::Int16,
-            "int4" => Form::Int32,
-            "int8" | "oid" => Form::Int64,
-            "float4" => Form::Float32,
-            "float8" => Form::Float64,
-            "numeric" => Form::decimal(scale.map(|scale| (length, scale)), capture),
+            "oid" => Form::Int64,
             "money" => Form::Money {
                 stored_scale: self.money_scale,
             },
-            "text" | "varchar" | "bpchar" | "char" | "name" | "citext" | "isbn" => {
-                Form::Text(Schema::string())
-            }
+            "char" | "name" | "citext" | "isbn" => Form::Text(Schema::string()),
             "inet" | "cidr" | "macaddr" | "macaddr8" => Form::Text(Schema::string()),
             name if RANGES.contains(&name) => Form::Text(Schema::string()),
-            "json" | "jsonb" => text("data.Json"),
-            "uuid" => text("data.Uuid"),
             "xml" => text("data.Xml"),
             "ltree" => text("data.Ltree"),
             "tsvector" => text("data.Tsvector"),
-            "bytea" => Form::Bytes,
             "bit" | "varbit" if length == 1 => Form::Boolean,
             "bit" | "varbit" => Form::Bits(length),
-            "date" => Form::Date,
-            "time" => Form::Time(precision),
             "timetz" => Form::ZonedTime,
-            "timestamp" => Form::Timestamp(precision),
-            "timestamptz" => Form::ZonedTimestamp(precision),
             "interval" => Form::Interval,
             "hstore" => Form::Hstore,
             name => Shape::named(name)
@@ -203,6 +214,26 @@ impl Types {
                 .or(capture.types.includes_unknown.then_some(Form::Unknown))?,
         })
     }
+}
+
+pub(super) fn kind_of(type_id: u32) -> Option<Kind> {
+    TYPES
+        .iter()
+        .find_map(|(id, _, kind)| (*id == type_id).then_some(*kind))
+}
+
+/// Returns the kind of an array's items.
+pub(super) fn item_kind(type_id: u32) -> Option<Kind> {
+    TYPES
+        .iter()
+        .find_map(|(_, id, kind)| (*id == type_id).then_some(*kind))
+}
+
+/// Returns the precision and the scale of a numeric, if it has them.
+pub(super) fn numeric_digits(modifier: i32) -> Option<(i32, i32)> {
+    // The modifier is 4 more than both side by side, and the scale is a signed number of 11 bits.
+    let both = modifier.saturating_sub(4);
+    (both >= 0).then_some((both >> 16, ((both & 0x7ff) ^ 0x400) - 0x400))
 }
 
 /// Returns the length and the scale that PostgreSQL's JDBC driver reports.
@@ -213,12 +244,13 @@ fn size(name: &str, modifier: i32) -> (i32, Option<i32>) {
         (modifier & 0xffff).min(6)
     };
     let timed = |length: i32| (length + digits + digits.signum(), Some(digits));
-    // The modifier of a text or a numeric is 4 more than its length, or than its precision and scale side by side.
+    // The modifier of a text is 4 more than its length.
     let own = modifier.saturating_sub(4);
     let length = match name {
-        "numeric" if own < 0 => return (0, None),
-        // The scale is a signed number of 11 bits.
-        "numeric" => return (own >> 16, Some(((own & 0x7ff) ^ 0x400) - 0x400)),
+        "numeric" => {
+            let (precision, scale) = numeric_digits(modifier).unzip();
+            return (precision.unwrap_or(0), scale);
+        }
         "float4" => return (8, Some(8)),
         "float8" => return (17, Some(17)),
         "time" => return timed(8),
