@@ -138,6 +138,17 @@ class OfPostgres(Maintained):
         self.sql("tidy", "VACUUM FULL; ALTER TABLE bare ADD n int DEFAULT 1")
         self.assertEqual(self.other_alarms("tidy"), [])
 
+    def test_a_truncated_partition_is_a_gap_and_a_vacuumed_one_is_none(self) -> None:
+        for table in ["emptied", "packed"]:
+            statements = f"""CREATE TABLE {table} (id int PRIMARY KEY) PARTITION BY LIST (id);
+                CREATE TABLE {table}_1 PARTITION OF {table} FOR VALUES IN (1);
+                CREATE TABLE {table}_2 PARTITION OF {table} FOR VALUES IN (2);
+                CREATE TABLE {table}_3 PARTITION OF {table} DEFAULT; INSERT INTO {table} VALUES (1)"""
+            self.sql("parted", statements)
+        self.start("parted")
+        self.sql("parted", "TRUNCATE emptied_1; VACUUM FULL packed_1, packed_2")
+        self.assertEqual(self.other_alarms("parted"), ["emptied"])
+
     def test_a_rewrite_with_using_is_still_told_from_vacuum_full(self) -> None:
         self.start("scaled")
         self.sql("scaled", "ALTER TABLE users ALTER n TYPE int USING n * 100")

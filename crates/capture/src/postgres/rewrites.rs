@@ -7,6 +7,9 @@
 //!
 //! Each rewrite also changes the rows of the columns that had a missing value. `ALTER COLUMN TYPE` does that before it
 //! writes the new file, and `VACUUM FULL` after it, which the numbers of the transaction's commands show.
+//!
+//! The stream of a partitioned table lacks the `TRUNCATE` of a partition. Its new file has no statistics, unlike that of
+//! `VACUUM FULL`, but only until it is analyzed. A copy therefore takes each new file of a partition for a loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +41,9 @@ pub(super) struct Storage {
     tables: BTreeMap<u32, Table>,
     /// The labels of all enums by their ids, and the list of each composite type's attributes by the type's id.
     labels: BTreeMap<u32, Label>,
+    /// The domains, arrays and composite types that are made of a type, by its id. It is not stored.
+    #[serde(skip)]
+    holders: BTreeMap<u32, BTreeSet<u32>>,
 }
 
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -76,6 +82,11 @@ struct File {
     /// The command of `writer` that has built it. It is not stored either.
     #[serde(default, skip_serializing)]
     command: u32,
+    /// It is that of a partition, and not of the published table itself. Nor is this stored, or the next.
+    #[serde(default, skip_serializing)]
+    is_of_partition: bool,
+    #[serde(default, skip_serializing)]
+    lacks_statistics: bool,
 }
 
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -96,6 +107,7 @@ enum Values {
 struct Difference {
     table: Name,
     has_lost_partition: bool,
+    has_truncated_partition: bool,
     /// The names of the captured columns, by their [`Values`].
     changed: Vec<String>,
     rewritten: Vec<String>,
@@ -120,7 +132,7 @@ pub(super) async fn read(
          WHERE attrelid = ANY ('{{{ids}}}'::oid[]) AND attnum > 0 AND NOT attisdropped
          UNION ALL
          SELECT 'file', t.id, c.oid, json_build_array(c.relfilenode::int8, coalesce(x.xmin, c.xmin)::text::int8,
-             coalesce(x.cmin, c.cmin)::text::int8)
+             coalesce(x.cmin, c.cmin)::text::int8, t.id <> c.oid, t.id <> c.oid AND c.reltuples < 0)
          FROM pg_class c LEFT JOIN pg_index ON indrelid = c.oid AND indisprimary LEFT JOIN pg_class x ON x.oid = indexrelid
          CROSS JOIN LATERAL (
              SELECT c.oid UNION SELECT relid::oid FROM pg_partition_ancestors(c.oid) WHERE c.relispartition) t(id)
@@ -130,7 +142,14 @@ pub(super) async fn read(
          UNION ALL
          SELECT 'label', 0::oid, reltype, json_build_array(reltype::int8, hashtext(string_agg(attnum::text, ',' ORDER BY attnum)))
          FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
-         WHERE relkind = 'c' AND attnum > 0 AND NOT attisdropped GROUP BY reltype"
+         WHERE relkind = 'c' AND attnum > 0 AND NOT attisdropped GROUP BY reltype
+         UNION ALL
+         SELECT 'holder', t.oid, p.oid, 'null' FROM pg_type t
+         JOIN pg_type p ON p.oid = coalesce(nullif(t.typbasetype, 0), t.typelem) LEFT JOIN pg_class c ON c.oid = p.typrelid
+         WHERE p.typtype IN ('e', 'd') OR c.relkind = 'c' OR t.typtype = 'd'
+         UNION ALL
+         SELECT 'holder', reltype, atttypid, 'null' FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
+         WHERE relkind = 'c' AND attnum > 0"
     );
 
     let mut storage = Storage::default();
@@ -156,6 +175,9 @@ pub(super) async fn read(
                     .or_default()
                     .files
                     .insert(id, file);
+            }
+            "holder" => {
+                storage.holders.entry(id).or_default().insert(table);
             }
             _ => {
                 storage
@@ -185,6 +207,26 @@ pub(super) async fn empty_among(connection: &mut Connection, tables: Vec<Name>) 
         }
     }
     empty
+}
+
+impl Storage {
+    /// Returns the types whose values are written differently since `old`, and all that are made of them.
+    fn types_with_other_texts(&self, old: &Self) -> BTreeSet<u32> {
+        let mut due = Vec::new();
+        for (id, label) in &self.labels {
+            if old.labels.get(id).is_some_and(|old| old != label) {
+                due.push(label.type_id);
+            }
+        }
+
+        let mut types = BTreeSet::new();
+        while let Some(id) = due.pop() {
+            if types.insert(id) {
+                due.extend(self.holders.get(&id).into_iter().flatten().copied());
+            }
+        }
+        types
+    }
 }
 
 impl Rewrites {
@@ -264,16 +306,7 @@ impl Rewrites {
             return differences;
         }
 
-        let is_renamed = |(id, label): &(&u32, &Label)| {
-            self.known.labels.get(id).is_some_and(|old| old != *label)
-        };
-        let renamed = Vec::from_iter(
-            now.labels
-                .iter()
-                .filter(is_renamed)
-                .map(|(_, label)| label.type_id),
-        );
-
+        let renamed = now.types_with_other_texts(&self.known);
         for (name, chosen) in &publication.tables {
             if let Some((old, new)) = self
                 .known
@@ -313,7 +346,7 @@ fn compare(
     name: &Name,
     old: &Table,
     new: &Table,
-    renamed: &[u32],
+    renamed: &BTreeSet<u32>,
 ) -> Difference {
     let common = &capture.common;
     let (schema, table) = name;
@@ -367,8 +400,15 @@ fn compare(
         }
     }
 
+    // A statement on the whole table gives all partitions new files, and its TRUNCATE is in the stream.
+    let is_partial = new_files.len() < old.files.len();
+    let has_truncated_partition = new_files.iter().any(|file| {
+        file.is_of_partition && (common.coverage.is_copy() || (is_partial && file.lacks_statistics))
+    });
+
     Difference {
         table: name.clone(),
+        has_truncated_partition,
         has_lost_partition: old.files.keys().any(|id| !new.files.contains_key(id)),
         changed,
         rewritten,
@@ -385,6 +425,11 @@ impl Difference {
             coverage.open_gap_now(
                 &dotted,
                 "a partition was dropped or detached, and its rows have no delete events",
+            );
+        } else if self.has_truncated_partition {
+            coverage.open_gap_now(
+                &dotted,
+                "a partition may have been truncated, and its rows have no delete events",
             );
         }
         // The rows that it had have delete events, or a gap of their own.
