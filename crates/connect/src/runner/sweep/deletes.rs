@@ -77,6 +77,9 @@ impl Deletes {
 
             let partition = records.partition().partition;
             for record in &records {
+                // The thread may serve the worker's heartbeats too, and one fetch has many records.
+                tokio::task::consume_budget().await;
+
                 let record = record.context("the topic has a damaged record")?;
                 if !self.places.remove(&(partition, record.offset)) {
                     continue;

@@ -211,6 +211,9 @@ impl Sweeper {
             let mut reading = Reading::start(self.consumer()?, topic, ranges)?;
             while let Some((records, end)) = reading.next().await? {
                 for record in &records {
+                    // The thread may serve the worker's heartbeats too, and one fetch has many records.
+                    tokio::task::consume_budget().await;
+
                     let record = record.context("the topic has a damaged record")?;
                     if record.offset >= end {
                         break;
