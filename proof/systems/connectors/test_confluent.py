@@ -207,6 +207,7 @@ class Stores(Case):
                 {"value.converter": "ByteArrayConverter", "s3.compression.type": "gzip"},
             ),
             ("rotating", "json.JsonFormat", rotating),
+            ("zipped", "parquet.ParquetFormat", {"topics.dir": "z", "parquet.codec": "gzip"}),
         ]:
             self.worker.put(name, sink, {"format.class": f"io.confluent.connect.s3.format.{form}"}, settings)
         paths = [
@@ -217,13 +218,18 @@ class Stores(Case):
             "raw/lake/o/year=2024/month=12/day=31/hour=00/o+0+0000000000.snappy.parquet",
             "topics/o/partition=0/o+0+0000000000.bin.gz",
             "topics/o/partition=0/o+0+0000000000.json",
+            "z/o/partition=0/o+0+0000000000.gz.parquet",
         ]
         becomes(lambda: [path for path in s3.paths() if "_journal" not in path], paths)
         self.assertEqual(json.loads(s3.get(quote(paths[6])).splitlines()[0]), ORDER)
         self.assertEqual(gzip.decompress(s3.download(paths[5]).read_bytes()).decode().splitlines()[0], order("a")[2:])
         with duckdb.connect(config={"autoinstall_known_extensions": False}) as engine:
             rows = engine.sql(f"SELECT epoch_ms(\"at\"), price::text FROM '{s3.download(paths[4])}'").fetchall()
+            zipped = s3.download(paths[7])
+            codecs = engine.sql(f"SELECT DISTINCT compression FROM parquet_metadata('{zipped}')").fetchall()
+            prices = engine.sql(f"SELECT DISTINCT price::text FROM '{zipped}'").fetchall()
         self.assertEqual(rows, [(ORDER["at"], "123.45")] * 2)
+        self.assertEqual((codecs, prices), ([("GZIP",)], [("123.45",)]))
 
     def test_documents_have_the_originals_ids_versions_and_mappings(self):
         search = OpenSearch()

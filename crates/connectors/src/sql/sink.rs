@@ -337,7 +337,7 @@ impl SqlSink {
                 let mut key = self.layout.cells(record, None)?;
                 self.widen(&table, &key).await?;
                 self.tables[&table].adapt(&mut key);
-                let conditions = self.equations(&key, true);
+                let conditions = self.tables[&table].equations(&key, true);
                 script.statement(&format!(
                     "DELETE FROM {} WHERE {}",
                     dialect.table(&table),
@@ -745,8 +745,8 @@ impl SqlSink {
         script: &mut Script,
     ) -> Result<(), Error> {
         self.adapt(table, cells)?;
-        let assignments = self.equations(cells, false);
-        let conditions = self.equations(cells, true);
+        let assignments = self.tables[table].equations(cells, false);
+        let conditions = self.tables[table].equations(cells, true);
         if !assignments.is_empty() {
             let name = self.database.dialect.table(table);
             script.statement(&format!(
@@ -765,21 +765,6 @@ impl SqlSink {
         } else {
             self.tables[table].check_values(cells)
         }
-    }
-
-    fn equations(&self, cells: &[Cell], is_key: bool) -> Vec<String> {
-        let equation = |cell: &Cell| {
-            format!(
-                "{} = {}",
-                self.database.dialect.name(&cell.name),
-                cell.literal
-            )
-        };
-        cells
-            .iter()
-            .filter(|cell| cell.is_key == is_key)
-            .map(equation)
-            .collect()
     }
 
     fn names(&self, cells: &[Cell], is_key: bool) -> Vec<String> {

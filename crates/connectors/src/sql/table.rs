@@ -166,6 +166,28 @@ impl Table {
         }
     }
 
+    /// Returns `COLUMN = VALUE` for the cells of the key, or for the others.
+    pub(super) fn equations(&self, cells: &[Cell], is_key: bool) -> Vec<String> {
+        let equation = |cell: &Cell| {
+            let name = self.dialect.name(&cell.name);
+            // MySQL compares a FLOAT as a DOUBLE, so `= 0.1` would find no row.
+            let is_float = |column: &Column| column.capacity == Capacity::Float32;
+            if is_key
+                && self.dialect == Dialect::MySql
+                && self.column(cell).is_some_and(is_float)
+                && let Ok(number) = cell.literal.parse::<f32>()
+            {
+                return format!("{name} = {:e}", f64::from(number));
+            }
+            format!("{name} = {}", cell.literal)
+        };
+        cells
+            .iter()
+            .filter(|cell| cell.is_key == is_key)
+            .map(equation)
+            .collect()
+    }
+
     pub(super) fn check_values(&self, cells: &[Cell]) -> Result<(), Error> {
         for cell in cells {
             if let Some(Column {
