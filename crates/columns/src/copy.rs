@@ -16,7 +16,7 @@ use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::{Schema, Struct, Type, Value};
 use klamm_connect_api::{Error, Record, SourceRecord};
 
-use crate::names::topic_name;
+use crate::names::{lettered_topic_name, with_letters};
 
 /// The setting with the copy's name.
 pub const NAME: &str = "database.copy";
@@ -183,7 +183,7 @@ impl Destination {
         Ok(Some(Self {
             name,
             id: config.get(ID)?,
-            home: topic_name(&config.get::<String>(HOME)?),
+            home: lettered_topic_name(&config.get::<String>(HOME)?),
             starts: starts.ok_or_else(|| {
                 Error::config(format!("an entry of {STARTS} is TOPIC:TOPIC_ID:OFFSET"))
             })?,
@@ -191,23 +191,24 @@ impl Destination {
     }
 
     /// Returns the schema and the name of a topic's table. A table of the source's usual schema has none.
-    pub fn table<'t>(&self, topic: &'t str) -> (Option<&'t str>, &'t str) {
+    pub fn table(&self, topic: &str) -> (Option<String>, String) {
         let (_, rest) = topic.split_once('.').unwrap_or(("", topic));
         let at_home = rest
             .strip_prefix(&self.home)
             .and_then(|rest| rest.strip_prefix('.'));
-        match (at_home, rest.split_once('.')) {
+        let (schema, table) = match (at_home, rest.split_once('.')) {
             (Some(table), _) => (None, table),
             (None, Some((schema, table))) => (Some(schema), table),
             (None, None) => (None, rest),
-        }
+        };
+        (schema.map(with_letters), with_letters(table))
     }
 
     /// Returns the name of a topic's table in a target without schemas.
     pub fn flat_table(&self, topic: &str) -> String {
         match self.table(topic) {
             (Some(schema), table) => format!("{schema}__{table}"),
-            (None, table) => table.to_owned(),
+            (None, table) => table,
         }
     }
 
@@ -295,6 +296,27 @@ mod tests {
         let rebuilt = destination("7", "copy-shop.public.orders:id:9");
         assert_eq!(rebuilt.start(TOPIC, Some("id")), 9);
         assert_eq!(rebuilt.start(TOPIC, Some("another")), 0);
+    }
+
+    #[test]
+    fn a_table_keeps_its_letters_beyond_ascii() {
+        assert_eq!(lettered_topic_name("größe €"), "gr-xc3b6c39f-e__");
+        for table in [
+            "订单",
+            "счёт_2",
+            "éxé",
+            "a-xé",
+            "a-x41-b",
+            "a-x-",
+            "tax-xml",
+        ] {
+            let topic = lettered_topic_name(&format!("copy-shop.süd.{table}"));
+            assert!(topic.is_ascii());
+            assert_eq!(
+                destination("7", "").flat_table(&topic),
+                format!("süd__{table}")
+            );
+        }
     }
 
     #[test]

@@ -101,6 +101,14 @@ class OfPostgres(CopyCase):
         until(self.copy.status, lambda status: "public.a.twice" in str(status["warnings"]))
         self.migrate("ALTER TABLE a ALTER twice DROP EXPRESSION")
 
+    def test_tables_keep_their_letters_beyond_ascii(self):
+        self.source.sql("""CREATE TABLE 订单 (编号 int PRIMARY KEY); INSERT INTO 订单 VALUES (1);
+            CREATE TABLE 用户 (id int PRIMARY KEY); INSERT INTO 用户 VALUES (2)""")
+        self.start(self.source, self.started(Postgres()))
+        self.become_equal()
+        self.migrate("TRUNCATE 用户; CREATE SCHEMA süd; CREATE TABLE süd.größe (id int PRIMARY KEY)")
+        self.assertIn("public.订单 in iceberg: 1 row", self.copy.run("verify"))
+
     def test_a_column_that_is_no_longer_excluded_gets_its_values(self):
         self.start(self.source, self.started(Postgres()), "--exclude-columns=public.a.v")
         self.copy.becomes_current()
@@ -330,7 +338,7 @@ class OfMongoDb(CopyCase):
         becomes(unequal, [])
         things.update_one({"_id": 1}, {"$set": {"n": "text"}})
         things.delete_one({"_id": "one"})
-        mongo.client.shop.later.insert_one({"_id": 7})
+        mongo.client.shop["später"].insert_one({"_id": 7})
         becomes(unequal, [])
 
         things.drop()

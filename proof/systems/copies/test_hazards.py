@@ -1,9 +1,12 @@
 """The ways in which a copy could show wrong rows under a green status, or publish a hidden column."""
 
+import re
+
+from capture.test_maintenance import Superuser
 from copies.readers import Sql
 from copies.test_copy import CopyCase
 from harness.databases import MariaDbWithLog
-from harness.servers import Postgres
+from harness.servers import PASSWORD, MariaDb, Postgres
 from harness.waiting import becomes, until
 
 
@@ -25,6 +28,55 @@ class Hazards(CopyCase):
         self.assertEqual(self.target.sql("SELECT * FROM ranks ORDER BY id"), "2|a\n3|b\n4|c")
         self.assertEqual(self.target.sql("SELECT p FROM pairs"), "(x)")
         becomes(lambda: self.copy.status()["warnings"], [])
+
+    def test_a_truncated_partition_and_a_renamed_label_within_another_type_are_read_again(self):
+        source = self.started(Postgres())
+        source.sql("""CREATE TABLE logs (id int PRIMARY KEY) PARTITION BY LIST (id);
+            CREATE TABLE old PARTITION OF logs FOR VALUES IN (1); CREATE TABLE new PARTITION OF logs DEFAULT;
+            CREATE TYPE mood AS ENUM ('sad'); CREATE DOMAIN moods AS mood[]; CREATE TYPE week AS (days moods);
+            CREATE TABLE diary (id int PRIMARY KEY, w week);
+            INSERT INTO logs VALUES (1), (2); INSERT INTO diary VALUES (1, '({sad})')""")
+        self.start(source, self.started(Postgres()))
+        self.copy.becomes_current()
+        self.migrate("TRUNCATE old; ANALYZE old; ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'")
+
+    def test_a_zero_date_becomes_null_and_no_other_date(self):
+        source = self.started(MariaDbWithLog())
+        source.sql("""CREATE TABLE posts (id int PRIMARY KEY, at datetime NOT NULL DEFAULT '2020-01-02');
+            INSERT INTO posts VALUES (1, 0)""")
+        self.start(source, self.started(Postgres()))
+        self.copy.becomes_current()
+        source.sql("INSERT INTO posts VALUES (2, 0)")
+        becomes(lambda: self.target.sql("SELECT * FROM posts ORDER BY id"), "1|\n2|")
+        becomes(lambda: [row["at"] for row in self.copy.lake.read_copy(None, "posts")[1]], [None, None])
+        self.assertIn("zero date", str(self.copy.status()["warnings"]))
+
+    def test_a_role_that_owns_nothing_gets_its_copy_by_the_printed_statements(self):
+        source = self.source = self.started(Superuser())
+        self.target = self.started(Postgres())
+        source.sql(f"""CREATE ROLE reader LOGIN PASSWORD '{PASSWORD}'; CREATE TABLE links (n int);
+            CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1); INSERT INTO links VALUES (1)""")
+        options = ["--from", source.url.replace("//test", "//reader"), "--to", self.target.url, self.copy.into_lake]
+        with self.assertRaises(OSError) as refusal:
+            self.copy.run("copy", *options)
+        source.sql("".join(re.findall(r"^    (.*;)", str(refusal.exception), re.MULTILINE)))
+
+        # The printed publication lacks the table that had no replica identity then.
+        self.copy.run("copy", *options)
+        self.become_equal("links")
+        statement = 'ALTER PUBLICATION "klamm_copy_shop" ADD TABLE ONLY "public"."links"'
+        self.copy.waits("links", statement)
+        self.migrate(statement)
+        self.assertEqual(self.copy.status()["warnings"], [])
+
+    def test_a_row_whose_key_is_a_float_is_deleted_in_mariadb(self):
+        source = self.started(Postgres())
+        target = self.started(MariaDb())
+        source.sql("CREATE TABLE rates (rate real PRIMARY KEY); INSERT INTO rates VALUES (0.1), (0.2)")
+        self.copy.run("copy", "--from", source.url, "--to", target.url)
+        self.copy.becomes_current()
+        source.sql("DELETE FROM rates WHERE rate < 0.15")
+        becomes(lambda: target.sql("SELECT rate FROM rates"), "0.2")
 
     def test_a_rebuild_of_a_waiting_table_keeps_the_one_that_has_its_topic(self):
         source = self.started(Postgres())

@@ -4,13 +4,14 @@ use klamm_connect_api::Error;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 
 use crate::adjustment::Adjustment;
-use crate::names::topic_name;
+use crate::names::{lettered_topic_name, topic_name};
 
 pub(super) const TOPIC_BYTES_MAX: usize = 249;
 
 pub(super) struct Naming {
     prefix: String,
     delimiter: String,
+    is_copy: bool,
     pub(super) heartbeat_topic: String,
     pub(super) transaction_topic: String,
     schemas: Adjustment,
@@ -72,11 +73,17 @@ impl Naming {
             fields: Adjustment::new(config, "field.name.adjustment.mode")?,
             prefix,
             delimiter,
+            is_copy: !text(klamm_columns::copy::NAME)?.is_empty(),
         })
     }
 
     pub(super) fn topic(&self, namespace: &str, table: &str) -> String {
-        let mut topic = topic_name(&[&self.prefix, namespace, table].join(&self.delimiter));
+        let name = [&self.prefix, namespace, table].join(&self.delimiter);
+        let mut topic = if self.is_copy {
+            lettered_topic_name(&name)
+        } else {
+            topic_name(&name)
+        };
         topic.truncate(TOPIC_BYTES_MAX);
         topic
     }

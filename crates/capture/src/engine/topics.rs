@@ -1,6 +1,6 @@
 //! Gives each topic to one table.
 //!
-//! A topic's name has `_` for every character beyond ASCII, and is cut at 249 bytes. Two tables in one topic would
+//! A topic's name has `_` for most signs, and is cut at 249 bytes. Two tables in one topic would
 //! replace and delete each other's rows.
 
 use std::collections::HashMap;

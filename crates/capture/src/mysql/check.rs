@@ -162,9 +162,14 @@ pub(super) async fn cascades(database: &mut Database<'_>) -> Result<Option<Strin
         }
     }
 
+    let remedy = if database.capture.common.coverage.is_copy() {
+        "; the copy reads such a table again after them"
+    } else {
+        ""
+    };
     let message = || {
         format!(
-            "the binlog lacks the changes that cascading foreign keys make in {}",
+            "the binlog lacks the changes that cascading foreign keys make in {}{remedy}",
             tables.join(", ")
         )
     };

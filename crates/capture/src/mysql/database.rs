@@ -7,7 +7,7 @@ use klamm_connect_api::{Context, Error};
 
 use super::binlog::{FilePosition, GtidSet, Log, Query, Reading};
 use super::charset::Charsets;
-use super::ddl::{self, Body, Session, Statement};
+use super::ddl::{self, Body, ForeignKey, Session, Statement};
 use super::definition::Definition;
 use super::settings::Capture;
 use super::table::{Table, qualified};
@@ -22,6 +22,8 @@ pub(super) const PING_INTERVAL: Duration = Duration::from_millis(400);
 const SYNTAX_ERROR: u16 = 1064;
 /// A table or its database is missing.
 const MISSING: [u16; 2] = [1146, 1049];
+/// The server's codes for a table or column that the user may not read.
+pub(super) const DENIED: [u16; 2] = [1142, 1143];
 
 pub(super) struct Database<'c> {
     pub(super) capture: &'c Capture,
@@ -299,6 +301,20 @@ impl<'c> Database<'c> {
             definition,
             statement,
         }))
+    }
+
+    /// Returns the foreign keys that change a table's rows today. A table that the user may not see has none.
+    pub(super) async fn cascading_keys(&mut self, name: &Name) -> Result<Vec<ForeignKey>, Error> {
+        let shown = match self.show(name).await {
+            Err(_) if DENIED.contains(&self.connection.error_code) => None,
+            shown => shown?,
+        };
+        let session = Session {
+            database: name.0.clone(),
+            ..self.session()
+        };
+        let keys = shown.map(|shown| ddl::cascading_keys(&shown.statement, &session));
+        Ok(keys.unwrap_or_default())
     }
 
     /// Prepares the events of a table. An error of the kind `data` concerns only this table.

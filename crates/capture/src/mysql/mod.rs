@@ -236,7 +236,9 @@ async fn open(capture: &Capture) -> Result<Database<'_>, Error> {
             problem.remedies().join(" ")
         )));
     }
-    if let Some(message) = check::cascades(&mut database).await? {
+    if !capture.common.coverage.is_copy()
+        && let Some(message) = check::cascades(&mut database).await?
+    {
         capture.warnings.set("foreign keys", &message);
     }
     work_tables::warn_of_orphans(&mut database).await?;

@@ -13,7 +13,7 @@ use klamm_connect_api::{Context, Error, Outbox, SourceRecord};
 
 use super::binlog::{FIRST, FilePosition};
 use super::catalog::Catalog;
-use super::database::{Database, Shown};
+use super::database::{DENIED, Database, Shown};
 use super::position::Position;
 use super::settings::{Capture, Origin};
 use super::table::{KeyText, Table, dotted, qualified};
@@ -22,8 +22,6 @@ use super::{announce, cut, identity};
 use crate::engine::{Change, Name, Op, Phase, Topics, stall};
 use crate::limits::{BATCH_BYTES, BATCH_RECORDS};
 
-/// The server's codes for a table or column that the user may not read.
-pub(super) const DENIED: [u16; 2] = [1142, 1143];
 /// Its codes for wrong syntax and an unknown column, as in a query from the settings.
 const WRONG_QUERY: [u16; 2] = [1064, 1054];
 

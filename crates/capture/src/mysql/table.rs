@@ -68,8 +68,14 @@ impl Table {
             } else {
                 column.family().ok_or_else(unknown)?
             };
+
+            // In a copy a zero date is always null, since 1970-01-01 or the default would pass for its value.
+            let is_date = matches!(family, Family::Date | Family::DateTime | Family::Timestamp);
+            let is_key = definition.key.iter().any(|name| column.is_named(name));
+            let mut column = column.clone();
+            column.is_nullable |= is_date && !is_key && capture.common.coverage.is_copy();
             converters.push(Converter::new(
-                column.clone(),
+                column,
                 family,
                 charset.unwrap_or(Charset::Utf8),
                 capture.forms,
@@ -150,6 +156,13 @@ impl Table {
             }
         }
         Ok(row)
+    }
+
+    /// Returns the index of a column in an image. `None` if images lack its values.
+    pub(super) fn index_of(&self, name: &str) -> Option<usize> {
+        self.columns
+            .iter()
+            .position(|column| column.is_wanted && column.converter.column.is_named(name))
     }
 
     /// Returns the query for the columns that events need, in the order of the key and beyond the row `after`.

@@ -122,7 +122,7 @@ pub(super) async fn prepare(
         return Err(Error::new(no_table(capture)));
     }
 
-    if !is_new {
+    if !is_new || (!is_strict && publication.id.is_some()) {
         return add_each(connection, capture, &missing).await.map(drop);
     }
     let Some(statement) = statement(capture, publication, &missing) else {
@@ -258,7 +258,7 @@ async fn review(
 }
 
 /// Adds the tables one by one, and returns whether any was added. A table that cannot be added gets
-/// a warning.
+/// a warning, or waits if it is that of a copy.
 async fn add_each(
     connection: &mut Connection,
     capture: &Capture,
@@ -275,8 +275,11 @@ async fn add_each(
             Ok(_) => is_changed = true,
             Err(error) => {
                 let message = format!("could not run {statement}: {error}");
-                capture.common.coverage.note_failure(table, Some(&message));
-                capture.warnings.set(&name, &message);
+                if capture.common.coverage.is_copy() {
+                    capture.common.coverage.note_failure(table, Some(&message));
+                } else {
+                    capture.warnings.set(&name, &message);
+                }
             }
         }
     }

@@ -75,6 +75,9 @@ pub struct Table {
     pub rows_read: Option<u64>,
     /// The rows that this snapshot has to read, by the source's estimate.
     pub rows_estimated: Option<u64>,
+    /// While it rests before a snapshot that brings changes without events: the time up to which
+    /// its topic has those, or 0 if that is not known.
+    pub complete_until_ms: Option<i64>,
     /// The records of its topic that the slowest sink has not written.
     pub lag: Option<i64>,
     /// The schema and the name of its copy in the SQL target. Without a schema it is in the default one.
@@ -94,6 +97,7 @@ struct SourceReport {
     reason: Option<String>,
     rows: Option<u64>,
     rows_estimated: Option<u64>,
+    complete_until_ms: Option<i64>,
 }
 
 #[derive(Deserialize)]
@@ -302,6 +306,7 @@ fn table(report: SourceReport, is_fresh: bool) -> Table {
         reason: report.reason,
         rows_read: report.rows,
         rows_estimated: report.rows_estimated,
+        complete_until_ms: report.complete_until_ms,
         lag: None,
         sql_table: None,
         iceberg_table: None,

@@ -7,8 +7,12 @@
 //!
 //! No event can name a row of a table without a key, since two rows may be equal. So its changes are not sent.
 //! They make a snapshot due, which numbers the rows. That is not stored, since each task reads such tables anyway.
+//!
+//! A cascade of a foreign key that the log lacks makes a snapshot due in the same way, but is stored. As a gap it would
+//! end the running snapshot, so that a table with frequent cascades would never lose its deleted rows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use klamm_columns::copy;
@@ -30,8 +34,10 @@ const PLAN_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two snapshots of a table. It doubles while they do not close its gap.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
-/// A table without a key rests this long for each row that its last snapshot has read.
+/// A table whose changes have no events rests this long for each row that its last snapshot has read.
 const PAUSE_PER_ROW: Duration = Duration::from_millis(1);
+/// It also rests for this multiple of the time of that snapshot and its sweep, which grows with the topic.
+const PAUSE_FACTOR: u32 = 2;
 
 /// The settings of a source that is part of a copy.
 #[derive(Clone, Copy)]
@@ -63,7 +69,7 @@ pub(super) struct Work {
     pub(super) is_streaming: bool,
     /// The reasons why tables cannot be published or read.
     pub(super) failures: BTreeMap<String, String>,
-    /// The times of the last changes of the tables without a key that no snapshot is sure to have.
+    /// The times of the last changes without events that no snapshot is sure to have.
     pub(super) changed: BTreeMap<String, Instant>,
     /// The tables that the backlog reads whole, and those whose definitions it sends.
     pub(super) jobs: BTreeSet<String>,
@@ -87,6 +93,21 @@ pub(super) struct Known {
     /// The snapshots that were begun since it was last whole.
     attempts: u32,
     begun_at: Option<Instant>,
+    /// The first and the last plan that have found its latest snapshot or sweep unfinished.
+    busy: Option<Range<Instant>>,
+    /// The last snapshot that this task has planned has all changes from before this time.
+    pub(super) snapshot_until_ms: i64,
+}
+
+impl Work {
+    /// Returns the work of a new task, for which these tables have changed.
+    pub(super) fn with_changes(tables: &BTreeSet<String>) -> Self {
+        let now = Instant::now();
+        Self {
+            changed: tables.iter().map(|table| (table.clone(), now)).collect(),
+            ..Self::default()
+        }
+    }
 }
 
 impl CopySettings {
@@ -274,6 +295,17 @@ impl Coverage {
         }
     }
 
+    /// Notes that a foreign key may have changed a table without events.
+    #[cfg(feature = "mysql")]
+    pub(crate) fn note_cascade(&self, table: &str) {
+        if self.accepted_tables.matches(table).unwrap_or(false) {
+            return;
+        }
+        let state = &mut *self.state();
+        state.work.changed.insert(table.to_owned(), Instant::now());
+        state.is_unstored |= state.cascaded.insert(table.to_owned());
+    }
+
     /// Whether the status lacks the size of a table that a snapshot is about to read.
     pub(crate) fn lacks_estimate(&self, name: &Name) -> bool {
         let tables = &self.state().work.tables;
@@ -355,6 +387,13 @@ impl Coverage {
         let earlier_jobs = std::mem::replace(&mut work.jobs, tables_of(false));
         work.described = tables_of(true);
 
+        // A cascade is forgotten only after its job, since the worker may store the ledger without the backlog.
+        let count = state.cascaded.len();
+        state
+            .cascaded
+            .retain(|table| work.changed.contains_key(table) || work.jobs.contains(table));
+        state.is_unstored |= state.cascaded.len() < count;
+
         let open = state.gaps.iter().filter(|gap| !gap.is_lasting);
         let with_gaps = BTreeSet::from_iter(open.map(|gap| &gap.table));
         let mut jobs = Vec::new();
@@ -376,6 +415,9 @@ impl Coverage {
             if work.jobs.contains(table) && !earlier_jobs.contains(table) {
                 known.begin_snapshot();
             }
+            if is_busy {
+                known.busy.get_or_insert(now..now).end = now;
+            }
 
             if known.described != Some(known.seen.version) && known.seen.stop.is_none() {
                 known.described = Some(known.seen.version);
@@ -395,6 +437,7 @@ impl Coverage {
                 }
                 known.attempts += 1;
                 known.begun_at = Some(now);
+                known.snapshot_until_ms = (jiff::Timestamp::now() - PAUSE_MIN).as_millisecond();
                 known.begin_snapshot();
                 known.seen.stop = None;
                 work.jobs.insert(table.clone());
@@ -411,16 +454,21 @@ impl Known {
     fn begin_snapshot(&mut self) {
         self.rows_read = 0;
         self.rows_estimated = None;
+        self.busy = None;
     }
 
     fn has_rested(&self, is_damaged: bool, now: Instant) -> bool {
         let mut pause =
             PAUSE_MIN.saturating_mul(2_u32.saturating_pow(self.attempts.saturating_sub(1)));
+        let mut since = self.begun_at;
         if !is_damaged {
             pause = pause.max(PAUSE_PER_ROW * u32::try_from(self.rows_read).unwrap_or(u32::MAX));
+            if let Some(busy) = &self.busy {
+                pause = pause.max((busy.end - busy.start) * PAUSE_FACTOR);
+                since = since.map(|_| busy.end);
+            }
         }
-        self.begun_at
-            .is_none_or(|at| now.saturating_duration_since(at) >= pause.min(PAUSE_MAX))
+        since.is_none_or(|at| now.saturating_duration_since(at) >= pause.min(PAUSE_MAX))
     }
 }
 
@@ -484,6 +532,41 @@ mod tests {
         let (second, _) = start(COPY, first.take_record()).await;
         exist(&second, &["t", "u"]);
         assert_eq!(read(&second, Instant::now()), ["t"]);
+    }
+
+    #[cfg(feature = "mysql")]
+    #[tokio::test]
+    async fn a_cascade_outlasts_restarts_until_its_table_was_read() {
+        let (first, _) = start(COPY, None).await;
+        first.note_cascade("d.t");
+
+        let (second, _) = start(COPY, first.take_record()).await;
+        exist(&second, &["t", "u"]);
+        assert_eq!(read(&second, Instant::now() + PAUSE_MIN), ["t"]);
+        assert_eq!(second.take_record(), None);
+        assert!(read(&second, Instant::now() + PAUSE_MAX).is_empty());
+
+        let stored = second.take_record().unwrap();
+        assert_eq!(stored.source_offset.get("cascaded"), None);
+    }
+
+    #[tokio::test]
+    async fn a_table_that_keeps_changing_rests_longer_than_its_snapshot_took() {
+        let (coverage, _) = start(COPY, None).await;
+        exist(&coverage, &["t"]);
+        let began = Instant::now();
+        let at = |second| began + Duration::from_secs(second);
+
+        coverage.note_keyless_change("d.t");
+        let mut backlog = Backlog::default();
+        backlog.add_planned(coverage.plan(&backlog, at(0)));
+        for second in [1, 11] {
+            assert!(coverage.plan(&backlog, at(second)).is_empty());
+        }
+
+        coverage.note_keyless_change("d.t");
+        assert!(read(&coverage, at(30)).is_empty());
+        assert_eq!(read(&coverage, at(31)), ["t"]);
     }
 
     #[tokio::test]

@@ -22,7 +22,7 @@ mod definitions;
 mod states;
 mod topics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
@@ -80,6 +80,8 @@ struct GapLedger {
     orders: Vec<SweepOrder>,
     /// The definitions of the tables whose readers follow them, by `SCHEMA.TABLE`. This is a stored format.
     sent: BTreeMap<String, Sent>,
+    /// The tables of a copy that foreign keys may have changed since their last snapshot. This is a stored format.
+    cascaded: BTreeSet<String>,
     work: Work,
     /// A stored member has changed since the last `take_record`.
     is_unstored: bool,
@@ -191,6 +193,7 @@ impl Coverage {
         let closing = serde_json::from_str(json("closing").unwrap_or("{}")).map_err(malformed)?;
         let topic_ids = serde_json::from_str(json("topics").unwrap_or("{}")).map_err(malformed)?;
         let sent = serde_json::from_str(json("sent").unwrap_or("{}")).map_err(malformed)?;
+        let cascaded = serde_json::from_str(json("cascaded").unwrap_or("[]")).map_err(malformed)?;
         let stopped = stored
             .as_ref()
             .and_then(|offset| offset.get("stopped"))
@@ -208,7 +211,8 @@ impl Coverage {
             closing,
             orders: Vec::new(),
             sent,
-            work: Work::default(),
+            work: Work::with_changes(&cascaded),
+            cascaded,
         };
         state.resume_closing(self.is_copy());
         self.show(state);
@@ -410,6 +414,12 @@ impl Coverage {
             offset.insert(
                 "sent",
                 serde_json::to_string(&state.sent).expect("numbers are JSON"),
+            );
+        }
+        if !state.cascaded.is_empty() {
+            offset.insert(
+                "cascaded",
+                serde_json::to_string(&state.cascaded).expect("texts are JSON"),
             );
         }
         if state.stopped_tables > 0 {

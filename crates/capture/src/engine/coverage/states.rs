@@ -9,7 +9,7 @@ use super::copying::Known;
 use super::{ALL_TABLES, Coverage, FURTHER_TABLES, GapLedger};
 use crate::engine::Name;
 use crate::engine::naming::TOPIC_BYTES_MAX;
-use crate::names::topic_name;
+use crate::names::lettered_topic_name;
 
 /// Each change of the facts is a record of the status topic, so the time in them moves in steps.
 const TIME_STEP_MS: i64 = 5000;
@@ -21,8 +21,9 @@ impl Coverage {
         std::future::pending().await
     }
 
-    pub(super) fn topic_of(&self, (namespace, table): &Name) -> String {
-        let mut topic = topic_name(&format!("{}.{namespace}.{table}", self.prefix));
+    /// Returns the topic of a copy's table.
+    pub(crate) fn topic_of(&self, (namespace, table): &Name) -> String {
+        let mut topic = lettered_topic_name(&format!("{}.{namespace}.{table}", self.prefix));
         topic.truncate(TOPIC_BYTES_MAX);
         topic
     }
@@ -58,7 +59,7 @@ impl Coverage {
         let work = &state.work;
         let mut facts = self.named(&known.name);
         // The gap of a deleted topic names its table as the topic does.
-        let spelled = topic_name(table);
+        let spelled = lettered_topic_name(table);
         let names = [table, &spelled, ALL_TABLES, FURTHER_TABLES];
         let gaps = Vec::from_iter(
             state
@@ -107,10 +108,15 @@ impl Coverage {
             None if !work.is_streaming && known.rows_read == 0 && !known.was_read => {
                 ("queued", None)
             }
-            None if work.changed.contains_key(table) => (
-                "behind",
-                Some("it has no key, so it is read again after changes".to_owned()),
-            ),
+            None if work.changed.contains_key(table) => {
+                facts["complete_until_ms"] = known.snapshot_until_ms.into();
+                let reason = if state.cascaded.contains(table) {
+                    "a foreign key may have changed it without events, so it is read again"
+                } else {
+                    "it has no key, so it is read again after changes"
+                };
+                ("behind", Some(reason.to_owned()))
+            }
             None if is_undescribed => ("behind", None),
             None => ("current", None),
         };

@@ -259,6 +259,11 @@ impl Form {
 
 impl Source {
     fn topic(&self, database: &str, collection: &str) -> String {
+        if self.coverage.is_copy() {
+            return self
+                .coverage
+                .topic_of(&(database.to_owned(), collection.to_owned()));
+        }
         topic_name(&match &self.form {
             Form::Vendor(form) => form.topic(database, collection),
             _ => format!("{}.{database}.{collection}", self.prefix),

@@ -183,6 +183,7 @@ impl Tables {
 
     /// Returns whether the statement leaves its table with a definition that can be captured.
     fn apply(&mut self, text: &str, session: &Session) -> bool {
+        ddl::cascading_keys(text, session);
         let statement = ddl::parse(text, session);
         let is_applied = self.catalog.apply(&CAPTURE, &statement).is_ok();
         let (Statement::Create { name, .. } | Statement::Alter { name, .. }) = &statement else {

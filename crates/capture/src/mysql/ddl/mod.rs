@@ -5,12 +5,14 @@
 
 mod alter;
 mod column;
+mod foreign_keys;
 mod tokens;
 mod values;
 mod writes;
 
 pub(super) use self::alter::Change;
 pub(super) use self::column::NOW;
+pub(super) use self::foreign_keys::{Action, ForeignKey, cascading_keys};
 pub(super) use self::tokens::Session;
 use self::tokens::Tokens;
 pub(super) use self::values::{changed_columns, renamed_columns};
@@ -86,6 +88,11 @@ pub(super) fn has_cascade(text: &str) -> bool {
             "ON UPDATE SET NULL",
         ],
     )
+}
+
+/// Whether an ALTER TABLE may drop a foreign key.
+pub(super) fn may_drop_foreign_key(text: &str) -> bool {
+    has_any(text, &["DROP FOREIGN KEY", "DROP CONSTRAINT"])
 }
 
 /// Whether an ALTER TABLE may add a constraint that existing rows violate.

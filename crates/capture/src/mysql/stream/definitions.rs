@@ -12,9 +12,9 @@ use super::Stream;
 use crate::engine::Name;
 use crate::limits::READ_AHEAD_BYTES_MAX;
 use crate::mysql::binlog::TableMap;
+use crate::mysql::database::DENIED;
 use crate::mysql::definition::Definition;
 use crate::mysql::lookup;
-use crate::mysql::snapshot::DENIED;
 use crate::mysql::table::dotted;
 
 #[derive(Default)]

@@ -95,7 +95,8 @@ impl Stream<'_> {
     }
 
     fn note_cascade(&self, name: &Name) -> Result<(), Error> {
-        if !self.database.logs_cascades() && self.capture.includes(name)? {
+        let is_copy = self.capture.common.coverage.is_copy();
+        if !is_copy && !self.database.logs_cascades() && self.capture.includes(name)? {
             let reason =
                 "it has got a cascading foreign key, whose changes the binlog lacks from now on";
             self.capture

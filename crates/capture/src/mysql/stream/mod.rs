@@ -4,7 +4,9 @@
 //! `rows.rs` handles the rows of a transaction, `statements.rs` its statements, `rollback.rs` the rows that it undoes,
 //! and `xa.rs` transactions that are decided later. `definitions.rs` finds the columns of rows, and `losses.rs` the
 //! rows that come or go without events. `chunks.rs` and `visibility.rs` read the snapshots beside the stream.
+//! `cascades.rs` follows the foreign keys of a copy.
 
+mod cascades;
 mod chunks;
 mod definitions;
 mod lag;
@@ -21,6 +23,7 @@ use std::time::Duration;
 use klamm_connect_api::{Context, Error, Outbox, SourceRecord};
 use tokio::time::{Instant, timeout};
 
+use self::cascades::Cascades;
 use self::chunks::Chunks;
 use self::definitions::Checks;
 use self::lag::Lag;
@@ -51,6 +54,7 @@ pub(super) struct Stream<'c> {
     position: Position,
     catalog: Catalog,
     checks: Checks,
+    cascades: Cascades,
     topics: Topics,
     transaction: Option<Transaction>,
     /// By the ids that the binlog gives to tables.
@@ -163,6 +167,7 @@ impl<'c> Stream<'c> {
             position,
             catalog,
             checks: Checks::default(),
+            cascades: Cascades::default(),
             topics: Topics::default(),
             transaction: None,
             mappings: HashMap::new(),

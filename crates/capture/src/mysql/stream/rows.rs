@@ -6,11 +6,12 @@ use klamm_connect_api::Error;
 use klamm_connect_api::data::Value;
 
 use super::Stream;
+use super::cascades::Reach;
 use crate::engine::{Change, Name, Op, Phase};
 use crate::limits::MAPPINGS_MAX;
 use crate::mysql::binlog::{Event, RowChange, RowsEvent, Storage, TableMap, kind};
 use crate::mysql::definition::Definition;
-use crate::mysql::settings::Origin;
+use crate::mysql::settings::{Capture, Origin};
 use crate::mysql::table::{Table, dotted};
 use crate::mysql::wire::{Cursor, Malformed, text};
 
@@ -20,6 +21,7 @@ pub(super) struct Mapping {
     description: Vec<u8>,
     /// `None` if the rows are skipped.
     reader: Option<Arc<Reader>>,
+    reach: Reach,
 }
 
 struct Reader {
@@ -74,11 +76,13 @@ impl Stream<'_> {
             }
         }
 
+        let reach = Box::pin(self.reach(&name)).await?;
         self.mappings.insert(
             id,
             Mapping {
                 description: description.to_vec(),
                 reader,
+                reach,
             },
         );
         Ok(())
@@ -132,13 +136,9 @@ impl Stream<'_> {
 
     fn on_rows(&mut self, event: &Event) -> Result<(), Error> {
         let rows = RowsEvent::parse(event.kind, &event.body)?;
-        let Some(reader) = self
-            .mappings
-            .get(&rows.table_id)
-            .ok_or(Malformed)?
-            .reader
-            .clone()
-        else {
+        let mapping = self.mappings.get(&rows.table_id).ok_or(Malformed)?;
+        mapping.note_cascades(self.capture, &rows);
+        let Some(reader) = mapping.reader.clone() else {
             return Ok(());
         };
         let name = &reader.table.dotted;
@@ -270,5 +270,45 @@ impl Stream<'_> {
             None => drop(transaction.rows.insert(table.dotted.clone(), row)),
         }
         read.map(|()| signals)
+    }
+}
+
+impl Mapping {
+    /// Notes the tables that foreign keys may have changed along with these rows.
+    fn note_cascades(&self, capture: &Capture, rows: &RowsEvent<'_>) {
+        let tables = match rows.change {
+            RowChange::Insert => return,
+            RowChange::Delete => &self.reach.of_delete,
+            RowChange::Update | RowChange::PartialUpdate => &self.reach.of_update,
+        };
+        if tables.is_empty() || self.keeps_keys(capture, rows) == Some(true) {
+            return;
+        }
+        for table in tables {
+            capture.common.coverage.note_cascade(table);
+        }
+    }
+
+    /// Whether updates keep all values that foreign keys refer to. `None` if the event does not tell.
+    fn keeps_keys(&self, capture: &Capture, rows: &RowsEvent<'_>) -> Option<bool> {
+        let Reader {
+            table, storages, ..
+        } = self.reader.as_deref()?;
+        if rows.change != RowChange::Update || !rows.is_full || rows.column_count != storages.len()
+        {
+            return None;
+        }
+
+        let indexes = self.reach.columns.iter().map(|name| table.index_of(name));
+        let indexes: Vec<usize> = indexes.collect::<Option<_>>()?;
+        let mut rest = rows.rows;
+        while !rest.is_empty() && !storages.is_empty() {
+            let before = table.image(capture, storages, &mut rest).ok()?;
+            let after = table.image(capture, storages, &mut rest).ok()?;
+            if indexes.iter().any(|at| before.get(*at) != after.get(*at)) {
+                return Some(false);
+            }
+        }
+        Some(true)
     }
 }

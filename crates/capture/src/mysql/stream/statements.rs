@@ -70,6 +70,7 @@ impl Stream<'_> {
             self.checks.forget(&lookup::redefined(&statement));
             self.forget_mappings(true);
             self.chunks.read_again();
+            self.follow_foreign_keys(&text, &statement).await?;
         }
 
         if self.capture.announces_schemas && self.transaction(event).delivered.is_none() {

@@ -59,7 +59,7 @@ impl Feed {
         let destination = &target.destination;
         let table = if target.sink.database.dialect == Dialect::Postgres {
             let (schema, table) = destination.table(&partition.topic);
-            TableName(schema.map(str::to_owned), table.to_owned())
+            TableName(schema, table)
         } else {
             TableName(None, destination.flat_table(&partition.topic))
         };

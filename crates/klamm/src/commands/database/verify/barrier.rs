@@ -35,6 +35,8 @@ struct Mark {
     at_ms: i64,
     /// The source's first report after the mark. It has to move too, in case this machine's clock is slow.
     first_read_until_ms: Option<i64>,
+    /// A snapshot has brought the changes without events from before the mark.
+    was_read_again: bool,
     /// The topic's end, once the source has passed the mark.
     end: Option<i64>,
     /// The sink's offset behind which a record was found last.
@@ -216,8 +218,15 @@ fn obstacle(copy: &DatabaseCopy, role: Role, topic: &str, mark: &mut Mark) -> Op
         .reason
         .clone()
         .unwrap_or_else(|| format!("the table is {}", table.state.word()));
+
+    // The stream's position proves nothing about the changes that only a snapshot brings.
+    mark.was_read_again |= table.complete_until_ms >= Some(mark.at_ms);
+    let awaits_snapshot = table.complete_until_ms.is_some() && !mark.was_read_again;
     match table.state {
-        TableState::Current | TableState::Behind => {}
+        TableState::Current | TableState::Behind if !awaits_snapshot => {}
+        // A table with frequent changes of that kind would never rest until its sink has committed.
+        TableState::Queued | TableState::Copying
+            if mark.was_read_again && table.reason.is_none() => {}
         TableState::Dropped | TableState::Waiting => return Some(Progress::Halted(reason)),
         _ => {
             // A snapshot adds records that the end of the topic has to include.
