@@ -15,6 +15,7 @@ from harness.databases import Database, MariaDbWithLog, MySql, Postgres18
 from harness.launcher import KLAMM, Server, run, scratch
 from harness.mongo import ReplicaSet
 from harness.servers import PASSWORD, MariaDb, Postgres
+from harness.waiting import until
 
 # Each type has two values that differ as little as possible.
 POSTGRES_TYPES = {
@@ -212,7 +213,11 @@ class OfRows(Verified):
 
         with repeating(write):
             self.assertEqual({found["verdict"] for found in copy.findings().values()}, {"equal"})
-            target.sql("UPDATE busy SET n = 5 WHERE id = 999")
+            # The copy may catch up with any row between two writes, so a trigger keeps one row behind.
+            target.sql("""CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+                CREATE TRIGGER behind BEFORE UPDATE ON busy FOR EACH ROW WHEN (OLD.id = 1) EXECUTE FUNCTION skip();
+                UPDATE busy SET n = 5 WHERE id = 999""")
+            until(lambda: len({side.sql("SELECT n FROM busy WHERE id = 1") for side in (source, target)}) == 2)
             found = copy.findings("--target=sql")["busy in sql"]
         self.assertEqual(found["first_rows"], ["id=999: n is 0 in the source and 5 in the copy"])
         self.assertGreater(found["rows_in_flight"], 0)
