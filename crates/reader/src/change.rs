@@ -56,7 +56,7 @@ impl<'j> Change<'j> {
         let operation = Operation::named(&member(value, "op")?.text())?;
         let before = member(value, "before");
         let after = member(value, "after");
-        if before.or(after).is_none() {
+        if before.is_none() && after.is_none() {
             return None;
         }
 

@@ -349,6 +349,6 @@ mod tests {
             id_key(Some(b""), b"abc"),
             id_key(None, b"abc"),
         ];
-        assert_eq!(std::collections::BTreeSet::from(keys).len(), 4);
+        assert_eq!(BTreeSet::from(keys).len(), 4);
     }
 }

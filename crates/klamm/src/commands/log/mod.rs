@@ -20,7 +20,7 @@ use crate::terminal::failure::Failure;
 )]
 pub(crate) enum LogCommand {
     Dump(dump::Dump),
-    Verify(verify::Verify),
+    Verify(Box<verify::Verify>),
 }
 
 impl LogCommand {

@@ -179,8 +179,8 @@ impl Schemas {
         let Self::Carried(carrier) = self else {
             return Ok(());
         };
-        for part in 0..PARTS.len() {
-            let subject = format!("{}-{}", carrier.source_topic, PARTS[part]);
+        for (part, suffix) in PARTS.iter().enumerate() {
+            let subject = format!("{}-{suffix}", carrier.source_topic);
             carrier
                 .register_subject(part)
                 .await
