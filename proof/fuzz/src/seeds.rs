@@ -324,6 +324,20 @@ fn settings(corpus: &Path) -> Result<(), Box<dyn Error>> {
         );
         fs::write(folder.join(setting.name), line)?;
     }
+
+    let clauses = [
+        r"name=[a-z]{1,9}\.\w*",
+        "partitions=1..12",
+        "replication-factor=2, 3",
+        "deletable=false",
+        "local.retention.ms=3600000..-1",
+        "min.cleanable.dirty.ratio=0.1..0.5",
+        "cleanup.policy=compact,delete",
+    ];
+    for (index, clause) in clauses.iter().enumerate() {
+        let rule = format!("topics=^o\n{clause}\n");
+        fs::write(folder.join(format!("rule-{index}")), rule)?;
+    }
     Ok(())
 }
 

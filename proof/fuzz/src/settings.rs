@@ -1,4 +1,4 @@
-//! Input: a `server.properties` file. Its lines are also read as the clauses of a rule for topics.
+//! Input: a `server.properties` file, or the clauses of a rule for topics, which begin with `topics=`.
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -20,7 +20,9 @@ static FILE: LazyLock<PathBuf> = LazyLock::new(|| {
 
 /// Either settings or a list of what is wrong with them, each with a place and words that can be shown.
 pub fn run(content: &[u8]) {
-    judge_by_rule(&String::from_utf8_lossy(content));
+    if content.starts_with(b"topics=") {
+        return judge_by_rule(&String::from_utf8_lossy(content));
+    }
 
     fs::write(&*FILE, content).expect("a file can be written");
     let loaded = load(&Options {
@@ -40,14 +42,7 @@ pub fn run(content: &[u8]) {
 /// Whatever a rule says, a topic may stay as it is.
 fn judge_by_rule(text: &str) {
     let lines = || text.lines().filter_map(|line| line.split_once('='));
-    let clauses = [("topics", ".*")].into_iter().chain(lines());
-    // Without `log.`, many settings of a node are those of a topic.
-    let clauses = clauses.map(|(name, value)| {
-        (
-            setting_name("r", name.trim_start_matches("log.")),
-            value.to_owned(),
-        )
-    });
+    let clauses = lines().map(|(name, value)| (setting_name("r", name), value.to_owned()));
     let rules = TopicRules::read(&clauses.collect());
 
     let topic = TopicFacts {
