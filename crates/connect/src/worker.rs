@@ -150,6 +150,7 @@ impl Worker {
                         &leader,
                         reqwest::Method::PUT,
                         &["connectors", name, "config"],
+                        "",
                         Some(body),
                     )
                     .await

@@ -7,6 +7,7 @@ import re
 import shlex
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import requests
@@ -96,6 +97,9 @@ class Stage(nodes.Case):
             self.assertEqual(validated.json()["error_count"] == 0, status == 200, validated.text)
             self.assertNotIn(SECRET, str([answer.text for answer in [validated, *answers]]))
         self.assertEqual(self.ask("admin", "GET", path).json(), stored | {"batch.size": "7"})
+        topics = {"topics": "pay.cards,pay.more"}
+        self.assertTrue(self.ask("robot", "PATCH", path, topics).ok)
+        self.assertIn("stored secret", self.ask("robot", "PATCH", "/pay.in/config", topics).text)
 
         self.assertEqual(
             self.ask("robot", "POST", "", {"name": "new", "config": shown | {"name": "new"}}).status_code, 400
@@ -236,6 +240,39 @@ class Stage(nodes.Case):
         }
         self.file("admin", self.login)
         until(lambda: self.admin("cluster health", None) == "healthy\n", seconds=180, what="the broker")
+
+
+class Replacements(nodes.Case):
+    def test_old_tasks_are_never_committed_for_new_settings(self):
+        broker, workers, names = self.klamm("node", {}), [address(), address()], ["a", "b"]
+        settings = [f"--set={topic}.storage.replication.factor=1" for topic in ["config", "offset", "status"]]
+        for worker in workers:
+            self.spawn(worker, KLAMM, "connect", "-b", broker, "--listen", worker, *settings).wait_for("is ready")
+        url = f"http://{workers[0]}/connectors"
+        sink = {"connector.class": "http-sink", "topics": "t", "connection.url": f"http://{address()}"}
+
+        def replace(name, user):
+            until(lambda: requests.put(f"{url}/{name}/config", json=sink | {"connection.user": str(user)}).ok)
+
+        def settle(user):
+            for name in names:
+                replace(name, user)
+                until(lambda name=name: user in requests.get(f"{url}/{name}/tasks").text)
+
+        # Each worker runs one connector, so the leader commits its own tasks and those of the other.
+        settle("first-author")
+        with ThreadPoolExecutor(3) as pool:
+            list(pool.map(replace, names * 100, range(200)))
+        settle("last-author")
+
+        users, mismatches = {}, []
+        records = self.sh(f"klamm consume connect-configs --until-end --format '%k %s\\n' -b {broker}")
+        for kind, name, value in re.findall(r"^(connector|task|commit)-(\w)\S* (.*)", records, re.MULTILINE):
+            users[kind, name] = json.loads(value).get("properties", {}).get("connection.user")
+            if kind == "commit" and users["task", name] != users["connector", name]:
+                mismatches.append(name)
+        self.assertEqual(mismatches, [])
+        self.assertEqual([users["task", name] for name in names], ["last-author"] * 2)
 
 
 class Rights(Stage):

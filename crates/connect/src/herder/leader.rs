@@ -117,14 +117,19 @@ impl Lead<'_> {
         Ok(())
     }
 
-    /// Commits a connector's task configs, unless it was stopped after it made them.
+    /// Commits a connector's task configs, unless it was stopped or changed after it made them.
+    /// `made_at` is an offset of the config topic, which older workers and those in Java do not tell.
     pub(crate) async fn put_tasks(
         &mut self,
         name: &str,
         tasks: &[Settings],
+        made_at: Option<i64>,
     ) -> Result<(), Refusal> {
-        self.herder.connector(name)?;
-        if self.herder.configs.state().target(name) == TargetState::Stopped {
+        // A commit pairs the tasks with the newest settings. Old tasks would then read with the old
+        // secret for a new author's transforms. The changed connector restarts, and publishes again.
+        let configured_at = self.herder.connector(name)?.configured_at;
+        let is_outdated = made_at.is_some_and(|made_at| made_at < configured_at);
+        if is_outdated || self.herder.configs.state().target(name) == TargetState::Stopped {
             return Ok(());
         }
         Ok(self.write(&task_records(name, tasks)).await?)

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use self::leader::Writer;
-pub(crate) use self::peers::{ALGORITHM_HEADER, SIGNATURE_HEADER};
+pub(crate) use self::peers::{ALGORITHM_HEADER, MADE_AT_PARAMETER, SIGNATURE_HEADER};
 use self::reconcile::RunningJobs;
 pub(crate) use self::running_job::{Order, RunningJob, StartJob};
 use crate::clients::Clients;

@@ -15,6 +15,8 @@ use crate::{Context, Error, https};
 
 pub(crate) const SIGNATURE_HEADER: &str = "x-connect-authorization";
 pub(crate) const ALGORITHM_HEADER: &str = "x-connect-request-signature-algorithm";
+/// The offset of the config topic at which task configs were made. Java's workers ignore it.
+pub(crate) const MADE_AT_PARAMETER: &str = "klamm.made.at";
 
 impl Herder {
     /// Returns the HTTP client, which is built on first use: a lone worker never needs its root certificates.
@@ -30,8 +32,13 @@ impl Herder {
         self.http.get_or_init(build).clone()
     }
 
-    /// Has the leader commit a connector's task configs.
-    pub(crate) async fn publish_tasks(&self, name: &str, tasks: &[Settings]) -> Result<(), Error> {
+    /// Has the leader commit a connector's task configs, which fit its settings at the offset `made_at`.
+    pub(crate) async fn publish_tasks(
+        &self,
+        name: &str,
+        tasks: &[Settings],
+        made_at: i64,
+    ) -> Result<(), Error> {
         match self.lead().await {
             // This leader takes no requests. Only the fencing of exactly-once depends on a single writer.
             Err(Refusal::Forward(Some(url)))
@@ -45,11 +52,12 @@ impl Herder {
                     &url,
                     Method::POST,
                     &["connectors", name, "tasks"],
+                    &format!("{MADE_AT_PARAMETER}={made_at}"),
                     Some(json!(tasks)),
                 )
                 .await
             }
-            lead => Ok(lead?.put_tasks(name, tasks).await?),
+            lead => Ok(lead?.put_tasks(name, tasks, Some(made_at)).await?),
         }
     }
 
@@ -57,7 +65,7 @@ impl Herder {
     pub(crate) async fn request_fencing(&self, name: &str) -> Result<(), Error> {
         match self.lead().await {
             Err(Refusal::Forward(Some(url))) => {
-                self.call(&url, Method::PUT, &["connectors", name, "fence"], None)
+                self.call(&url, Method::PUT, &["connectors", name, "fence"], "", None)
                     .await
             }
             lead => Ok(lead?.fence(name).await?),
@@ -70,6 +78,7 @@ impl Herder {
         url: &str,
         method: Method,
         path: &[&str],
+        query: &str,
         body: Option<Value>,
     ) -> Result<(), Error> {
         if url.starts_with(NO_URL) {
@@ -85,7 +94,7 @@ impl Herder {
             .chain(path.iter().copied())
             .collect();
         let client = RestClient::over(self.http()?, url)?;
-        let mut request = client.request(method, &path, "", body.as_ref());
+        let mut request = client.request(method, &path, query, body.as_ref());
 
         let algorithm: String = self
             .settings

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::connectors::{current, type_name};
 use super::{Answer, Request, empty, reply, withheld};
 use crate::config::Settings;
-use crate::herder::{ALGORITHM_HEADER, Herder, Refusal, SIGNATURE_HEADER};
+use crate::herder::{ALGORITHM_HEADER, Herder, MADE_AT_PARAMETER, Refusal, SIGNATURE_HEADER};
 use crate::job::Job;
 use crate::rights::Sight;
 use crate::store::config_state::{
@@ -187,12 +187,15 @@ pub(super) async fn put_tasks(request: &Request) -> Answer {
                 .map(|submitted| without_nulls(&submitted))
         })
         .collect::<Result<_, _>>()?;
+    let made_at = request
+        .parameter(MADE_AT_PARAMETER)
+        .and_then(|offset| offset.parse().ok());
 
     request
         .herder
         .lead()
         .await?
-        .put_tasks(request.name(), &tasks)
+        .put_tasks(request.name(), &tasks, made_at)
         .await
         .map(|()| empty(204))
 }

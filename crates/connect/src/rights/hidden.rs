@@ -12,6 +12,7 @@ use super::by_name;
 use crate::Plugins;
 use crate::config::{HIDDEN, Secrets, Settings};
 use crate::herder::Refusal;
+use crate::unstable::PluginKind;
 use crate::validation::{DEAD_LETTERS, Lack, Submitted};
 
 /// Change capture has the salt of a column's hash after this part of a setting's name.
@@ -19,14 +20,14 @@ const SALT: &str = ".with.salt.";
 /// A part of a URL's path with this many letters and digits in a row may be a token, as a webhook's is.
 const TOKEN_CHARS_MIN: usize = 12;
 /// Settings that decide neither where a secret goes, nor where the records that it opens go.
-const HARMLESS: [&str; 6] = [
+const HARMLESS: [&str; 4] = [
     "name",
-    "topics",
-    "topics.regex",
     "errors.tolerance",
     "consumer.override.auto.offset.reset",
     "producer.override.compression.type",
 ];
+/// The caller's own rights bound these in a sink. In a source, such as a mirror, they choose what its secret opens.
+const SUBSCRIPTION: [&str; 2] = ["topics", "topics.regex"];
 /// The last words of the settings for counts, sizes and times.
 const MEASURES: [&str; 8] = [
     "bytes", "max", "ms", "records", "retries", "rows", "size", "timeout",
@@ -38,6 +39,7 @@ pub(crate) struct Hidden {
     pub(crate) shown: Settings,
     /// The stored name and value of each secret, by the name that is shown.
     secrets: BTreeMap<String, (String, String)>,
+    is_sink: bool,
 }
 
 /// An edit that sends no stored secret elsewhere.
@@ -78,13 +80,17 @@ impl Hidden {
             }
         }
 
-        Self::with_declared(stored, |name| {
+        let hidden = Self::with_declared(stored, |name| {
             let is_password = definitions.iter().any(|(prefix, definition)| {
                 name.strip_prefix(prefix.as_str())
                     .is_some_and(|own| definition.is_password(own))
             });
             is_password || (connector.is_none() && !is_public(name))
-        })
+        });
+        Self {
+            is_sink: connector.is_some_and(|plugin| matches!(plugin.kind(), PluginKind::Sink(_))),
+            ..hidden
+        }
     }
 
     /// Hides nearly all settings, for a class or a task whose definition is not known.
@@ -141,7 +147,10 @@ impl Hidden {
             }
         }
 
-        let is_risky = |name: &&String| !is_harmless(name, written.get(*name));
+        let is_risky = |name: &&String| {
+            let is_subscription = self.is_sink && SUBSCRIPTION.contains(&name.as_str());
+            !is_subscription && !is_harmless(name, written.get(*name))
+        };
         if let Some(risky) = edit
             .changed
             .iter()
@@ -249,7 +258,7 @@ mod tests {
             Some(without_nulls(&edit.settings))
         };
 
-        for patch in ["", "tasks.max=2 topics=a,b", "db.password=new"] {
+        for patch in ["", "tasks.max=2", "db.password=new"] {
             assert_eq!(patched(patch), Some(settings(&format!("{STORED} {patch}"))));
         }
         for patch in [
@@ -257,6 +266,7 @@ mod tests {
             "url=https://other db.password=new",
             "hook=https://other",
             "db.port=1",
+            "topics=a,b",
             "batch.size=https://other",
             "other.password=[hidden]",
             "db.password=[hidden]x",

@@ -139,7 +139,9 @@ async fn publish(run: &Run, tasks: Vec<Settings>) -> Result<i64, Error> {
             && (connector.tasks != tasks || connector.applied != connector.settings)
     });
     if is_news {
-        run.herder.publish_tasks(&run.job.connector, &tasks).await?;
+        run.herder
+            .publish_tasks(&run.job.connector, &tasks, offset)
+            .await?;
     }
     Ok(offset)
 }
