@@ -157,6 +157,9 @@ pub struct Condition {
     /// One sentence for each name whose look-ups are slow or fail.
     #[serde(default)]
     pub look_up_troubles: Vec<String>,
+    /// One sentence for each listener that does not work as its settings say.
+    #[serde(default)]
+    pub listener_troubles: Vec<String>,
     /// The partitions for which its tiered storage fails, and the error of one of them.
     #[serde(default)]
     pub tier_trouble: Option<String>,

@@ -1,5 +1,6 @@
 """Listeners and TLS that change while a node runs, and the bound on the memory of requests."""
 
+import json
 import re
 import select
 import shlex
@@ -68,6 +69,10 @@ class Listeners(Case):
         pairs = shlex.join(f"{name}={value}" for name, value in settings.items())
         return self.sh(f"klamm config set --broker 1 -b {self.broker} {pairs}", status)
 
+    def troubles(self):
+        findings = json.loads(self.sh(f"klamm doctor --json -b {self.broker}", None))["findings"]
+        return "".join(finding["what"] for finding in findings if finding["check"] == "listener-fails")
+
     def with_added(self, protocol):
         return {"listeners": f"{self.listeners},NEW://{self.added}", MAP: f"{self.map},NEW:{protocol}"}
 
@@ -119,13 +124,31 @@ class Listeners(Case):
             self.restart()
             self.node.wait_for("listener NEW cannot listen")
             self.assertTrue(answers(self.broker))
+            until(self.troubles, lambda text: "listener NEW cannot listen" in text)
         until(lambda: answers(self.added))
+        becomes(self.troubles, "")
 
         before, self.broker = self.broker, address()
         self.sh(f"sed -i s/{before}/{self.broker}/ {self.config}")
         self.restart()
         self.node.wait_for("ignoring the listeners that were set at run time")
         self.change({"log.retention.ms": 1000})
+        until(self.troubles, lambda text: "ignoring the listeners" in text)
+        self.sh(f"klamm config delete --broker 1 listeners {MAP} -b {self.broker}")
+        becomes(self.troubles, "")
+
+    def test_the_doctor_names_listeners_that_are_not_advertised_or_reloaded(self):
+        self.start({})
+        self.sh(f"echo advertised.listeners=PLAINTEXT://{self.broker} >> {self.config}")
+        self.restart()
+        becomes(self.troubles, "")
+        self.sh("mv certs/node.pem away.pem")
+        until(self.troubles, lambda text: "listener SSL" in text)
+        self.sh("mv away.pem certs/node.pem")
+        becomes(self.troubles, "")
+
+        self.change(self.with_added("PLAINTEXT"))
+        until(self.troubles, lambda text: "advertised.listeners lacks it" in text)
 
     def test_changes_that_would_lock_out_are_refused(self):
         self.start({"ssl.enabled.protocols": "TLSv1.2"}, "SSL")
@@ -182,6 +205,16 @@ class Listeners(Case):
             self.assertTrue(receive(second))
 
 
+class SetupTimeout(Case):
+    def test_a_silent_controller_is_given_up_at_the_maximum(self):
+        # Linux drops the first packet of a connection while the queue of a listener is full.
+        self.enterContext(socket.create_server(("127.0.0.1", port := next(PORTS)), backlog=0))
+        self.enterContext(connect(silent := f"127.0.0.1:{port}"))
+        limits = {"socket.connection.setup.timeout.ms": 70, "socket.connection.setup.timeout.max.ms": 170}
+        file = self.node_file("node", 1, address(), [address(), silent], limits)
+        self.start_node(file, self.sh("klamm random-uuid").strip()).wait_for(f"{silent}.* 170 ?ms")
+
+
 class RequestMemory(Case):
     def start(self, limit, count):
         return self.klamm("node", {"queued.max.request.bytes": limit, "socket.request.max.bytes": limit}, count)
@@ -203,6 +236,24 @@ class RequestMemory(Case):
             self.assertTrue(all(pool.map(send, connections)))
         print(f"the peak grew by {(peak() - before) // MIB} MiB")
         self.assertLess(peak() - before, len(connections) * len(request) // 3)
+
+    def test_a_client_that_trickles_gives_way(self):
+        broker, request = self.start(MIB, 1), produce_request(MIB)
+        slow = self.enterContext(connect(broker))
+        slow.sendall(request[:100])
+
+        def is_closed():
+            try:
+                slow.sendall(b"\0")
+            except OSError:
+                return True
+            return False
+
+        until(is_closed, pause=0.5)
+        self.nodes[0].wait_for("arrives too slowly")
+        with connect(broker) as other:
+            other.sendall(request)
+            self.assertTrue(receive(other))
 
     def test_stalled_clients_hold_up_only_large_requests_and_are_closed(self):
         broker = self.start(MIB, 2)

@@ -133,6 +133,7 @@ fn condition(metrics: &Metrics) -> Value {
         "relay_troubles": metrics.replicas().relay().map(|relay| relay.requests().troubles()).unwrap_or_default(),
         "tier_trouble": metrics.tier.as_ref().and_then(|tier| tier.state().trouble()),
         "look_up_troubles": Value::from_iter(klamm_net::resolver::troubles().into_iter().take(CONDITION_ENTRIES_MAX)),
+        "listener_troubles": Value::from_iter(metrics.security.transport().troubles().into_iter().take(CONDITION_ENTRIES_MAX)),
         "losses": Value::from_iter(metrics.replicas().log_dirs().losses().into_iter().take(CONDITION_ENTRIES_MAX)),
         "uncleanable": uncleanable(metrics),
         "held_compactions": held_compactions(metrics),

@@ -39,6 +39,8 @@ pub(crate) struct Transport {
     settings_changed: Notify,
     listeners_changed: Notify,
     reloading: Mutex<()>,
+    /// Why the open listeners are not those that `listeners` asks for.
+    socket_troubles: Mutex<Vec<String>>,
     /// Whether the task that reloads the listeners has been started.
     is_watched: AtomicBool,
     /// Whether the next reload happens even if nothing has changed.
@@ -50,6 +52,8 @@ pub(crate) struct Reloadable {
     listener: ListenerUse,
     current: ArcSwap<ListenerSecurity>,
     loaded: Mutex<Loaded>,
+    /// Why the last reload failed. Unlike `loaded`, it is never locked while the disk is read.
+    trouble: Mutex<Option<String>>,
     /// Ends the fetching of signing keys when it is dropped.
     presence: watch::Sender<()>,
 }
@@ -101,6 +105,7 @@ impl Transport {
             settings_changed: Notify::new(),
             listeners_changed: Notify::new(),
             reloading: Mutex::new(()),
+            socket_troubles: Mutex::default(),
             is_watched: AtomicBool::new(false),
             is_reload_asked: AtomicBool::new(false),
         })
@@ -186,6 +191,20 @@ impl Transport {
             }
         }
         Ok(())
+    }
+
+    /// Returns a sentence for each listener that does not work as its settings say.
+    pub(crate) fn troubles(&self) -> Vec<String> {
+        let mut troubles = self.socket_troubles.lock().clone();
+        for secured in self.secured() {
+            troubles.extend(secured.trouble.lock().clone());
+        }
+        troubles
+    }
+
+    /// Replaces the troubles of opening and advertising listeners.
+    pub(crate) fn set_socket_troubles(&self, troubles: Vec<String>) {
+        *self.socket_troubles.lock() = troubles;
     }
 
     /// Forgets a listener that accepts no more connections.
@@ -365,6 +384,7 @@ impl Reloadable {
             listener,
             current: ArcSwap::from_pointee(security),
             loaded,
+            trouble: Mutex::default(),
             presence: watch::Sender::new(()),
         })
     }
@@ -429,6 +449,13 @@ impl Reloadable {
             });
 
         let before = std::mem::replace(&mut loaded.failure, reloaded.err());
+        *self.trouble.lock() = loaded.failure.clone().map(|error| {
+            format!(
+                "{}; it keeps its earlier settings",
+                self.listener.error(error)
+            )
+        });
+
         if let Some(error) = loaded
             .failure
             .clone()

@@ -20,6 +20,9 @@ use crate::limits::LISTEN_RETRY_MS;
 use crate::security::peer::ListenerRole;
 use crate::security::{SecurityError, transport};
 
+const NOT_ADVERTISED: &str =
+    "but its clients find no broker, because advertised.listeners lacks it";
+
 /// The broker's listeners that its file does not advertise. All others never change.
 struct ChangingListeners {
     broker: Arc<Broker>,
@@ -27,6 +30,8 @@ struct ChangingListeners {
     /// The settings that `wanted` was last read from.
     layers: Arc<Layers>,
     wanted: NodeConfig,
+    /// Why the stored listeners are ignored.
+    conflict: Option<String>,
     open: Vec<Open>,
     /// Why wanted listeners are not open, so that each reason is told once.
     failures: BTreeSet<String>,
@@ -51,6 +56,7 @@ pub(super) async fn start(
         registration: registration.clone(),
         layers: broker.layers().clone(),
         wanted: file.clone(),
+        conflict: None,
         open: Vec::new(),
         failures: BTreeSet::new(),
     };
@@ -104,6 +110,7 @@ impl ChangingListeners {
 
     fn read_settings(&mut self) {
         self.layers = self.broker.layers().clone();
+        let told = self.conflict.take();
         if !stored_listeners::exist(&self.layers) {
             self.wanted = self.registration.node.clone();
             return;
@@ -111,9 +118,16 @@ impl ChangingListeners {
 
         match stored_listeners::node(&self.layers) {
             Ok(wanted) => self.wanted = wanted,
-            Err(conflict) => self.warn(&format!(
-                "ignoring the listeners that were set at run time, until they are corrected or deleted: {conflict}"
-            )),
+            Err(conflict) => {
+                self.conflict = Some(format!(
+                    "ignoring the listeners that were set at run time, until they are corrected or deleted: {conflict}"
+                ))
+            }
+        }
+        if let Some(conflict) = &self.conflict
+            && self.conflict != told
+        {
+            self.warn(conflict);
         }
     }
 
@@ -154,6 +168,24 @@ impl ChangingListeners {
             });
         self.registration
             .advertise_added(&self.broker, advertised.collect());
+        self.broker
+            .security()
+            .transport()
+            .set_socket_troubles(self.troubles());
+    }
+
+    /// As in Kafka, a change succeeds before any port is bound. So the node's condition tells what came of it.
+    fn troubles(&self) -> Vec<String> {
+        let mut troubles = Vec::from_iter(self.conflict.iter().chain(&self.failures).cloned());
+        let of_file = &self.registration.node.broker_listeners;
+        for open in &self.open {
+            let name = &open.listener.name;
+            let is_added = of_file.iter().all(|listener| listener.name != *name);
+            if is_added && !self.wanted.advertises(name) {
+                troubles.push(format!("listener {name} is open, {NOT_ADVERTISED}"));
+            }
+        }
+        troubles
     }
 
     async fn add(&mut self, listener: &Listener) -> Result<(), StartError> {
@@ -175,9 +207,7 @@ impl ChangingListeners {
         let is_hidden = !self.wanted.advertises(name);
         let mut text = format!("listener {name} listens on {}", socket.address);
         if is_hidden {
-            text.push_str(
-                ", but its clients find no broker, because advertised.listeners lacks it",
-            );
+            text = format!("{text}, {NOT_ADVERTISED}");
         }
 
         self.accept(listener, socket);

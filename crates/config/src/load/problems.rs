@@ -95,7 +95,7 @@ impl fmt::Display for Note {
                 return write!(f, "{}{}", Self::Unknown, did_you_mean(Some(nearest)));
             }
             Self::NoSuchListener => {
-                "has no effect: this node has no such listener; compare it with listeners"
+                "has no effect unless its listener is added at run time: this node has no such listener in its file"
             }
             Self::ListenerInCapitals => {
                 "has no effect: write the listener's name in lower case here"

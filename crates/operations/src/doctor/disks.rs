@@ -114,6 +114,9 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         report
             .findings
             .extend(judge_look_ups(*id, &condition.look_up_troubles));
+        report
+            .findings
+            .extend(judge_listeners(*id, &condition.listener_troubles));
         report.findings.extend(tier::judge(*id, condition));
         report
             .findings
@@ -142,6 +145,22 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     report.findings.extend(relay::judge(&known));
     report.findings.extend(judge_clocks(&conditions));
     Ok(report)
+}
+
+fn judge_listeners(id: i32, troubles: &[String]) -> Option<Finding> {
+    if troubles.is_empty() {
+        return None;
+    }
+
+    let what = format!(
+        "Node {id} does not listen as its settings say: {}",
+        troubles.join(". ")
+    );
+    let finding = Finding::new(Warning, "listener-fails", what)
+        .because("Clients may find no listener, or one with outdated certificates and rules.")
+        .step("remove the cause, or take the change back; the node follows by itself")
+        .step("advertised.listeners changes only in the node's file, together with listeners, and needs a restart");
+    Some(finding)
 }
 
 pub(super) fn judge_look_ups(id: i32, troubles: &[String]) -> Option<Finding> {

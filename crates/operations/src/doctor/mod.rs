@@ -79,7 +79,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks are listed here.
-const LATER_CHECKS: [&str; 34] = [
+const LATER_CHECKS: [&str; 35] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -99,6 +99,7 @@ const LATER_CHECKS: [&str; 34] = [
     "compaction-fails",
     "capture-gap",
     "look-ups-fail",
+    "listener-fails",
     "tier-fails",
     "replicas-suspect",
     "offsets-lost",
