@@ -46,7 +46,7 @@ pub(crate) struct TooSlow(usize);
 
 pub(super) struct RequestMemory {
     free_bytes: Arc<Semaphore>,
-    state: State,
+    state: Reservation,
     /// Whether the request of `state` carries records.
     has_records: bool,
     /// When the wait began, or when it ended.
@@ -54,7 +54,7 @@ pub(super) struct RequestMemory {
     next_check: Pin<Box<Sleep>>,
 }
 
-enum State {
+enum Reservation {
     Idle,
     /// A large request of this size arrives without a reservation.
     Exempt(usize),
@@ -74,7 +74,7 @@ impl RequestMemory {
             .filter(|_| peer.role == ListenerRole::Broker)?;
         Some(Self {
             free_bytes: free_bytes.clone(),
-            state: State::Idle,
+            state: Reservation::Idle,
             has_records: false,
             since: Instant::now(),
             next_check: Box::pin(tokio::time::sleep(PAUSE_MAX)),
@@ -90,7 +90,7 @@ impl RequestMemory {
         peer: &Peer,
         received: &[u8],
     ) -> bool {
-        if let State::Idle = self.state
+        if let Reservation::Idle = self.state
             && let Some((size, rest)) = received.split_first_chunk()
             && let Some(api_key) = rest.first_chunk()
         {
@@ -102,15 +102,16 @@ impl RequestMemory {
             );
         }
         self.poll_turn(cx);
-        !matches!(self.state, State::Waiting(_))
+        !matches!(self.state, Reservation::Waiting(_))
     }
 
     /// Notes that a frame was handled. Returns whether it had a reservation.
     pub(super) fn handled(&mut self) -> bool {
-        let State::Reading(reserved) = std::mem::replace(&mut self.state, State::Idle) else {
+        let Reservation::Reading(reserved) = std::mem::replace(&mut self.state, Reservation::Idle)
+        else {
             return false;
         };
-        self.state = State::Handling {
+        self.state = Reservation::Handling {
             _reserved: reserved,
         };
         true
@@ -119,22 +120,22 @@ impl RequestMemory {
     /// Frees the bytes of a request that has had its effect. A throttled client also loses its
     /// reservation, since others must not wait out its quota.
     pub(super) fn release(&mut self, is_throttled: bool) {
-        if is_throttled || matches!(self.state, State::Handling { .. }) {
-            self.state = State::Idle;
+        if is_throttled || matches!(self.state, Reservation::Handling { .. }) {
+            self.state = Reservation::Idle;
         }
     }
 
     /// Whether a request arrives into reserved memory.
     pub(super) fn is_reading(&self) -> bool {
-        matches!(self.state, State::Reading(_))
+        matches!(self.state, Reservation::Reading(_))
     }
 
     /// Returns the size of the large request that the connection's buffer may hold, or 0.
     pub(super) fn allowed_bytes(&self) -> usize {
         match &self.state {
-            State::Exempt(bytes) => *bytes,
-            State::Reading(reserved) => reserved.num_permits(),
-            State::Idle | State::Waiting(_) | State::Handling { .. } => 0,
+            Reservation::Exempt(bytes) => *bytes,
+            Reservation::Reading(reserved) => reserved.num_permits(),
+            Reservation::Idle | Reservation::Waiting(_) | Reservation::Handling { .. } => 0,
         }
     }
 
@@ -148,7 +149,7 @@ impl RequestMemory {
         // Its turn also comes while the connection is not read, and the time counts from then.
         self.poll_turn(cx);
 
-        while !matches!(self.state, State::Idle | State::Exempt(_))
+        while !matches!(self.state, Reservation::Idle | Reservation::Exempt(_))
             && self.next_check.as_mut().poll(cx).is_ready()
         {
             // A request that waits takes all free bytes as a part of its reservation.
@@ -156,12 +157,12 @@ impl RequestMemory {
             let is_slow = last_read.elapsed() >= PAUSE_MAX || self.since.elapsed() >= ARRIVAL_MAX;
             let mut interval = CHECK_INTERVAL;
             match &self.state {
-                State::Reading(reserved) if is_used_up && is_slow => {
+                Reservation::Reading(reserved) if is_used_up && is_slow => {
                     return Err(TooSlow(reserved.num_permits()));
                 }
                 // A join or a long poll may wait for the very requests that wait for its bytes.
-                State::Handling { .. } if !self.has_records => self.state = State::Idle,
-                State::Waiting(_) => {
+                Reservation::Handling { .. } if !self.has_records => self.state = Reservation::Idle,
+                Reservation::Waiting(_) => {
                     interval = ARRIVAL_MAX;
                     tracing::warn!(
                         "a request from {} has waited {} s for memory; queued.max.request.bytes is used up",
@@ -191,20 +192,20 @@ impl RequestMemory {
         };
         // Logins have a limit of their own, and a stranger must not take the users' memory.
         if peer.session.awaits_login() || is_of_broker() {
-            self.state = State::Exempt(size as usize);
+            self.state = Reservation::Exempt(size as usize);
             return;
         }
 
         self.has_records = is_among(&[ApiKey::Produce, ApiKey::MirrorWrite]);
         let turn = self.free_bytes.clone().acquire_many_owned(size);
-        self.enter(State::Waiting(Box::pin(turn)));
+        self.enter(Reservation::Waiting(Box::pin(turn)));
     }
 
     fn poll_turn(&mut self, cx: &mut Context<'_>) {
-        if let State::Waiting(turn) = &mut self.state
+        if let Reservation::Waiting(turn) = &mut self.state
             && let Poll::Ready(reserved) = turn.as_mut().poll(cx)
         {
-            self.enter(State::Reading(
+            self.enter(Reservation::Reading(
                 reserved.expect("the semaphore is never closed"),
             ));
             // The socket may not have been polled in this turn.
@@ -212,7 +213,7 @@ impl RequestMemory {
         }
     }
 
-    fn enter(&mut self, state: State) {
+    fn enter(&mut self, state: Reservation) {
         self.state = state;
         self.since = Instant::now();
         self.next_check.as_mut().reset(self.since + PAUSE_MAX);
