@@ -61,7 +61,7 @@ class Scripts(Case):
         cls.jvm = cls.enterClassContext(subprocess.Popen(command, text=True, **pipes))
 
     def start(self, count, more=None):
-        """Starts nodes with two log directories each. Only the third has a rack."""
+        """Starts nodes with two log directories each. Only the third has a rack. Returns the cluster's id."""
         brokers, voters = [address() for _ in range(count)], [address() for _ in range(count)]
         self.broker, self.controller, self.voters, self.nodes = brokers[0], voters[0], voters, []
         self.environment["KLAMM_BOOTSTRAP"] = self.broker
@@ -72,6 +72,7 @@ class Scripts(Case):
             file = self.node_file(f"node{node}", node, broker, voters, SETTINGS | own | (more or {}))
             self.nodes.append(self.start_node(file, cluster))
         becomes(lambda: self.sh(f"klamm cluster health --brokers {count}", None), "healthy\n")
+        return cluster
 
     def words(self, line):
         name, *rest = line.split()
@@ -182,15 +183,39 @@ class Scripts(Case):
 
         self.twice(runbook)
 
-    def test_any_controller_takes_the_throttle_off_a_topic(self):
-        self.start(3)
-        self.create("t", [1])
+    def test_any_controller_takes_the_throttles_off(self):
+        cluster = self.start(3)
+        # Controllers do not list a node that is only a broker, and the plan does not name it.
+        broker = address()
+        own = {"process.roles": "broker", "node.id": 4, "listeners": f"PLAINTEXT://{broker}"}
+        own["log.dirs"] = f"{self.folder}/a4"
+        self.start_node(self.node_file("node4", 1, broker, self.voters, SETTINGS | own), cluster)
+        becomes(lambda: self.sh("klamm cluster health --brokers 4", None), "healthy\n")
+
+        self.create("t", [4], records=500)
         plan = self.plan("t", {"replicas": [1]})
         for voter in self.voters:
-            self.rust(f"{MOVE} {plan} --execute --throttle 1")
-            until(lambda: "leader.replication.throttled.replicas" in self.throttles("t", 1))
+            self.assertEqual(self.rust(f"{MOVE} {plan} --execute --throttle 1")[0], 0)
+            becomes(lambda: [len(self.throttles("t", node)) for node in [1, 4]], [4, 4])
             self.assertEqual(self.rust(f"{MOVE} {plan} --cancel --bootstrap-controller {voter}")[0], 0)
-            until(lambda: "leader.replication.throttled.replicas" not in self.throttles("t", 1))
+            becomes(lambda: self.throttles("t", 1) | self.throttles("t", 4), {})
+
+    def test_an_unclean_election_takes_a_replica_that_is_behind(self):
+        self.start(3)
+        self.create("by-java", [3], records=500)
+        self.create("by-rust", [3], records=500)
+        for topic in ["by-java", "by-rust"]:
+            plan = self.plan(topic, {"replicas": [3, 1]})
+            self.assertEqual(self.rust(f"{MOVE} {plan} --execute --additional --throttle 1")[0], 0)
+        self.nodes[2].terminate()
+        self.nodes[2].wait()
+        until(lambda: " fenced" in self.rust("cluster list-endpoints --include-fenced-brokers")[1])
+
+        def runbook(step, topic):
+            step(f"{ELECT} unclean --topic {topic} --partition 0", "Successfully completed")
+            until(lambda: "Leader: 1" in self.rust(f"topics --describe --topic {topic}")[1])
+
+        self.twice(runbook)
 
     def test_replicas_move_between_log_directories(self):
         self.start(2)

@@ -9,7 +9,7 @@ use klamm_protocol::messages::incremental_alter_configs_request::{
 };
 use klamm_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
-use super::{Admin, AdminError, Outcomes, Refusal, owned};
+use super::{Admin, AdminError, Outcomes, Refusal, first_error, owned};
 use crate::erased::erased;
 
 /// A kind of resource that has settings.
@@ -200,7 +200,7 @@ erased!(
             include_documentation: bool,
         ) -> Result<Outcomes<ConfigResource, Vec<ConfigEntry>>, AdminError> {
             let mut all = Vec::new();
-            for (broker, resources) in by_broker(resources) {
+            for (broker, resources) in by_broker(resources, ConfigResource::broker_id) {
                 let resource = |resource: &&ConfigResource| DescribeConfigsResource {
                     resource_type: resource.kind.code(),
                     resource_name: resource.name.clone().into(),
@@ -232,8 +232,15 @@ erased!(
                 .map(|(resource, _)| resource.clone())
                 .collect();
 
+            // Among controllers only the active one stores a setting, but each has its own log levels.
+            let asks_controllers = self.cluster.config().asks_controllers();
+            let node = |resource: &ConfigResource| match resource.kind {
+                ResourceType::Broker if asks_controllers => None,
+                _ => resource.broker_id(),
+            };
+
             let mut all = Vec::new();
-            for (broker, group) in by_broker(&resources) {
+            for (broker, group) in by_broker(&resources, node) {
                 let chosen = changes
                     .iter()
                     .filter(|(resource, _)| group.contains(&resource));
@@ -244,7 +251,15 @@ erased!(
 
                 let response = match broker {
                     Some(id) => self.cluster.call_broker(id, &request).await?,
-                    None => self.cluster.call_any(&request).await?,
+                    None => {
+                        self.cluster
+                            .call_broker_or_controller(&request, |response| {
+                                first_error(
+                                    response.responses.iter().map(|result| result.error_code),
+                                )
+                            })
+                            .await?
+                    }
                 };
                 all.extend(response.responses.into_iter().filter_map(|result| {
                     let kind = ResourceType::from_code(result.resource_type)?;
@@ -264,12 +279,15 @@ erased!(
 );
 
 /// Groups the resources by the broker to ask; `None` stands for any.
-fn by_broker(resources: &[ConfigResource]) -> Vec<(Option<i32>, Vec<&ConfigResource>)> {
+fn by_broker(
+    resources: &[ConfigResource],
+    broker_of: impl Fn(&ConfigResource) -> Option<i32>,
+) -> Vec<(Option<i32>, Vec<&ConfigResource>)> {
     let mut groups: std::collections::BTreeMap<Option<i32>, Vec<&ConfigResource>> =
         Default::default();
     for resource in resources {
         groups
-            .entry(resource.broker_id())
+            .entry(broker_of(resource))
             .or_default()
             .push(resource);
     }

@@ -83,7 +83,7 @@ pub(super) async fn versions_of(
 }
 
 /// Returns a client that knows the address of this controller, and no other.
-pub(super) fn admin_of_controller(flags: &Flags, node: &Broker) -> Result<Admin, Failure> {
+fn admin_of_controller(flags: &Flags, node: &Broker) -> Result<Admin, Failure> {
     let Broker { host, port, .. } = node;
     let address = if host.contains(':') {
         format!("[{host}]:{port}")

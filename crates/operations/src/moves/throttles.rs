@@ -47,6 +47,7 @@ pub fn set_directory_throttle<'a>(
 }
 
 /// Takes both kinds of throttle off these topics and brokers, even if a move is still under them.
+/// The brokers must be serving, unless `admin` asks controllers.
 #[inline(never)]
 pub fn remove_throttles<'a>(
     admin: &'a Admin,
@@ -54,7 +55,7 @@ pub fn remove_throttles<'a>(
     brokers: &BTreeSet<i32>,
 ) -> Operation<'a, ()> {
     let rates = [RATES[0], RATES[1], DIRECTORY_RATE];
-    Box::pin(alter(admin, removals(topics, brokers, &rates)))
+    Box::pin(alter_all(admin, removals(topics, brokers, &rates)))
 }
 
 /// Sets the lists of throttled replicas again on the topics that have lost them. Strimzi's topic operator and other
@@ -123,7 +124,10 @@ async fn alter(admin: &Admin, mut changes: Changes) -> Result<(), Error> {
         let mut ids = serving.iter().map(|node| node.broker.id.to_string());
         resource.kind == ResourceType::Topic || ids.any(|id| id == resource.name)
     });
+    alter_all(admin, changes).await
+}
 
+async fn alter_all(admin: &Admin, changes: Changes) -> Result<(), Error> {
     let name = |resource: &ConfigResource| match resource.kind {
         ResourceType::Topic => format!("topic {}", resource.name),
         _ => format!("broker {}", resource.name),

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use klamm_client::{Admin, AdminError, Outcomes, TopicPartition};
+use klamm_operations::moves::UnderWay;
 use klamm_operations::placement::Assignment;
 use klamm_operations::{Error, moves};
 
 use super::stop::Stop;
 use super::{PLAN, directories, plural, replicas};
 use crate::commands::partition::reassign::plan::{self, Directories};
-use crate::kafka_tools::cluster::{admin_of_controller, serving_ids};
+use crate::kafka_tools::cluster::serving_ids;
 use crate::kafka_tools::exceptions::message;
 use crate::kafka_tools::flags::Flags;
 use crate::kafka_tools::{joined, print};
@@ -149,7 +150,10 @@ async fn begin(admin: &Admin, mut planned: Assignment, mut refused: Reasons) -> 
 pub(super) async fn cancel(flags: &Flags, admin: &Admin) -> Result<(), Stop> {
     let (planned, targets) = plan_file::read(flags.required(PLAN)?, plan::parse_even_if_empty)?;
     let timeout = timeout(flags)?;
-    cancel_reassignments(admin, &planned).await?;
+
+    let mut under_way = admin.list_partition_reassignments(None).await?;
+    under_way.retain(|partition, _| planned.contains_key(partition));
+    cancel_reassignments(admin, &under_way).await?;
 
     // A move between directories ends when the replica is sent to the one that it is in.
     let mut back = Directories::new();
@@ -168,19 +172,17 @@ pub(super) async fn cancel(flags: &Flags, admin: &Admin) -> Result<(), Stop> {
     }
     directories::start(admin, back, timeout).await?;
 
-    Ok(clear_throttles(flags, admin, &planned).await?)
+    Ok(clear_throttles(flags, admin, &planned, &under_way).await?)
 }
 
-async fn cancel_reassignments(admin: &Admin, planned: &Assignment) -> Result<(), Stop> {
-    let mut under_way = admin.list_partition_reassignments(None).await?;
-    under_way.retain(|partition, _| planned.contains_key(partition));
+async fn cancel_reassignments(admin: &Admin, under_way: &UnderWay) -> Result<(), Stop> {
     if under_way.is_empty() {
         return Ok(print([
             "None of the specified partition reassignments are active.",
         ])?);
     }
 
-    let refused = reasons(moves::cancel(admin, &under_way).await?);
+    let refused = reasons(moves::cancel(admin, under_way).await?);
     if !refused.is_empty() {
         let head = format!(
             "Error cancelling partition reassignment{} for:",
@@ -203,30 +205,24 @@ pub(super) async fn clear_throttles(
     flags: &Flags,
     admin: &Admin,
     planned: &Assignment,
+    cancelled: &UnderWay,
 ) -> Result<(), Failure> {
     if flags.has("preserve-throttles") {
         return Ok(());
     }
-    if flags.controllers().is_none() {
-        clear_rates(admin).await?;
-        return clear_lists(admin, planned).await;
-    }
 
-    // Controllers do not list the brokers, and only the active one takes a change.
-    note(
-        "the brokers keep their rates, which no longer hold for these topics; --verify clears them",
-    );
-    let cluster = admin.describe_cluster(false).await?;
-    let active = cluster
-        .brokers
-        .iter()
-        .find(|node| Some(node.broker.id) == cluster.controller);
-    let active = active.ok_or_else(|| Failure::new("no controller is active"))?;
-    clear_lists(&admin_of_controller(flags, &active.broker)?, planned).await
+    // Controllers list only each other, but take a change for any broker.
+    let mut unlisted = BTreeSet::<i32>::new();
+    if flags.controllers().is_some() {
+        unlisted.extend(planned.values().flatten());
+        unlisted.extend(cancelled.values().flat_map(|moving| &moving.replicas));
+    }
+    clear_rates(admin, unlisted).await?;
+    clear_lists(admin, planned).await
 }
 
-async fn clear_rates(admin: &Admin) -> Result<(), Failure> {
-    let mut brokers = BTreeSet::new();
+/// Removes the rates of these brokers, and of all nodes that the cluster lists.
+async fn clear_rates(admin: &Admin, mut brokers: BTreeSet<i32>) -> Result<(), Failure> {
     for node in admin.describe_cluster(true).await?.brokers {
         let id = node.broker.id;
         if node.is_fenced {

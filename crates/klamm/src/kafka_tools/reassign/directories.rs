@@ -120,20 +120,32 @@ async fn ask_once(admin: &Admin, open: &mut Directories) -> Result<(), Failure> 
 
         for (partition, outcome) in outcomes {
             match outcome {
-                Ok(()) => print(targets.remove(&partition).map(|target| {
-                    format!("Successfully started moving log directory to {target} for replica {partition} with broker {broker} ")
-                }))?,
+                Ok(()) => {
+                    let target = targets.remove(&partition);
+                    print(target.map(|target| started(&partition, broker, &target)))?;
+                }
                 Err(refusal) if refusal.code == ErrorCode::REPLICA_NOT_AVAILABLE => {}
                 Err(refusal) => {
                     let reason = match targets.get(&partition) {
-Some(target) if refusal.code == ErrorCode::LOG_DIR_NOT_FOUND => format!("'{target}' is neither 'any' nor one of the broker's log.dirs"),
-_ => explain(&refusal),
-};
-                    return Err(Failure::new(format!("Failed to alter dir for {partition}-{broker}: {reason}")));
+                        Some(target) if refusal.code == ErrorCode::LOG_DIR_NOT_FOUND => {
+                            format!("'{target}' is neither 'any' nor one of the broker's log.dirs")
+                        }
+                        _ => explain(&refusal),
+                    };
+                    return Err(Failure::new(format!(
+                        "Failed to alter dir for {partition}-{broker}: {reason}"
+                    )));
                 }
             }
         }
     }
     open.retain(|_, targets| !targets.is_empty());
     Ok(())
+}
+
+/// Returns the line for a move that has begun. It ends with a blank, as Kafka's does.
+fn started(partition: &TopicPartition, broker: i32, target: &str) -> String {
+    format!(
+        "Successfully started moving log directory to {target} for replica {partition} with broker {broker} "
+    )
 }

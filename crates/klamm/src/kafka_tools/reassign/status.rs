@@ -61,7 +61,7 @@ pub(super) async fn verify(flags: &Flags, admin: &Admin) -> Result<(), Failure> 
 
     // The brokers' rates also hold for the moves of other plans.
     if under_way.is_empty() && placed.iter().all(Replica::is_at_rest) {
-        clear_throttles(flags, admin, &planned).await?;
+        clear_throttles(flags, admin, &planned, &UnderWay::new()).await?;
     }
     Ok(())
 }
