@@ -152,8 +152,9 @@ impl NamePattern {
 /// Recognises regular expressions that are valid, and would silently miss the topics that were meant.
 fn usual_mistake(pattern: &str) -> Option<&'static str> {
     let is_wildcard = |(at, _): (usize, &str)| match pattern.as_bytes()[..at] {
-        [] => true,
-        [.., b'\\', _] => false,
+        [] | [.., b'[', b'.', b']'] => true,
+        // `\d*` repeats a class, but `shop\.*` only the dot.
+        [.., b'\\', escaped] => !escaped.is_ascii_alphabetic(),
         [.., last] => last.is_ascii_alphanumeric() || b"-_".contains(&last),
     };
     let is_separator =

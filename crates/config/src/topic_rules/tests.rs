@@ -154,6 +154,8 @@ fn a_wrong_rule_is_refused_with_its_cause() {
         ("topics=", "matches no name"),
         ("topics=*", "write .*"),
         ("topics=shop-*", "write .*"),
+        (r"topics=shop\.*", "write .*"),
+        ("topics=shop[.]*", "write .*"),
         ("topics=a,b", "separate names with |"),
         (r"topics=a\\.b", "a single one"),
         ("name=a-z+", "lost its brackets"),
