@@ -31,9 +31,19 @@ impl Error {
 
     /// Returns whether the cause is a refusal for which [`lacks_exact_mirrors`] holds.
     pub(crate) fn is_lack_of_exact_mirrors(&self) -> bool {
-        let mut causes =
+        self.refusals().any(lacks_exact_mirrors)
+    }
+
+    /// Returns whether the cause is a rule for topics.
+    pub(crate) fn is_policy_violation(&self) -> bool {
+        self.refusals()
+            .any(|refusal| refusal.code == ErrorCode::POLICY_VIOLATION)
+    }
+
+    fn refusals(&self) -> impl Iterator<Item = &Refusal> {
+        let causes =
             std::iter::successors(std::error::Error::source(self), |&cause| cause.source());
-        causes.any(|cause| cause.downcast_ref().is_some_and(lacks_exact_mirrors))
+        causes.filter_map(|cause| cause.downcast_ref::<Refusal>())
     }
 }
 

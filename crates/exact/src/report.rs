@@ -372,6 +372,22 @@ impl Mirror {
         (timestamp >= 0).then(|| (self.now_ms() - timestamp).max(0))
     }
 
+    /// Returns why the target's rules for topics would refuse the copies that it lacks.
+    pub(crate) async fn refused_by_rules(&self) -> Result<Vec<String>, Error> {
+        let (surveys, _) = self.reachable_surveys(None).await?;
+        let mut reasons = Vec::new();
+        for (_, step) in surveys.steps(/* is_enabled */ true) {
+            if let Step::Create(source) = step {
+                let outcome = self
+                    .create_copy(&surveys, source, /* validate_only */ true)
+                    .await;
+                let refusal = outcome.err().filter(Error::is_policy_violation);
+                reasons.extend(refusal.map(|refusal| refusal.to_string()));
+            }
+        }
+        Ok(reasons)
+    }
+
     async fn list_skipped(&self, surveys: &Surveys, status: &mut FlowStatus) {
         let mut skip = |name: &str, reason| {
             status.skipped.push(Skipped {

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use crate::error::all;
 use crate::offsets::{Offsets, look_up};
 use crate::schedules::Inbox;
+use crate::topic_rules::check_deletion;
 use crate::{Error, Operation};
 
 /// How long the group may take to turn into a classic one.
@@ -130,6 +131,9 @@ impl StoppedApplication {
                     self.name
                 )]));
             }
+
+            // A reset that deletes only some of the topics leaves the application with a part of its state.
+            check_deletion(admin, &self.internal).await?;
 
             let inputs: Vec<&str> = self.inputs.iter().map(String::as_str).collect();
             let start = from_ms.map_or(OffsetSpec::Earliest, |ms| OffsetSpec::Timestamp(ms.max(0)));

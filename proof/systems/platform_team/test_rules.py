@@ -188,3 +188,46 @@ class Rules(Case):
         self.set_rule({"except": "old"})
         self.sh("klamm topic undelete old")
         self.assertEqual(self.sh("klamm consume old --until-end"), "one\n")
+
+    def test_a_queue_and_an_inbox_are_refused_before_their_first_step(self):
+        self.start(settings={"share.coordinator.state.topic.replication.factor": 1})
+        self.set_rule({"topics": ".*", "retention.ms": "..30d", "partitions": "..2", "deletable": "false"})
+        for command in ["queue create mails --inbox", "schedule create mails"]:
+            self.assertIn("'mails.scheduled' would break", self.sh(f"klamm {command}", 1))
+            self.assertNotIn("mails", self.sh("klamm topic list"))
+
+        # A scheduler needs as many partitions in the changelogs as in the inbox.
+        self.set_rule({"except": "mails[.]scheduled.*"})
+        self.sh("klamm queue create mails --inbox --partitions 2")
+        before = self.sh("klamm export --only topics")
+        self.assertIn("at most 2, not 3", self.sh("klamm schedule create mails --partitions 3", 1))
+        self.assertEqual(self.sh("klamm export --only topics"), before)
+
+    def test_a_tolerant_source_skips_no_record_of_a_refused_topic(self):
+        self.start()
+        self.set_rule(STRICT)
+        worker = f"http://{address()}"
+        self.spawn("connect", KLAMM, "connect", f"--set=bootstrap.servers={self.broker}", f"--set=listeners={worker}")
+        until(lambda: rest(f"{worker}/connectors") == [])
+
+        file = self.folder / "lines.txt"
+        file.write_text("first line\n")
+        source = {"connector.class": "FileStreamSource", "file": str(file), "topic": "lines", "errors.tolerance": "all"}
+        rest(f"{worker}/connectors/lines/config", "PUT", source)
+        until(lambda: str(rest(f"{worker}/connectors/lines/status")), lambda status: "a rule for topics" in status)
+        self.set_rule({"except": "lines"})
+        until(lambda: "first line" in self.sh("klamm consume lines --until-end", None))
+
+    def test_the_plan_of_a_migration_names_the_topics_that_a_rule_refuses(self):
+        old = self.start()
+        self.sh("klamm topic create wide --partitions 9; klamm topic create small")
+        self.set_rule({"topics": "other"})
+        both = f"--from {old} --to {self.start('second')}"
+        self.set_rule({"topics": ".*", "partitions": "..4"})
+        for command in ["migrate check", "migrate", "migrate --execute --once"]:
+            self.assertIn("'wide' would break rule 'all'", self.sh(f"klamm {command} {both}", 1))
+        self.assertNotIn("small", self.sh("klamm topic list"))
+
+        self.set_rule({"except": "wide"})
+        self.assertIn("to be set after the move", self.sh(f"klamm migrate {both} --execute --once"))
+        self.assertIn("wide", self.sh("klamm topic list"))

@@ -422,6 +422,13 @@ fn send_error(error: SendError, topic: &str, key: Option<&[u8]>) -> Error {
             topic,
             code: code @ ErrorCode::INVALID_TOPIC_EXCEPTION,
         } => broker_error(*code, format!("Invalid topics: [{topic}]")),
+        // The record is not at fault, and `errors.tolerance=all` would skip all records of the topic.
+        SendError::UnknownTopic {
+            code: ErrorCode::POLICY_VIOLATION,
+            ..
+        } => Error::retriable(format!(
+            "topic {topic} does not exist, and a rule for topics refuses to create it; klamm topic create says why"
+        )),
         SendError::UnknownTopic { code, .. } => broker_error(*code, error.to_string()),
         SendError::TooLarge { .. } => broker_error(
             ErrorCode::MESSAGE_TOO_LARGE,

@@ -63,6 +63,7 @@ impl Move {
         if self.is_finished().await? {
             return Err(Error::AlreadyFinished);
         }
+        check_movable(&outlook.report, &self.refused_by_rules(&outlook.new).await?)?;
         self.refuse_outdated_copies().await
     }
 

@@ -136,6 +136,15 @@ impl Move {
         })
     }
 
+    /// Returns why the new cluster's rules would refuse topics of the old one. Nothing changes.
+    pub async fn refused_by_rules(&self, new: &Inventory) -> Result<Vec<String>, Error> {
+        // Each topic costs a request to both clusters.
+        if !new.has_topic_rules() {
+            return Ok(Vec::new());
+        }
+        Ok(self.mirror.refused_by_rules().await?)
+    }
+
     /// Lets the old cluster take writes again after a switch that gave up. Returns the topics that were fenced.
     pub async fn cancel(&self) -> Result<Vec<String>, Error> {
         if self.is_finished().await? {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use klamm_config::setting::{Kind, Scope};
-use klamm_config::topic_rules::POLICY_CLASSES;
+use klamm_config::topic_rules::{POLICY_CLASSES, is_clause};
 use klamm_config::{Name, classify, table};
 
 use super::{Inventory, SCHEMAS_TOPIC, Way};
@@ -263,7 +263,14 @@ impl Inventory {
             dynamic.extend(lost.map(|name| format!("{name} of broker {broker}")));
         }
 
+        let (rules, dynamic): (Vec<_>, Vec<_>) =
+            dynamic.into_iter().partition(|name| is_clause(name));
         let kinds = [
+            (
+                rules,
+                "to be set after the move",
+                "A rule could refuse the copy of an older topic. klamm export --only topic-rules writes the rules for klamm apply.",
+            ),
             (
                 of_topics,
                 "no effect on Klamm's topics",

@@ -2,6 +2,7 @@
 
 use klamm_config::setting::{Mode, Scope, Status};
 use klamm_config::table;
+use klamm_config::topic_rules::is_clause;
 use klamm_metadata::mirror_state::MirrorState;
 
 use super::{Inventory, SCHEMAS_TOPIC, SOURCE_ALIAS};
@@ -61,6 +62,12 @@ impl Inventory {
             unread: Vec::new(),
             ..self.definitions.clone()
         }
+    }
+
+    /// Whether the cluster has rules for topics.
+    pub fn has_topic_rules(&self) -> bool {
+        let mut brokers = self.definitions.brokers.iter().flatten();
+        brokers.any(|(_, settings)| settings.keys().any(|name| is_clause(name)))
     }
 
     pub(super) fn judge_target(&self, target: &Self) -> Vec<Finding> {

@@ -18,6 +18,7 @@ use crate::offsets::look_up;
 use crate::schedules::reading::{find_topic, partitions_of};
 use crate::schedules::{self, NewInbox};
 use crate::shares::{self, Carried, Destination};
+use crate::topic_rules::check_together;
 use crate::{Error, Operation};
 
 const LOOK: Duration = Duration::from_millis(100);
@@ -84,7 +85,10 @@ impl NewQueue {
 
     /// Returns all its topics.
     pub(crate) fn topics(&self) -> Vec<NewTopic> {
-        let jobs = self.jobs();
+        self.topics_with(self.jobs())
+    }
+
+    fn topics_with(&self, jobs: NewTopic) -> Vec<NewTopic> {
         let mut topics = vec![self.dead_letters(&jobs)];
         if self.has_inbox {
             topics.extend(schedules::new_topics(&self.queue.inbox(), &jobs));
@@ -188,18 +192,14 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewQueue) -> Operation<'a, Vec<Stri
         changes.retain(|name, value| present.get(name) != Some(value));
         set(admin, &group, &changes, true).await?;
 
-        let mut done = Vec::new();
-        let mut jobs = new.jobs();
-        ensure(admin, &jobs, &jobs.configs, &mut done).await?;
-        if let Some(topic) = find_topic(admin, name).await? {
-            jobs.configs = own_settings(admin, ConfigResource::topic(name)).await?;
-            let replica_counts = topic
-                .partitions
-                .iter()
-                .map(|partition| partition.replicas.len() as i16);
-            jobs.replication_factor = replica_counts.min();
-        }
+        let jobs = resulting_jobs(admin, new).await?;
+        check_together(admin, new.topics_with(jobs.clone())).await?;
 
+        let mut done = Vec::new();
+        ensure(admin, &jobs, &new.settings_in(Scope::Topic), &mut done).await?;
+
+        // A new topic now has the cluster's number of replicas, if it named none.
+        let jobs = resulting_jobs(admin, new).await?;
         let letters = new.dead_letters(&jobs);
         let mut needed = owned(&DEAD_LETTER_SETTINGS[..1]);
         if new.settings.contains_key(MESSAGE_BYTES) {
@@ -225,6 +225,23 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewQueue) -> Operation<'a, Vec<Stri
         }
         Ok(done)
     })
+}
+
+/// Returns the topic of the jobs as it will be. One that exists keeps its shape and its other settings.
+async fn resulting_jobs(admin: &Admin, new: &NewQueue) -> Result<NewTopic, Error> {
+    let name = new.queue.name();
+    let mut jobs = new.jobs();
+    if let Some(topic) = find_topic(admin, name).await? {
+        jobs.configs = own_settings(admin, ConfigResource::topic(name)).await?;
+        jobs.configs.extend(new.settings_in(Scope::Topic));
+        jobs.partitions = Some(topic.partitions.len() as i32);
+        let replica_counts = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.replicas.len() as i16);
+        jobs.replication_factor = replica_counts.min();
+    }
+    Ok(jobs)
 }
 
 async fn check_group(admin: &Admin, new: &NewQueue, present: &Settings) -> Result<(), Error> {

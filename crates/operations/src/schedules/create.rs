@@ -16,6 +16,7 @@ use super::inbox::has_scheduled_records;
 use super::reading::{find_inbox, find_topic, partitions_of, totals};
 use crate::error::all;
 use crate::offsets::look_up;
+use crate::topic_rules::check_together;
 use crate::{Error, Operation};
 
 pub(crate) const TOPIC_NAME_BYTES_MAX: usize = 249;
@@ -105,16 +106,26 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
         };
         let partitions_before = existing.map(|topic| topic.partitions.len() as i32);
         let partitions = new.partitions.max(partitions_before);
-        let target_partitions = match find_topic(admin, target).await? {
-            Some(topic) => {
-                let replicas = topic
-                    .partitions
-                    .iter()
-                    .map(|partition| partition.replicas.len() as i16)
-                    .min();
-                maker.replication_factor = maker.replication_factor.or(replicas);
-                topic.partitions.len() as i32
-            }
+        let mut target_partitions = None;
+        if let Some(topic) = find_topic(admin, target).await? {
+            let replicas = topic
+                .partitions
+                .iter()
+                .map(|partition| partition.replicas.len() as i16)
+                .min();
+            maker.replication_factor = maker.replication_factor.or(replicas);
+            target_partitions = Some(topic.partitions.len() as i32);
+        }
+
+        let model = maker.topic(target, partitions.or(target_partitions), &[]);
+        let mut topics = new_topics(inbox, &model);
+        if target_partitions.is_none() || target_partitions == partitions_before {
+            topics.push(model);
+        }
+        check_together(admin, topics).await?;
+
+        let target_partitions = match target_partitions {
+            Some(count) => count,
             None => maker.create(target, partitions, &[]).await?,
         };
 
@@ -368,6 +379,17 @@ struct Maker<'a> {
 }
 
 impl Maker<'_> {
+    fn topic(&self, name: &str, partitions: Option<i32>, settings: &[(&str, &str)]) -> NewTopic {
+        let mut configs = self.inherited.clone();
+        configs.extend(settings.iter().map(owned));
+        NewTopic {
+            partitions,
+            replication_factor: self.replication_factor,
+            configs,
+            ..NewTopic::new(name)
+        }
+    }
+
     /// Returns the topic's number of partitions.
     async fn create(
         &mut self,
@@ -375,19 +397,7 @@ impl Maker<'_> {
         partitions: Option<i32>,
         settings: &[(&str, &str)],
     ) -> Result<i32, Error> {
-        let mut configs = self.inherited.clone();
-        configs.extend(
-            settings
-                .iter()
-                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
-        );
-        let topic = NewTopic {
-            partitions,
-            replication_factor: self.replication_factor,
-            configs,
-            ..NewTopic::new(name)
-        };
-
+        let topic = self.topic(name, partitions, settings);
         let mut outcomes = self.admin.create_topics(&[topic], false).await?;
         // Two schedulers that start together both create the topics.
         outcomes.retain(|(_, outcome)| !matches!(outcome, Err(refusal) if refusal.code == ErrorCode::TOPIC_ALREADY_EXISTS));

@@ -47,6 +47,9 @@ impl Check {
                 )
                 .await?
                 .obstacles;
+
+                let both = self.clusters.both(None)?;
+                obstacles.extend(both.refused_by_rules(&new).await.map_err(failure)?);
                 old.check(Some(&new))
             }
         };

@@ -281,6 +281,20 @@ async fn the_command_line_describes_and_resets_an_application() -> Outcome {
     );
     streams.close().await?;
 
+    let set_rule = |deletable: bool| {
+        let topics = "klamm.topic.rule.state.topics=.*-changelog";
+        let deletable = format!("klamm.topic.rule.state.deletable={deletable}");
+        broker.out(&["config", "set", "--cluster", topics, &deletable]);
+    };
+    for deletable in [false, true] {
+        set_rule(deletable);
+        until_async("the plan follows the rule", async || {
+            let refusal = broker.klamm(&["streams", "reset", "app"]).err;
+            refusal.contains("rule 'state' protects") != deletable
+        })
+        .await;
+    }
+
     assert!(
         broker
             .out(&["streams", "reset", "app"])
