@@ -314,6 +314,18 @@ class OfMySql(CopyCase):
         self.copy.run("copy", "--from", source.url, "--to=topics")
         self.copy.becomes_current()
 
+    def test_a_database_that_the_user_cannot_see_is_refused_with_its_grant(self):
+        source = self.started(MariaDbWithLog())
+        source.admin("CREATE DATABASE `my-shop`; CREATE TABLE `my-shop`.a (id int PRIMARY KEY)")
+        options = ["--from", source.url.removesuffix("test") + "my-shop", "--to=topics"]
+        with self.assertRaisesRegex(OSError, "may not read it") as refusal:
+            self.copy.run("copy", *options)
+
+        source.admin("".join(re.findall(r"^    (GRANT.*;)", str(refusal.exception), re.MULTILINE)))
+        self.copy.run("copy", *options)
+        self.copy.becomes_current()
+        self.assertEqual(list(self.copy.tables()), ["a"])
+
 
 class OfMongoDb(CopyCase):
     def test_a_document_is_one_column(self):

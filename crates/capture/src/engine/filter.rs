@@ -53,6 +53,20 @@ impl Filter {
         })
     }
 
+    /// Returns the name that the include list consists of. `None` if it may match others.
+    #[cfg(feature = "mysql")]
+    pub(crate) fn sole_name(&self) -> Option<String> {
+        let [pattern] = &self.included.0[..] else {
+            return None;
+        };
+        let name = pattern
+            .as_str()
+            .trim_start_matches(FLAGS)
+            .replace("\\-", "-");
+        let is_plain = |sign: char| sign.is_alphanumeric() || "_- ".contains(sign);
+        name.chars().all(is_plain).then_some(name)
+    }
+
     /// Returns a number that changes with the include list.
     pub(crate) fn fingerprint(&self) -> i32 {
         let list = Vec::from_iter(self.included.0.iter().map(Pattern::as_str)).join(",");

@@ -8,7 +8,7 @@ use super::database::Database;
 use super::ddl;
 use super::settings::Capture;
 use super::table::{dotted, qualified};
-use super::wire::{columns, literal};
+use super::wire::{columns, literal, quoted};
 use crate::engine::{Name, Topics};
 
 const DAY_S: u64 = 86_400;
@@ -105,8 +105,7 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
 
     let tables = database.tables(Capture::reads).await?;
     if tables.is_empty() {
-        let problem = Problem::warning("the settings choose no table that the user may see");
-        problems.push(problem.remedy(grant(database, "SELECT", "DATABASE.*").await?));
+        problems.push(lack_of_tables(database).await?);
     }
 
     let mut topics = Topics::default();
@@ -130,6 +129,27 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
 
     problems.extend(cascades(database).await?.map(Problem::warning));
     Ok(problems)
+}
+
+/// A copy may begin with an empty database, but one of a misspelled or hidden database would look current.
+async fn lack_of_tables(database: &mut Database<'_>) -> Result<Problem, Error> {
+    let name = database
+        .capture
+        .databases
+        .sole_name()
+        .map(|name| quoted(&name));
+    let mut problem = Problem::warning("the settings choose no table that the user may see");
+    if let Some(name) = &name
+        && database.capture.common.coverage.is_copy()
+        && let Err(error) = database.connection.query(&format!("USE {name}")).await
+    {
+        problem = Problem::error(format!(
+            "the database {name} does not exist, or the user may not read it: {error}"
+        ));
+    }
+
+    let tables = format!("{}.*", name.as_deref().unwrap_or("DATABASE"));
+    Ok(problem.remedy(grant(database, "SELECT", &tables).await?))
 }
 
 /// Returns a warning if foreign keys change captured tables without events.

@@ -86,7 +86,7 @@ pub(super) struct Capture {
     /// The schema of the `source` block.
     pub(super) source: Schema,
     pub(super) warnings: Warnings,
-    databases: Filter,
+    pub(super) databases: Filter,
     /// The captured tables that are named like work tables. It is set before any table is chosen.
     kept: OnceLock<BTreeSet<Name>>,
     ignores_built_in: bool,
