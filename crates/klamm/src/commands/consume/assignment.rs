@@ -52,18 +52,28 @@ pub(crate) async fn partitions(
     Ok(partitions)
 }
 
+/// Where reading begins.
+pub(super) struct Starts {
+    pub(super) partitions: Vec<(TopicPartition, StartAt)>,
+    /// The ends from which records were counted back. A later end would add records to the count.
+    pub(super) counted_ends: Option<BTreeMap<TopicPartition, i64>>,
+}
+
 /// Returns where to begin in each partition.
 pub(super) async fn starts(
     admin: &Admin,
     config: &ConsumerConfig,
     partitions: &[TopicPartition],
     position: Position,
-) -> Result<Vec<(TopicPartition, StartAt)>, Failure> {
+) -> Result<Starts, Failure> {
     let same = |start| {
-        Ok(partitions
+        let starts = partitions
             .iter()
-            .map(|partition| (partition.clone(), start))
-            .collect())
+            .map(|partition| (partition.clone(), start));
+        Ok(Starts {
+            partitions: starts.collect(),
+            counted_ends: None,
+        })
     };
     let ranges = match position {
         Position::Beginning => return same(StartAt::Earliest),
@@ -79,9 +89,16 @@ pub(super) async fn starts(
         _ => ranges(admin, config, partitions, position, Boundary::End).await?,
     };
 
-    let start =
-        |(partition, range): (_, std::ops::Range<i64>)| (partition, StartAt::Offset(range.start));
-    Ok(ranges.into_iter().map(start).collect())
+    let mut starts = Vec::new();
+    let mut ends = BTreeMap::new();
+    for (partition, range) in ranges {
+        starts.push((partition.clone(), StartAt::Offset(range.start)));
+        ends.insert(partition, range.end);
+    }
+    Ok(Starts {
+        partitions: starts,
+        counted_ends: matches!(position, Position::BeforeEnd(_)).then_some(ends),
+    })
 }
 
 /// Returns the offsets between two places, for a consumer with these settings. It says so if an

@@ -234,13 +234,21 @@ impl Consume {
                 noting_delay(assignment::starts(&admin, &config, &partitions, position)).await?,
             ),
         };
-        // The ends are found second, so that none lies before its start.
-        let progress = self
-            .range
-            .progress(&admin, &partitions, config.isolation_level)
-            .await?;
+
+        // Other ends are found after the starts, so that none lies before its start.
+        let progress = match starts
+            .as_ref()
+            .and_then(|starts| starts.counted_ends.clone())
+        {
+            Some(ends) => self.range.until_end.then(|| Progress::towards(ends)),
+            None => {
+                self.range
+                    .progress(&admin, &partitions, config.isolation_level)
+                    .await?
+            }
+        };
         let begun = match starts {
-            Some(starts) => consumer.assign(starts),
+            Some(starts) => consumer.assign(starts.partitions),
             None => consumer.subscribe(&topics),
         };
         begun.map_err(|error| Failure::new(error.to_string()))?;
