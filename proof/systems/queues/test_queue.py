@@ -84,6 +84,12 @@ class Queues(Case):
         self.sh(give_up)
         self.has(problems=[])
 
+    def test_a_rule_does_not_refuse_a_repeated_creation_that_changes_nothing(self):
+        self.sh("klamm topic create mails --partitions 4; klamm schedule create mails --partitions 2")
+        self.sh("klamm config set --cluster 'klamm.topic.rule.few.topics=.*' klamm.topic.rule.few.partitions=..2")
+        self.sh("klamm queue create mails --inbox")
+        self.assertEqual(self.partition_counts()[INBOX], 2)
+
     def test_an_ordinary_topic_is_no_queue(self):
         self.sh("klamm topic create mails")
         for command in ["delete mails --execute", "grow mails --partitions 3", "retry mails --dead"]:

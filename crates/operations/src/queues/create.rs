@@ -193,7 +193,12 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewQueue) -> Operation<'a, Vec<Stri
         set(admin, &group, &changes, true).await?;
 
         let jobs = resulting_jobs(admin, new).await?;
-        check_together(admin, new.topics_with(jobs.clone())).await?;
+        let mut topics = new.topics_with(jobs.clone());
+        // An inbox that exists keeps its own number of partitions.
+        if new.has_inbox && new.queue.has_inbox(admin).await? {
+            topics.retain(|topic| !topic.name.starts_with(new.queue.inbox().name()));
+        }
+        check_together(admin, topics).await?;
 
         let mut done = Vec::new();
         ensure(admin, &jobs, &new.settings_in(Scope::Topic), &mut done).await?;

@@ -128,6 +128,7 @@ pub(crate) struct Dev {
 impl Dev {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let began = Instant::now();
+        self.check_ports()?;
         let loaded = self.load()?;
         let stack = self.apply.as_deref().map(Stack::read).transpose()?;
         let worker_settings = self.worker.read()?;
@@ -222,6 +223,30 @@ impl Dev {
         }
         container::warn_of_unread_variables("klamm dev takes settings with --set");
         Ok(loaded)
+    }
+
+    /// No option names the controller's port, so a service would find it taken without a visible cause.
+    fn check_ports(&self) -> Result<(), Failure> {
+        let names_listeners = self.set.iter().any(|pair| pair.starts_with("listeners"));
+        if self.port == 0 || names_listeners {
+            return Ok(());
+        }
+
+        let controller_port = self.port.saturating_add(1);
+        let services = [
+            Some(self.registry_port),
+            Some(self.connect_port),
+            Some(self.console_port),
+            self.catalog_port,
+            self.rest_port,
+            self.faults.then_some(self.faults_port),
+        ];
+        if services.contains(&Some(controller_port)) {
+            return Err(Failure::new(format!(
+                "the controller takes port {controller_port}, the one after --port; give the service another"
+            )));
+        }
+        Ok(())
     }
 
     /// Runs the broker's clients until `end`, or until one of them cannot go on.
