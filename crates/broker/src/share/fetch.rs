@@ -177,8 +177,12 @@ impl SharedPartition {
             self.key().group_id
         );
         self.counts.deleted.add(deleted as u64);
-        // The stored state gives the group's lag, and the next load would count these records again.
-        drop(self.store(shares, machine.write_start()));
+
+        // As in Kafka, the next acknowledgement stores the new start. Without a record left none comes, and the
+        // group would keep the lag of the deleted ones.
+        if self.is_at_end(machine.start_offset()) {
+            drop(self.store(shares, machine.write_start()));
+        }
     }
 
     fn is_at_end(&self, offset: i64) -> bool {
