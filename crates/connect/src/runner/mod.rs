@@ -157,15 +157,18 @@ impl Run {
     async fn attempt(&mut self) -> Result<(), Error> {
         let herder = Arc::clone(&self.herder);
         let (plugin, config) = herder.configure(&self.connector_settings)?;
-        self.version = Some(plugin.plugin_version().to_owned());
         self.review(plugin, &config)?;
         self.stored_gaps = StoredGaps::of(plugin, &config);
 
+        let version = Some(plugin.plugin_version().to_owned());
         if self.job.task.is_none() {
+            self.version = version;
             return connector::run(self, plugin, &config).boxed().await;
         }
 
+        // As in Kafka, a task has a version from the moment at which its transforms and converters exist.
         let pipeline = pipeline::Pipeline::new(&herder, &config)?;
+        self.version = version;
         let tolerance = Tolerance::new(self, &config, matches!(plugin.kind(), PluginKind::Sink(_)))
             .boxed()
             .await?;
