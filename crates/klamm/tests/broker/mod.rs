@@ -327,7 +327,7 @@ fn a_client_file_names_the_cluster_and_may_hold_more() {
     broker.out(&["topic", "create", "here"]);
     let file = data.path().join("client.properties");
     let text = format!(
-        "\u{feff}# shared\r\nbootstrap.servers={}\r\nschema.registry.url=http://localhost\r\n\
+        "\u{feff}# shared\r\nbootstrap.servers={}\r\nschema.registry.url=http://localhost\r\nshop.region=eu\r\n\
          ssl.endpoint.identification.algorithm=\r\nacks=all\r\ntransactional.id=x\r\n",
         broker.address
     );
@@ -346,7 +346,7 @@ fn a_client_file_names_the_cluster_and_may_hold_more() {
     );
     let notes: Vec<&str> = listed.err.lines().collect();
     assert!(
-        notes.len() == 1 && notes[0].contains("client.properties:3: schema.registry.url"),
+        notes.len() == 1 && notes[0].contains("client.properties:4: shop.region"),
         "{notes:?}"
     );
     let flag: Run = command(&[&list[..], &["-b", "127.0.0.1:1"]].concat())
