@@ -15,6 +15,7 @@ mod node_config;
 mod offset_reset;
 mod rack_subnets;
 mod remote_config;
+mod rule_clause;
 mod secrets;
 mod security_config;
 mod snapshot;

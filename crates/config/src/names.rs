@@ -2,7 +2,7 @@
 //! those of plugins, removed ones and mistyped ones.
 
 use crate::setting::{Scope, Setting, Status};
-use crate::{table, topic_rules};
+use crate::{rule_clause, table};
 
 /// What a name in a broker's settings stands for.
 #[derive(Debug, Clone, Copy)]
@@ -153,8 +153,8 @@ pub fn classify(name: &str) -> Name {
         Name::Known(setting)
     } else if let Some(setting) = listener_setting(name) {
         Name::OfListener(setting)
-    } else if topic_rules::is_clause(name) {
-        Name::Known(topic_rules::CLAUSE)
+    } else if rule_clause::is_clause(name) {
+        Name::Known(rule_clause::CLAUSE)
     } else if AUTHORIZER_NAMES.contains(&name) {
         Name::OfAuthorizer
     } else if has_prefix(PLUGIN_PREFIXES) {

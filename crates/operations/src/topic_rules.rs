@@ -9,9 +9,11 @@ use klamm_metadata::configs::ConfigResourceType;
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
-use crate::definitions::Settings;
 use crate::error::all;
 use crate::{Error, Operation};
+
+/// Values by the name of their setting or clause.
+type Settings = BTreeMap<String, String>;
 
 /// The rules of a cluster, and how its topics meet them.
 #[derive(Clone, Debug, Default)]

@@ -24,11 +24,10 @@ pub use self::rule::{FIELDS, PATTERN_FIELDS};
 pub use self::topic_facts::TopicFacts;
 use crate::conflict::{Conflict, require};
 use crate::layers::Values;
-use crate::setting::{Setting, settings};
+pub use crate::rule_clause::is_clause;
+use crate::rule_clause::{CLAUSE, PREFIX};
 use crate::value::Value;
 
-/// The beginning of the names of the rules' settings.
-const PREFIX: &str = "klamm.topic.rule";
 /// The controller tries every rule on each topic of a request.
 const RULES_MAX: usize = 500;
 /// The settings with which Kafka loads the Java classes that rules replace.
@@ -38,14 +37,6 @@ pub const POLICY_CLASSES: [&str; 2] = [
 ];
 /// The reason why a node's file and a single broker have no rules.
 pub(crate) const ONLY_FOR_THE_CLUSTER: &str = "a rule for topics belongs to the whole cluster; set it with `klamm config set --cluster` or `klamm apply`";
-
-settings! { ROWS:
-    string "klamm.topic.rule.RULE.CLAUSE" = null, any, cluster_wide, done:
-        "One clause of a rule for topics.";
-}
-
-/// The row that stands for every clause. The table cannot list them, since users choose their names.
-pub(crate) const CLAUSE: &Setting = &ROWS[0];
 
 /// The rules of a cluster.
 #[derive(Debug, Default)]
@@ -64,11 +55,6 @@ pub struct Violation<'r> {
     bound: &'r Bound,
     found: Value,
     is_inherited: bool,
-}
-
-/// Whether a broker's setting is meant as a clause. That includes `klamm.topic.rules`, so that it can be refused.
-pub fn is_clause(setting: &str) -> bool {
-    setting.starts_with(PREFIX)
 }
 
 /// Returns the rule and the clause that a setting stands for.
