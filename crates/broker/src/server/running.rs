@@ -49,7 +49,7 @@ impl Server {
         self.broker.node_id()
     }
 
-    /// Where the listeners listened when the start ended, by name.
+    /// The listeners' addresses when the start ended, by name.
     pub fn addresses(&self) -> &[(String, SocketAddr)] {
         &self.addresses
     }

@@ -238,7 +238,7 @@ erased!(
 pub struct Grants {
     /// All that are allowed; none without DESCRIBE.
     pub all: Vec<AclOperation>,
-    /// Those that need no grant on `*`. Only Klamm's brokers tell them, for the resources of services.
+    /// The operations that need no grant on `*`. Only Klamm's brokers tell them, for the resources of services.
     pub by_name: Option<Vec<AclOperation>>,
 }
 

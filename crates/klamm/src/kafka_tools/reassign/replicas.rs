@@ -1,4 +1,4 @@
-//! Where replicas are now, and plans in the form that Kafka's tool prints.
+//! The current assignment of replicas, and plans in the form that Kafka's tool prints.
 
 use std::collections::BTreeSet;
 

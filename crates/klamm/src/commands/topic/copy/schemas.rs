@@ -421,7 +421,7 @@ impl Carrier {
     }
 
     /// Lifts a new subject's compatibility level for one version. The source's history may break it:
-    /// people lower a level for a moment, or delete a subject to begin anew.
+    /// people lower a level for a moment, or delete a subject to start over.
     async fn register_unchecked(
         &self,
         subject: &str,

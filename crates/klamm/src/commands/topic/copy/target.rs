@@ -161,7 +161,7 @@ impl Target {
         .await?;
         if !args.append && stored.values().any(|range| !range.is_empty()) {
             return Err(Failure::new(format!(
-                "{name} has records already, and a second copy would repeat them; delete it to begin anew, or add to them with --append"
+                "{name} has records already, and a second copy would repeat them; delete it to start over, or add to them with --append"
             )));
         }
 

@@ -283,7 +283,7 @@ impl Route {
         {
             note(
                 "the source did not show its producers' partitioner, so keys are placed as Java's client does it; \
-                 if librdkafka will write to the copy, make it anew with --partitioner crc32",
+                 if librdkafka will write to the copy, create it again with --partitioner crc32",
             );
         }
         self.producer.close().await;
