@@ -65,7 +65,7 @@ pub(crate) struct Clock {
     pub(crate) has_ids: bool,
 }
 
-/// What the ticks of partitions with ids have to wait for.
+/// Holds the ticks of partitions with ids back until the other partitions are read.
 #[derive(Default)]
 pub(crate) struct Barrier {
     /// All that was appended to the inbox before this moment has been read, and passed on.

@@ -139,7 +139,7 @@ pub(super) fn replay(
     if let Some(header) = &batch.header
         && let Err(error) = states.stage(&mut staged, header, marker, Rules::REPLICATION)
     {
-        // What the leader accepted is not refused; there is no rule that fails in replication.
+        // A batch that the leader accepted is not refused, since no rule fails in replication.
         tracing::error!(%error, "a batch in the log contradicts the producer state");
         return Vec::new();
     }

@@ -14,7 +14,7 @@ use crate::terminal::failure::Failure;
 pub(crate) const NO_SUBJECT: u32 = 40401;
 pub(super) const NO_VERSION: u32 = 40402;
 pub(super) const NO_SCHEMA: u32 = 40403;
-/// Those for a schema that the compatibility level refuses.
+/// The error codes for a schema that the compatibility level refuses.
 pub(crate) const INCOMPATIBLE: [u32; 2] = [409, 40901];
 
 #[derive(Args, Debug)]

@@ -44,7 +44,7 @@ pub(super) struct Carrier {
     deserializer: Deserializer,
     /// The target's subjects that have got a schema.
     subjects: BTreeSet<String>,
-    /// Those of them that had no version before.
+    /// The target's subjects that had no version before.
     new_subjects: HashSet<String>,
     /// The new ones that got all of the source's versions.
     filled_subjects: HashSet<String>,
