@@ -23,9 +23,9 @@ pub type LocalTask = Pin<Box<dyn Future<Output = ()>>>;
 /// Makes a task on the thread that will run it.
 pub type TaskMaker = Box<dyn FnOnce() -> LocalTask + Send>;
 
-/// Where a task runs.
+/// The thread that runs a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum TaskThread {
     /// One of the threads that serve connections, counted from 0; the number wraps around.
     Worker(usize),
     /// The thread of the controller, the timers and the housekeeping.
@@ -56,10 +56,10 @@ pub trait Executors: Send + Sync {
         false
     }
     /// Runs a task on a thread. A task of an executor that has stopped is dropped.
-    fn spawn(&self, place: Place, task: TaskMaker);
+    fn spawn(&self, thread: TaskThread, task: TaskMaker);
     /// Runs the task of a request that would delay a worker's other connections.
     fn spawn_heavy(&self, task: TaskMaker) {
-        self.spawn(Place::Worker(0), task);
+        self.spawn(TaskThread::Worker(0), task);
     }
     /// Returns how many threads may open or close logs at once, given that `wanted` could be used.
     fn disk_threads(&self, wanted: usize) -> usize {
@@ -132,8 +132,8 @@ impl Environment {
     }
 
     /// Returns the worker that should serve the connection, fetcher or partition with this number now.
-    pub(crate) fn worker_for(&self, number: usize, now: tokio::time::Instant) -> Place {
-        Place::Worker(if self.executors.is_load_light(now) {
+    pub(crate) fn worker_for(&self, number: usize, now: tokio::time::Instant) -> TaskThread {
+        TaskThread::Worker(if self.executors.is_load_light(now) {
             0
         } else {
             number % self.executors.workers()
@@ -177,12 +177,12 @@ impl Environment {
     }
 
     /// Runs an async task on a thread.
-    pub fn spawn<F>(&self, place: Place, task: impl FnOnce() -> F + Send + 'static)
+    pub fn spawn<F>(&self, thread: TaskThread, task: impl FnOnce() -> F + Send + 'static)
     where
         F: Future<Output = ()> + 'static,
     {
         self.executors
-            .spawn(place, Box::new(move || Box::pin(task())));
+            .spawn(thread, Box::new(move || Box::pin(task())));
     }
 }
 

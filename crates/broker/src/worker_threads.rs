@@ -14,7 +14,7 @@ use tokio::runtime::{Builder, Handle, LocalOptions, Runtime};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
 
-use crate::environment::{Executors, Help, Place, TaskMaker};
+use crate::environment::{Executors, Help, TaskMaker, TaskThread};
 use crate::limits::{
     BLOCKING_THREAD_IDLE_MS, BLOCKING_THREADS_MAX, CLEANER_THREADS_MAX, FREE_BUFFER_BYTES_MAX,
     READING_THREADS_MAX, STOP_MS_MAX,
@@ -107,14 +107,14 @@ impl Executors for WorkerThreads {
         self.load.is_light(now)
     }
 
-    fn spawn(&self, place: Place, task: TaskMaker) {
-        let thread = match place {
-            Place::Worker(index) => &self.workers[index % self.workers.len()],
-            Place::Control => &self.control,
-            Place::Watch => &self.watch,
-            Place::Spare => &self.heavy,
+    fn spawn(&self, thread: TaskThread, task: TaskMaker) {
+        let tasks = match thread {
+            TaskThread::Worker(index) => &self.workers[index % self.workers.len()],
+            TaskThread::Control => &self.control,
+            TaskThread::Watch => &self.watch,
+            TaskThread::Spare => &self.heavy,
         };
-        let _ = thread.send(task);
+        let _ = tasks.send(task);
     }
 
     fn spawn_heavy(&self, task: TaskMaker) {

@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-use klamm_broker::environment::{Environment, Place, SystemClock, SystemRandom};
+use klamm_broker::environment::{Environment, SystemClock, SystemRandom, TaskThread};
 use klamm_broker::{FormatOptions, InitialControllers, LogLevel, Observer, Server, WorkerThreads};
 use klamm_config::load::{Loaded, Options, load};
 use klamm_node::Launch;
@@ -140,7 +140,7 @@ impl Node {
         if let Some(step) = self.when_serving.clone() {
             launch = launch.when_serving(move |server| step(server));
         }
-        environment.spawn(Place::Control, move || async move {
+        environment.spawn(TaskThread::Control, move || async move {
             let _ = report.send(serve(launch, &report, stopped).await);
         });
         self.running = Some(Running {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use klamm_broker::environment::{Place, TaskMaker};
+use klamm_broker::environment::{TaskMaker, TaskThread};
 use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -50,13 +50,13 @@ impl Overload {
     }
 
     /// Returns a task that waits while its thread is busy, and whose steps may make it so.
-    pub(crate) fn gate(&self, place: Place, task: TaskMaker) -> TaskMaker {
+    pub(crate) fn gate(&self, thread: TaskThread, task: TaskMaker) -> TaskMaker {
         let overload = self.clone();
-        let thread = match place {
-            Place::Worker(number) => number % WORKERS,
-            Place::Control => WORKERS,
-            Place::Watch => WORKERS + 1,
-            Place::Spare => WORKERS + 2,
+        let thread = match thread {
+            TaskThread::Worker(number) => number % WORKERS,
+            TaskThread::Control => WORKERS,
+            TaskThread::Watch => WORKERS + 1,
+            TaskThread::Spare => WORKERS + 2,
         };
         Box::new(move || {
             let mut task = task();

@@ -16,7 +16,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use klamm_broker::Bounds;
-use klamm_broker::environment::{Executors, Help, LocalTask, Place, TaskMaker};
+use klamm_broker::environment::{Executors, Help, LocalTask, TaskMaker, TaskThread};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinHandle, spawn_local};
@@ -295,9 +295,9 @@ pub(crate) struct OneThread {
 }
 
 impl OneThread {
-    fn spawn_gated(&self, place: Place, task: TaskMaker) {
-        let task = self.overload.gate(place, task);
-        let never_writes = matches!(place, Place::Watch | Place::Spare);
+    fn spawn_gated(&self, thread: TaskThread, task: TaskMaker) {
+        let task = self.overload.gate(thread, task);
+        let never_writes = matches!(thread, TaskThread::Watch | TaskThread::Spare);
         self.process.spawn(if never_writes {
             task
         } else {
@@ -305,9 +305,9 @@ impl OneThread {
         });
     }
 
-    fn run_after(&self, delay_ms: u64, place: Place, work: Box<dyn FnOnce() + Send>) {
+    fn run_after(&self, delay_ms: u64, thread: TaskThread, work: Box<dyn FnOnce() + Send>) {
         self.spawn(
-            place,
+            thread,
             Box::new(move || {
                 Box::pin(async move {
                     tokio::time::sleep(Duration::from_millis(delay_ms)).await;
@@ -328,9 +328,9 @@ impl Executors for OneThread {
             .is_multiple_of(2)
     }
 
-    fn spawn(&self, place: Place, task: TaskMaker) {
-        if !matches!(place, Place::Worker(_)) {
-            return self.spawn_gated(place, task);
+    fn spawn(&self, thread: TaskThread, task: TaskMaker) {
+        if !matches!(thread, TaskThread::Worker(_)) {
+            return self.spawn_gated(thread, task);
         }
 
         let process = self.process.clone();
@@ -340,12 +340,12 @@ impl Executors for OneThread {
                 process.step(true, || task.as_mut().poll(cx))
             }))
         };
-        self.spawn_gated(place, Box::new(marked));
+        self.spawn_gated(thread, Box::new(marked));
     }
 
     /// It takes its turns with the first worker, but may wait for the disk.
     fn spawn_heavy(&self, task: TaskMaker) {
-        self.spawn_gated(Place::Worker(0), task);
+        self.spawn_gated(TaskThread::Worker(0), task);
     }
 
     fn disk_threads(&self, _: usize) -> usize {
@@ -368,7 +368,9 @@ impl Executors for OneThread {
         match help {
             // The simulation drops far more of the cache than a kernel does. So a sick disk does not hold reads up,
             // which would keep followers from records that a real leader has in memory.
-            Help::Read => self.run_after(self.dice.below(DISK_DELAY_MS_MAX), Place::Spare, work),
+            Help::Read => {
+                self.run_after(self.dice.below(DISK_DELAY_MS_MAX), TaskThread::Spare, work)
+            }
             Help::Compute | Help::Compact => self.run_blocking(work),
         }
     }
@@ -377,6 +379,6 @@ impl Executors for OneThread {
         let delay_ms = self
             .dice
             .below(self.disk_delay_ms_max.load(Ordering::Relaxed));
-        self.run_after(delay_ms + self.health.delay_ms(), Place::Control, work);
+        self.run_after(delay_ms + self.health.delay_ms(), TaskThread::Control, work);
     }
 }

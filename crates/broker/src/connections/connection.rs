@@ -29,7 +29,7 @@ use crate::connections::reset::Resetter;
 use crate::connections::seat::{Client, Seat};
 use crate::connections::send_buffer::SendBuffer;
 use crate::controller::dead_brokers;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::handlers::dispatch;
 use crate::limits::{AUTHENTICATION_MS_MAX, CONNECTION_TURN_BYTES, SHUTDOWN_GRACE_MS};
 use crate::response::{LaterResponse, Outcome, RequestError, Response};
@@ -102,7 +102,7 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
     };
 
     let closed = match ended {
-        Ok(place) => {
+        Ok(thread) => {
             let Connection {
                 seat,
                 peer,
@@ -117,7 +117,7 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
                 unread: inbound.pending().to_vec(),
                 hang_ups,
             }
-            .move_to(broker, place);
+            .move_to(broker, thread);
         }
         Err(closed) => closed,
     };
@@ -179,7 +179,7 @@ struct Connection {
     stream: Stream,
     seat: Seat,
     /// The worker to which it is about to move.
-    moving_to: Option<Place>,
+    moving_to: Option<TaskThread>,
     inbound: Inbound,
     /// `None` without `queued.max.request.bytes`.
     memory: Option<RequestMemory>,
@@ -258,7 +258,7 @@ impl Connection {
     }
 
     /// Does all that can be done now. Ready when the connection has ended, or can move to another worker.
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Place, Closed>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<TaskThread, Closed>> {
         self.try_poll(cx)?;
         if let Some(memory) = &mut self.memory {
             memory.watch(cx, &self.peer, self.last_read)?;
@@ -270,7 +270,7 @@ impl Connection {
             && self.outbound.pending_bytes() == 0
             && !self.stream.has_unsent();
         match self.moving_to.filter(|_| is_done && self.muted.is_none()) {
-            Some(place) => Poll::Ready(Ok(place)),
+            Some(thread) => Poll::Ready(Ok(thread)),
             None => self.poll_idle(cx).map(Err),
         }
     }
@@ -343,7 +343,7 @@ impl Connection {
 
     fn plan_move(&mut self) {
         if self.login_deadline.is_none() {
-            self.moving_to = self.seat.better_place(&self.broker, self.last_read);
+            self.moving_to = self.seat.better_thread(&self.broker, self.last_read);
         }
         // A follower's acknowledgements are not read until the move, so its fetches must not wait.
         if let Some(queue) = self.moving_to.and(self.peer.fetch_queue.get()) {

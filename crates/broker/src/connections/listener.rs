@@ -15,7 +15,7 @@ use crate::connection_count::{Refused, descriptors_of_clients};
 use crate::connections::reset::Resetter;
 use crate::connections::seat::{Client, Seat};
 use crate::connections::{connection, handshake};
-use crate::environment::{Environment, ExecutorStopped, Place};
+use crate::environment::{Environment, ExecutorStopped, TaskThread};
 use crate::limits::ACCEPT_RETRY_MS;
 use crate::security::authentication::Session;
 use crate::security::connection_rates::Pacer;
@@ -181,20 +181,20 @@ fn hand_over(
     note(broker, &peer, cutter.clone());
 
     let broker = broker.clone();
-    let place = if is_on_spare_thread {
-        Place::Spare
+    let thread = if is_on_spare_thread {
+        TaskThread::Spare
     } else {
         broker.environment().worker_for(number, Instant::now())
     };
     broker
         .clone()
         .environment()
-        .spawn(place, move || async move {
+        .spawn(thread, move || async move {
             let seat = Seat {
                 _permit: permit,
                 entrance,
                 number,
-                place,
+                thread,
             };
             // The send buffer is set once it is known that the peer is no follower.
             let sizes = klamm_net::SocketBuffers {
@@ -261,7 +261,7 @@ pub(crate) async fn open(
 ) -> Result<Box<dyn Listener>, ListenError> {
     let network = environment.network.clone();
     let (done, opened) = oneshot::channel();
-    environment.spawn(Place::Watch, move || async move {
+    environment.spawn(TaskThread::Watch, move || async move {
         _ = done.send(network.listen(address, backlog).await)
     });
 

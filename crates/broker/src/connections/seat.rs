@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::broker::Broker;
 use crate::connections::connection;
 use crate::connections::listener::{ConnectionPermit, Entrance};
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::security::peer::{ListenerRole, Peer};
 
 /// The thread that serves a connection.
@@ -18,7 +18,7 @@ pub(super) struct Seat {
     pub(super) entrance: Arc<Entrance>,
     /// Its number among those of its listener, which spreads them over the workers.
     pub(super) number: usize,
-    pub(super) place: Place,
+    pub(super) thread: TaskThread,
 }
 
 /// A connection without unanswered requests, which any thread can take up.
@@ -34,20 +34,20 @@ pub(super) struct Client {
 
 impl Seat {
     /// Returns the worker to which the connection should move, if it is on another one.
-    pub(super) fn better_place(&self, broker: &Broker, now: Instant) -> Option<Place> {
-        let place = broker.environment().worker_for(self.number, now);
-        (place != self.place && self.place != Place::Spare).then_some(place)
+    pub(super) fn better_thread(&self, broker: &Broker, now: Instant) -> Option<TaskThread> {
+        let thread = broker.environment().worker_for(self.number, now);
+        (thread != self.thread && self.thread != TaskThread::Spare).then_some(thread)
     }
 }
 
 impl Client {
     /// Has another worker serve the connection from now on.
-    pub(super) fn move_to(mut self, broker: Arc<Broker>, place: Place) {
-        self.seat.place = place;
+    pub(super) fn move_to(mut self, broker: Arc<Broker>, thread: TaskThread) {
+        self.seat.thread = thread;
         broker
             .clone()
             .environment()
-            .spawn(place, move || async move {
+            .spawn(thread, move || async move {
                 // After an error the stream reads as closed, so the connection ends in the usual way.
                 if let Err(error) = self.stream.move_to_this_thread() {
                     tracing::warn!(

@@ -12,7 +12,7 @@ use klamm_controller::Decision;
 use klamm_metadata::MetadataImage;
 
 use crate::controller::{Cause, ControllerClient, Unavailable};
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::peers::{PeerAddress, Reach, reach};
 
 /// When a broker's ports are tried, in milliseconds after the one before: a process that dies closes its
@@ -36,7 +36,7 @@ pub(crate) fn connection_ended(client: &Arc<ControllerClient>, incarnation: Inca
     client
         .node()
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             let is_enabled = losing.node().config().klamm_dead_broker_detection_enable;
             if lose_contact(&losing, incarnation).await.is_ok() && is_enabled {
                 fence_if_dead(&losing, incarnation).await;
@@ -93,7 +93,7 @@ fn await_first_heartbeat(client: &Arc<ControllerClient>, incarnation: Incarnatio
     client
         .node()
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             if lose_contact(&waiting, incarnation).await.is_err() {
                 return;
             }

@@ -44,7 +44,7 @@ use super::repair::{Checked, Checks};
 use super::snapshots::{SnapshotPolicy, WrittenSnapshot};
 use super::status::Status;
 use super::stored::Reached;
-use crate::environment::{Environment, ExecutorStopped, Place, Stopped};
+use crate::environment::{Environment, ExecutorStopped, Stopped, TaskThread};
 use crate::events::Events;
 use crate::limits::STALL_MS;
 
@@ -187,7 +187,7 @@ impl Driver {
         let now_ms = parts.environment.clock.monotonic_ms();
         let (publications, received) = mpsc::unbounded_channel();
         let waiting_max = parts.environment.bounds().publications_waiting_max;
-        parts.environment.spawn(Place::Control, move || {
+        parts.environment.spawn(TaskThread::Control, move || {
             publish_all(publisher, received, waiting_max)
         });
 

@@ -13,7 +13,7 @@ use klamm_quorum::{Quorum, ReplicaKey, VoterNode};
 use klamm_text::endpoint::HostPort;
 
 use super::outbound::Outbound;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::peers::{PeerError, Peers};
 
 /// Sends these requests periodically.
@@ -74,7 +74,7 @@ impl Joining {
         };
         outbound
             .environment()
-            .spawn(Place::Control, move || asking.run(wish));
+            .spawn(TaskThread::Control, move || asking.run(wish));
     }
 
     fn wish(&self, quorum: &Quorum) -> Option<Wish> {

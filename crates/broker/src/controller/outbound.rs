@@ -12,7 +12,7 @@ use klamm_quorum::{VoterEndpoint, VoterSet};
 use klamm_text::endpoint::HostPort;
 use tokio::sync::mpsc;
 
-use crate::environment::{Environment, Place};
+use crate::environment::{Environment, TaskThread};
 use crate::peers::{Dialer, PeerError, Peers};
 
 /// How long a leader may hold a Fetch back that finds nothing new.
@@ -219,23 +219,24 @@ impl Outbound {
         let peers = self.peers.clone();
         let config = self.config.clone();
         let endpoints = self.endpoints.clone();
-        self.environment.spawn(Place::Control, move || async move {
-            let exchange = Exchange {
-                peers: &peers,
-                config: &config,
-                endpoints: &endpoints,
-                address,
-            };
-            let answer = exchange
-                .run(request)
-                .await
-                .unwrap_or_else(|failed| failed.report(to));
-            let _ = answers.send(PeerAnswer {
-                from: to,
-                answer,
-                request: sent,
+        self.environment
+            .spawn(TaskThread::Control, move || async move {
+                let exchange = Exchange {
+                    peers: &peers,
+                    config: &config,
+                    endpoints: &endpoints,
+                    address,
+                };
+                let answer = exchange
+                    .run(request)
+                    .await
+                    .unwrap_or_else(|failed| failed.report(to));
+                let _ = answers.send(PeerAnswer {
+                    from: to,
+                    answer,
+                    request: sent,
+                });
             });
-        });
     }
 
     /// Whether an answer still counts.

@@ -22,7 +22,7 @@ use klamm_config::BrokerConfig;
 use klamm_metadata::{MetadataDelta, MetadataImage, Topic};
 use klamm_protocol::Uuid;
 
-use crate::environment::{Environment, Place};
+use crate::environment::{Environment, TaskThread};
 use crate::internal_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, is_internal};
 use crate::node::Node;
 use crate::replicas::Replicas;
@@ -198,11 +198,11 @@ impl Machines {
     /// Starts the tasks that run the machines' timers.
     pub(crate) fn start_timers(&self, environment: &Environment) {
         let groups = self.groups.clone();
-        environment.spawn(Place::Control, move || groups.run_timers());
+        environment.spawn(TaskThread::Control, move || groups.run_timers());
         let share_states = self.share_states.clone();
-        environment.spawn(Place::Control, move || share_states.run_timers());
+        environment.spawn(TaskThread::Control, move || share_states.run_timers());
         let transactions = self.transactions.clone();
-        environment.spawn(Place::Control, move || transactions.run_timers());
+        environment.spawn(TaskThread::Control, move || transactions.run_timers());
     }
 }
 

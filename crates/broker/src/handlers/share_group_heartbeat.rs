@@ -9,7 +9,7 @@ use klamm_protocol::{ErrorCode, Reader};
 use tokio::sync::oneshot;
 
 use crate::coordinators::group_protocols::GroupProtocol;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::handlers::group_reply;
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, RequestError};
@@ -36,7 +36,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     broker
         .clone()
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             if let Ok(GroupResponse::ShareGroupHeartbeat(beat)) = group_reply::wait(reply).await {
                 let (response, start) = *beat;
                 let _ = sender.send(response);

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use crate::broker::Broker;
 use crate::coordinators::group_protocols::GroupProtocol;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::handlers::group_reply;
 use crate::internal_topics;
 use crate::requests::RequestContext;
@@ -143,7 +143,7 @@ async fn create(
     let (sender, failures) = oneshot::channel();
     broker
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             drop(sender.send(asked.create_topics(missing).await));
         });
 

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use super::exposition::{CONTENT_TYPE, Page};
 use super::http::{self, Reply};
 use super::{health, scrape};
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{ACCEPT_RETRY_MS, METRICS_SCRAPES_MAX};
 use crate::metrics::Metrics;
 
@@ -44,7 +44,7 @@ pub(crate) async fn serve(metrics: Arc<Metrics>, mut listener: Box<dyn Listener>
                 metrics
                     .node()
                     .environment()
-                    .spawn(Place::Control, move || exchange(port, place, accepted));
+                    .spawn(TaskThread::Control, move || exchange(port, place, accepted));
             }
             Err(error) => {
                 tracing::warn!("the metrics listener cannot accept a connection: {error}");

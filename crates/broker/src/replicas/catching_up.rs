@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Replicas;
 use super::partition::Partition;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{ANNOUNCED_HOLD_MS, HAND_OVER_CATCH_UP_MS_MAX, HAND_OVER_LOOK_MS};
 
 /// Waits until the in-sync followers have all acknowledged records, and returns those that still lack some after
@@ -95,7 +95,7 @@ pub(super) fn prepare_announced_hand_over(
         .node()
         .clone()
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             let held = sleep(Duration::from_millis(ANNOUNCED_HOLD_MS));
             leave_only_complete_followers(&replicas, partitions.clone()).await;
             held.await;

@@ -24,7 +24,7 @@ use klamm_protocol::messages::assign_replicas_to_dirs_request::{
 };
 use parking_lot::Mutex;
 
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::replicas::Replicas;
 use crate::replicas::apply_metadata::is_left_to_us;
 
@@ -78,7 +78,7 @@ pub(crate) fn report<'r>(
         .clone()
         .node()
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             let mut stopping = replicas.node().stopping();
             tokio::select! {
                 biased;

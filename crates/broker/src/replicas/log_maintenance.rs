@@ -13,7 +13,7 @@ use klamm_replica::FetchKey;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::replicas::partition::Partition;
 use crate::replicas::replication::key_of;
 use crate::replicas::{Replicas, cleaner, trash};
@@ -146,7 +146,7 @@ pub(crate) fn start(replicas: &Arc<Replicas>, metadata_dirs: Option<Arc<LogDirs>
         replicas
             .node()
             .environment()
-            .spawn(Place::Control, move || run(context, task));
+            .spawn(TaskThread::Control, move || run(context, task));
     }
 
     cleaner::start(replicas);
@@ -155,7 +155,9 @@ pub(crate) fn start(replicas: &Arc<Replicas>, metadata_dirs: Option<Arc<LogDirs>
     replicas
         .node()
         .environment()
-        .spawn(Place::Control, move || store_followers_log_starts(storing));
+        .spawn(TaskThread::Control, move || {
+            store_followers_log_starts(storing)
+        });
 }
 
 /// The logs whose start a follower has moved, and that are not in a checkpoint yet.

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant};
 
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::replicas::partition::HostedTopics;
 use crate::replicas::{Dependents, Replicas, apply_metadata};
 
@@ -74,7 +74,7 @@ pub(crate) fn watch(replicas: &Arc<Replicas>, dependents: Arc<dyn Dependents>) {
         .clone()
         .node()
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             loop {
                 replicas.offline_directories.failed.notified().await;
                 let mut hosted = HostedTopics::clone(&replicas.hosted());

@@ -12,7 +12,7 @@ use klamm_metadata::TopicIdPartition;
 use klamm_protocol::Uuid;
 use parking_lot::Mutex;
 
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::REPAIR_RETRY_MS;
 use crate::replicas::partition::Partition;
 use crate::replicas::{Replicas, directory_assignments};
@@ -60,7 +60,7 @@ pub(crate) fn start(replicas: &Arc<Replicas>, partition: Arc<Partition>, target:
             .clone()
             .node()
             .environment()
-            .spawn(Place::Control, move || run(replicas));
+            .spawn(TaskThread::Control, move || run(replicas));
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 
 use super::Security;
 use crate::connection_count::ConnectionCount;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{QUOTA_ACCOUNTS_MAX, THROTTLED_CONNECTIONS_MAX};
 
 /// The rates of the broker and of addresses.
@@ -145,7 +145,7 @@ fn close_after(security: &Security, accepted: Accepted, hold_ms: i64) {
     security
         .node()
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             tokio::time::sleep(Duration::from_millis(hold_ms as u64)).await;
             drop((accepted, place));
         });

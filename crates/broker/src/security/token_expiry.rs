@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Security;
 use crate::controller::ControllerHandle;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 
 impl Security {
     /// Returns the key that signs delegation tokens; `None` if they are disabled.
@@ -25,7 +25,7 @@ pub(crate) fn start(security: &Arc<Security>, controller: ControllerHandle) {
         security
             .node()
             .environment()
-            .spawn(Place::Control, move || {
+            .spawn(TaskThread::Control, move || {
                 sweep_until_stopped(sweeping, controller)
             });
     }

@@ -24,7 +24,7 @@ use tokio::sync::{Notify, watch};
 
 use super::Security;
 use super::listener_security::{ListenerSecurity, ListenerSecurityError, ListenerUse};
-use crate::environment::{Place, Stopped};
+use crate::environment::{Stopped, TaskThread};
 use crate::events::{Event, EventKind};
 use crate::limits::STORE_CHECK_MS;
 use crate::peers::{Dialer, Outgoing};
@@ -308,7 +308,7 @@ fn watch_listener(security: &Arc<Security>, secured: &Reloadable) {
     }
     if let Some(keys) = current.logins.signing_keys().cloned() {
         let mut removal = secured.presence.subscribe();
-        environment.spawn(Place::Control, move || async move {
+        environment.spawn(TaskThread::Control, move || async move {
             tokio::select! {
                 biased;
                 _ = removal.changed() => {}
@@ -319,7 +319,7 @@ fn watch_listener(security: &Arc<Security>, secured: &Reloadable) {
 
     if !security.transport.is_watched.swap(true, Ordering::SeqCst) {
         let security = security.clone();
-        environment.spawn(Place::Control, move || keep_current(security));
+        environment.spawn(TaskThread::Control, move || keep_current(security));
     }
 }
 

@@ -14,7 +14,7 @@ use super::StartError;
 use super::registration::Registration;
 use super::sockets::{self, Accepting, Socket};
 use crate::broker::Broker;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::events::{Event, EventKind};
 use crate::limits::LISTEN_RETRY_MS;
 use crate::security::peer::ListenerRole;
@@ -86,7 +86,7 @@ pub(super) async fn start(
     );
     broker
         .environment()
-        .spawn(Place::Control, move || listeners.follow());
+        .spawn(TaskThread::Control, move || listeners.follow());
     addresses
 }
 

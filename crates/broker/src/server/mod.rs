@@ -24,7 +24,7 @@ use crate::controller::{
     NoopRecords, OutboundConfig, PeriodicElections, Requests, SnapshotPolicy, dead_brokers,
     unreachable_brokers,
 };
-use crate::environment::{Environment, ExecutorStopped, Place};
+use crate::environment::{Environment, ExecutorStopped, TaskThread};
 use crate::events::{Event, EventKind};
 use crate::metrics;
 use crate::node::Node;
@@ -262,22 +262,24 @@ impl Starting {
             .and_then(|socket| socket.local_addr().ok());
         if let Some(socket) = metrics_socket {
             let asked = broker.metrics().clone();
-            environment.spawn(Place::Watch, move || metrics::serve(asked, socket));
+            environment.spawn(TaskThread::Watch, move || metrics::serve(asked, socket));
         }
 
         if broker.roles().controller {
             let looking = broker.controller_client().clone();
-            environment.spawn(Place::Control, move || {
+            environment.spawn(TaskThread::Control, move || {
                 dead_brokers::look_on_takeover(looking)
             });
         }
         if broker.roles().controller && broker.config().klamm_cut_off_detection_enable {
             let looking = broker.controller_client().clone();
             let naming = looking.clone();
-            environment.spawn(Place::Control, move || {
+            environment.spawn(TaskThread::Control, move || {
                 unreachable_brokers::look_up_brokers(naming)
             });
-            environment.spawn(Place::Control, move || unreachable_brokers::watch(looking));
+            environment.spawn(TaskThread::Control, move || {
+                unreachable_brokers::watch(looking)
+            });
         }
 
         let mut ended = run_controller(
@@ -409,7 +411,7 @@ fn run_controller(
     let (report, ended) = channel(None);
     broker
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             if let Err(error) = Driver::new(parts, publisher).run().await {
                 report.send_replace(Some(error.to_string()));
             }
@@ -524,18 +526,18 @@ fn start_broker_tasks(broker: &Arc<Broker>, registration: Arc<Registration>) {
     let locking = broker.shared_partitions().clone();
     broker
         .environment()
-        .spawn(Place::Control, move || locking.run_timers());
+        .spawn(TaskThread::Control, move || locking.run_timers());
 
     let alive = broker.clone();
     let watching = broker.clone();
     let (answered, answers) = channel(());
-    broker.environment().spawn(Place::Control, move || {
+    broker.environment().spawn(TaskThread::Control, move || {
         registration.keep_alive(alive, answered)
     });
     if broker.config().klamm_cut_off_detection_enable {
-        broker
-            .environment()
-            .spawn(Place::Control, move || cut_off::watch(watching, answers));
+        broker.environment().spawn(TaskThread::Control, move || {
+            cut_off::watch(watching, answers)
+        });
     }
 
     replication::start(broker.replicas());

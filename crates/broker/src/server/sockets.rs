@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 use super::StartError;
 use crate::broker::Broker;
 use crate::connections::listener::{self, Entrance};
-use crate::environment::{Environment, Place};
+use crate::environment::{Environment, TaskThread};
 use crate::security::Security;
 use crate::security::peer::ListenerRole;
 
@@ -171,7 +171,7 @@ impl Socket {
     pub(super) fn accept(self, broker: &Arc<Broker>) {
         let accepting = broker.clone();
         let entrance = self.entrance(broker, None);
-        broker.environment().spawn(Place::Watch, move || {
+        broker.environment().spawn(TaskThread::Watch, move || {
             listener::accept_all(accepting, self.listener, entrance)
         });
     }
@@ -185,7 +185,7 @@ impl Socket {
 
         broker
             .environment()
-            .spawn(Place::Watch, move || async move {
+            .spawn(TaskThread::Watch, move || async move {
                 let removed = entrance.removed();
                 tokio::select! {
                     biased;

@@ -15,7 +15,7 @@ use klamm_protocol::messages::{PartitionRecord, TopicRecord};
 use tracing::level_filters::LevelFilter;
 
 use super::format::{FormatOptions, InitialControllers};
-use crate::environment::{Environment, Place, SystemClock, SystemRandom};
+use crate::environment::{Environment, SystemClock, SystemRandom, TaskThread};
 use crate::log_level::LogLevel;
 use crate::worker_threads::WorkerThreads;
 
@@ -73,7 +73,7 @@ fn start_with_leader_outside_isr(folder: &Path) {
 
     let (started, outcome) = mpsc::channel();
     let spawner = environment.clone();
-    spawner.spawn(Place::Control, move || async move {
+    spawner.spawn(TaskThread::Control, move || async move {
         let _ = started.send(super::start(loaded, environment).await.map(drop));
     });
     outcome.recv().unwrap().unwrap();

@@ -20,7 +20,7 @@ use super::letters::Letters;
 use super::originals::{Originals, OriginalsError};
 use super::settings::ShareSettings;
 use super::shared_partition::{Phase, SharedPartition};
-use crate::environment::{ExecutorStopped, Help, Place};
+use crate::environment::{ExecutorStopped, Help, TaskThread};
 use crate::limits::{
     DEAD_LETTER_ATTEMPTS_MAX, DEAD_LETTER_RETRY_MS, DEAD_LETTER_WARNING_INTERVAL_MS,
 };
@@ -104,7 +104,7 @@ impl SharedPartition {
             .clone()
             .node()
             .environment()
-            .spawn(Place::Control, move || async move {
+            .spawn(TaskThread::Control, move || async move {
                 shared.write_all(&shares, letters).await;
                 shared.end_task(&shares);
             });

@@ -36,7 +36,7 @@ use self::counts::GroupCounts;
 use self::kept_waits::KeptWaits;
 use self::shared_partition::{Leaving, Phase};
 use crate::coordinators::Coordinators;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::node::Node;
 use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
@@ -162,7 +162,7 @@ impl SharedPartitions {
         let loading = shared.clone();
         self.node()
             .environment()
-            .spawn(Place::Control, move || loading.load(shares));
+            .spawn(TaskThread::Control, move || loading.load(shares));
         Ok(shared)
     }
 
@@ -205,7 +205,7 @@ impl SharedPartitions {
         let group_id = session.group_id.clone();
         self.node()
             .environment()
-            .spawn(Place::Control, move || async move {
+            .spawn(TaskThread::Control, move || async move {
                 all.forget_group_without_sessions(&group_id);
             });
     }

@@ -18,7 +18,7 @@ use super::SharedPartitions;
 use super::counts::Counts;
 use super::settings::ShareSettings;
 use crate::coordinators::share_state::ShareStateRequest;
-use crate::environment::{Help, Place};
+use crate::environment::{Help, TaskThread};
 use crate::replicas::partition::{OffsetWaiters, Partition, Reader, Waiting};
 
 /// A partition that is led here, as one share group sees it.
@@ -370,7 +370,7 @@ impl SharedPartition {
             .clone()
             .node()
             .environment()
-            .spawn(Place::Control, move || async move {
+            .spawn(TaskThread::Control, move || async move {
                 let id = write.id;
                 let stored = shares
                     .coordinators()

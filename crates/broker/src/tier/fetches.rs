@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::counters::Figure;
 use super::{Tier, TierError, id_of};
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{TIER_FETCH_BYTES_MAX, TIER_RETRY_MS, TIER_UNCLAIMED_MS_MAX};
 use crate::replicas::partition::{FetchedPartition, Isolation, Partition, Reader};
 
@@ -169,7 +169,7 @@ impl RemoteWish<'_> {
                         .reads
                         .insert(key, Read::Running(waiter.into_iter().collect()));
                     fetches.started += 1;
-                    let place = Place::Worker(fetches.started);
+                    let place = TaskThread::Worker(fetches.started);
                     let partition = partition.clone();
                     let environment = tier.replicas.node().environment().clone();
                     environment.spawn(place, move || tier.run_read(partition, key, end_offset));

@@ -37,7 +37,7 @@ use tokio::sync::{Notify, Semaphore};
 pub(crate) use fetches::RemoteWish;
 pub(crate) use metadata_topic::new_metadata_topic;
 
-use crate::environment::{ExecutorStopped, Place};
+use crate::environment::{ExecutorStopped, TaskThread};
 use crate::limits::{
     TIER_DISK_JOBS_MAX, TIER_PEER_WAIT_MS_MAX, TIER_RETRY_MS, TIER_UNCLAIMED_MS_MAX,
 };
@@ -217,7 +217,7 @@ pub(crate) fn start(replicas: &Replicas, tier: Option<Tier>) {
     replicas
         .node()
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             loop {
                 let interval = Duration::from_millis(tier.config().task_interval_ms as u64);
                 let pause = interval.min(Duration::from_millis(TIER_RETRY_MS));
@@ -299,7 +299,7 @@ impl Tier {
             self.replicas
                 .node()
                 .environment()
-                .spawn(Place::Control, move || async move {
+                .spawn(TaskThread::Control, move || async move {
                     work(tier.clone()).await;
                     tier.state.running.lock().remove(&job);
                 });

@@ -18,7 +18,7 @@ use futures_util::future::join_all;
 
 use self::gaps::Gaps;
 pub(crate) use self::inspection::{Inspection, Verdict};
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{SCHEMA_ANSWER_AGE_MAX_MS, SCHEMA_LOOKUP_TIMEOUT_MS, SCHEMA_RENEWAL_MS};
 use crate::node::Node;
 use crate::schemas::{Answer, Check, Question, SchemasSlot};
@@ -82,7 +82,7 @@ impl Validation {
             let validation = self.clone();
             let question = question.clone();
             let renew = move || async move { drop(validation.ask(&question).await) };
-            self.node.environment().spawn(Place::Control, renew);
+            self.node.environment().spawn(TaskThread::Control, renew);
         }
         Some(Answer::Registered(known.check.clone()))
     }

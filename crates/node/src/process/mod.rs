@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use klamm_broker::environment::Place;
+use klamm_broker::environment::TaskThread;
 use klamm_broker::{
     FormatOptions, FormattedDirectory, LogLevel, Recovery, Server, StartProgress, format_with_users,
 };
@@ -87,7 +87,7 @@ pub(crate) fn run_with_progress(
 
     let (outcome, result) = std::sync::mpsc::channel();
     let launch = Launch::new(loaded, environment.clone()).with_progress(progress);
-    environment.spawn(Place::Control, move || async move {
+    environment.spawn(TaskThread::Control, move || async move {
         let _ = outcome.send(serve(launch, stop, ready).await);
     });
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use klamm_broker::environment::{Environment, Place};
+use klamm_broker::environment::{Environment, TaskThread};
 use klamm_broker::{StartError, WorkerThreads};
 use klamm_config::load::Loaded;
 use klamm_log::remote::RemoteStore;
@@ -51,7 +51,7 @@ impl Run {
     ) -> Self {
         let (stop, stop_asked) = oneshot::channel();
         let (notes, history) = watch::channel(History::default());
-        environment.clone().spawn(Place::Control, move || {
+        environment.clone().spawn(TaskThread::Control, move || {
             serve(loaded, environment, store, notes, stop_asked)
         });
 

@@ -18,7 +18,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::{Reply, loading, moment};
 use crate::coordinators::machine::{Answers, Machine, Step};
-use crate::environment::{Environment, Place};
+use crate::environment::{Environment, TaskThread};
 use crate::events::Events;
 use crate::limits::TIMER_WRITE_EXTRA_BYTES_MAX;
 use crate::replicas::partition::{Appended, Partition};
@@ -327,15 +327,16 @@ impl<M: Machine> Hosted<M> {
         state.uncommitted = Some(appended.base_offset..appended.end_offset);
         let hosted = self.clone();
         let mut from = Some(appended.base_offset);
-        self.environment.spawn(Place::Control, move || async move {
-            while let Some(offset) = from {
-                let committed = hosted
-                    .partition
-                    .commits(offset + 1, hosted.leader_epoch)
-                    .await;
-                from = hosted.take_commit(committed);
-            }
-        });
+        self.environment
+            .spawn(TaskThread::Control, move || async move {
+                while let Some(offset) = from {
+                    let committed = hosted
+                        .partition
+                        .commits(offset + 1, hosted.leader_epoch)
+                        .await;
+                    from = hosted.take_commit(committed);
+                }
+            });
     }
 
     /// Tells the machine of a new high watermark. Returns the first offset that is still not committed.

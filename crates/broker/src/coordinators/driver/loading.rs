@@ -13,7 +13,7 @@ use klamm_records::{AnyBatch, DecompressLimits, EndTxnMarker, NO_PRODUCER_ID, an
 use super::hosted::Hosted;
 use super::moment;
 use crate::coordinators::machine::Machine;
-use crate::environment::{Environment, Place};
+use crate::environment::{Environment, TaskThread};
 use crate::limits::REPAIR_RETRY_MS;
 use crate::replicas::partition::{LogReadError, Partition};
 
@@ -62,7 +62,7 @@ pub(super) fn start<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>
 /// Starts the replay again once the log is whole, unless this broker has lost the lead by then.
 fn start_again<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>>) {
     let starting = environment.clone();
-    environment.spawn(Place::Control, move || async move {
+    environment.spawn(TaskThread::Control, move || async move {
         loop {
             tokio::time::sleep(Duration::from_millis(REPAIR_RETRY_MS)).await;
             let partition = hosted.partition();
@@ -84,7 +84,7 @@ fn finish<M: Machine>(
     end_offset: i64,
 ) {
     let clocks = environment.clone();
-    environment.spawn(Place::Control, move || async move {
+    environment.spawn(TaskThread::Control, move || async move {
         let partition = hosted.partition().clone();
         match partition.commits(end_offset, hosted.leader_epoch()).await {
             Ok(_) => {

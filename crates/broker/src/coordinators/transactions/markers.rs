@@ -25,7 +25,7 @@ use super::Reply;
 use super::marker_writes::write_here;
 use crate::coordinators::Coordinators;
 use crate::coordinators::driver::moment;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::internal_topics::TRANSACTION_STATE;
 use crate::replicas::partition::Partition;
 use crate::stored_settings;
@@ -42,10 +42,9 @@ pub(crate) fn send_for(coordinators: &Arc<Coordinators>, partition: &Partition) 
         coordinators
             .node()
             .environment()
-            .spawn(
-                Place::Control,
-                move || async move { run(&sending, index).await },
-            );
+            .spawn(TaskThread::Control, move || async move {
+                run(&sending, index).await
+            });
     }
 }
 
@@ -59,7 +58,7 @@ async fn run(coordinators: &Arc<Coordinators>, partition: i32) {
                 coordinators
                     .node()
                     .environment()
-                    .spawn(Place::Control, send);
+                    .spawn(TaskThread::Control, send);
             }
             Some(TransactionResponse::Markers(Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))) => {
                 tokio::time::sleep(LOADING_PAUSE).await;
@@ -97,7 +96,7 @@ async fn send(coordinators: &Arc<Coordinators>, partition: i32, markers: Vec<Tra
         coordinators
             .node()
             .environment()
-            .spawn(Place::Control, move || async move {
+            .spawn(TaskThread::Control, move || async move {
                 let results = write_at(&sending, leader_id, &markers).await;
                 let _ = done.send((markers, results));
             });

@@ -19,7 +19,7 @@ pub use self::spans::Sampling;
 pub(crate) use self::spans::Spans;
 use super::exposition::Page;
 use super::scrape;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::metrics::Metrics;
 
 /// The source of a node's OTLP export requests.
@@ -61,7 +61,7 @@ impl Telemetry {
 
         let (filled, scraped) = std::sync::mpsc::channel();
         let environment = metrics.node().environment().clone();
-        environment.spawn(Place::Control, move || async move {
+        environment.spawn(TaskThread::Control, move || async move {
             _ = filled.send(scrape::fill(metrics, page).await)
         });
         let page = scraped.recv().ok()?.ok()?;

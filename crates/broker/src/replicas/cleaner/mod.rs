@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use self::throttle::Throttles;
-use crate::environment::{Help, Place};
+use crate::environment::{Help, TaskThread};
 use crate::internal_topics::is_internal;
 use crate::limits::{CLEANER_LOOK_MS, CLEANER_THREADS_MAX};
 use crate::replicas::Replicas;
@@ -75,7 +75,7 @@ pub(super) fn start(replicas: &Arc<Replicas>) {
     });
     for topics in [Topics::Users, Topics::Internal] {
         let cleaner = cleaner.clone();
-        environment.spawn(Place::Control, move || cleaner.run(topics));
+        environment.spawn(TaskThread::Control, move || cleaner.run(topics));
     }
 }
 

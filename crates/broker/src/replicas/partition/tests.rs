@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::following::FetchedRecords;
 use super::mirrored::COPY_FLUSH_BYTES;
 use super::*;
-use crate::environment::{Executors, Place, SystemClock, SystemRandom, TaskMaker};
+use crate::environment::{Executors, SystemClock, SystemRandom, TaskMaker, TaskThread};
 use crate::limits::RELAY_FLUSH_STEP_BYTES;
 
 /// Nobody is reached, and what is left to other threads is never done.
@@ -45,7 +45,7 @@ impl Executors for Nowhere {
         1
     }
 
-    fn spawn(&self, _: Place, _: TaskMaker) {}
+    fn spawn(&self, _: TaskThread, _: TaskMaker) {}
 
     fn run_blocking(&self, _: Box<dyn FnOnce() + Send>) {}
 }

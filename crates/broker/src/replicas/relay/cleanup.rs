@@ -14,7 +14,7 @@ use klamm_protocol::Uuid;
 use tokio::time::sleep;
 
 use super::{Relay, StoreRequest};
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::replicas::Replicas;
 
 /// The folders that this process has written to, and has not removed yet. The newest is the last.
@@ -152,7 +152,7 @@ pub(crate) fn start_sweeps(replicas: &Arc<Replicas>) {
         .node
         .clone()
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             let mut known = BTreeSet::new();
             let mut swept = BTreeSet::new();
             let mut due_ms = i64::MIN;

@@ -24,7 +24,7 @@ pub(crate) use requests::StoreRequest;
 
 use self::cleanup::Slots;
 use self::requests::Requests;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::RELAY_PATIENCE_MS;
 use crate::node::Node;
 use crate::replicas::Replicas;
@@ -84,10 +84,10 @@ impl Relay {
             let cleaning = self.clone();
             self.node
                 .environment()
-                .spawn(Place::Control, move || sending::run(relay, replicas));
-            self.node
-                .environment()
-                .spawn(Place::Control, move || cleanup::remove_old_slots(cleaning));
+                .spawn(TaskThread::Control, move || sending::run(relay, replicas));
+            self.node.environment().spawn(TaskThread::Control, move || {
+                cleanup::remove_old_slots(cleaning)
+            });
         }
 
         loop {

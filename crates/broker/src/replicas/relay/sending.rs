@@ -14,7 +14,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::objects::{self, Object, Tail};
 use super::requests::in_time;
 use super::{Relay, StoreRequest};
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{
     RELAY_BEAT_MS, RELAY_BUSY_BEAT_MS, RELAY_BUSY_BYTES_PER_SECOND, RELAY_STORING_BYTES_MAX,
 };
@@ -245,7 +245,9 @@ impl Sender {
             self.relay
                 .node
                 .environment()
-                .spawn(Place::Control, move || storing.store(object, permit, beat));
+                .spawn(TaskThread::Control, move || {
+                    storing.store(object, permit, beat)
+                });
         }
 
         if !rest.is_empty() {

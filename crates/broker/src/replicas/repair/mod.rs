@@ -28,7 +28,7 @@ pub(crate) use self::sources::have_leader_check;
 use super::Replicas;
 use super::partition::{GapPolicy, Partition};
 use super::replication::key_of;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::events::{Event, EventKind};
 use crate::limits::REPAIR_RETRY_MS;
 
@@ -101,9 +101,9 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
 
     let environment = replicas.node().environment();
     let repairing = replicas.clone();
-    environment.spawn(Place::Control, move || run(repairing));
+    environment.spawn(TaskThread::Control, move || run(repairing));
     let scrubbing = replicas.clone();
-    environment.spawn(Place::Control, move || scrub::run(scrubbing));
+    environment.spawn(TaskThread::Control, move || scrub::run(scrubbing));
 }
 
 /// Gives up the offsets that a partition's repair still waits for, and notes that a person knows of its losses. Waits

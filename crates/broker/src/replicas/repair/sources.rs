@@ -8,7 +8,7 @@ use klamm_log::{Filled, Hole, Offer};
 use klamm_protocol::extensions::{FetchRangeRequest, FetchRangeResponse};
 
 use super::{Repair, Stopping};
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{REPAIR_FETCH_BYTES, REPAIR_FETCH_MS_MAX};
 use crate::peers::PeerError;
 use crate::replicas::Replicas;
@@ -115,7 +115,7 @@ pub(crate) fn have_leader_check(replicas: &Arc<Replicas>, partition: &Arc<Partit
     replicas
         .node()
         .environment()
-        .spawn(Place::Control, move || async move {
+        .spawn(TaskThread::Control, move || async move {
             // The leader checks what it offers, and repairs what is wrong. The answer itself is not needed.
             let leader_id = partition.leadership().leader_id;
             let _ = ask(&asking, &partition, leader_id, offset..i64::MAX, bytes_max).await;

@@ -34,7 +34,7 @@ use tokio::time::Instant;
 use super::answers::{self, Followed, PartitionDuty};
 use super::fetchers::{Change, Lane, Slot, key_of};
 use super::pipelining::InFlight;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{FETCHER_BUFFER_BYTES_MAX, PEER_FRAME_BYTES_MAX, REPLICA_RETRY_MS_MIN};
 use crate::peers::{PeerConnection, PeerError};
 use crate::replicas::Replicas;
@@ -85,9 +85,9 @@ impl FetcherError {
 
 /// Starts to fetch the partitions of the slot, for ever.
 pub(super) fn start(replicas: Arc<Replicas>, slot: Arc<Slot>) {
-    let place = slot.place(&replicas);
+    let thread = slot.thread(&replicas);
     move_to(
-        place,
+        thread,
         Task {
             replicas,
             slot,
@@ -103,7 +103,7 @@ pub(super) fn start(replicas: Arc<Replicas>, slot: Arc<Slot>) {
 }
 
 /// Has a worker go on with the task. It keeps its connection, and so its fetch session.
-fn move_to(place: Place, task: Task) {
+fn move_to(thread: TaskThread, task: Task) {
     let Task {
         replicas,
         slot,
@@ -117,47 +117,51 @@ fn move_to(place: Place, task: Task) {
     } = task;
     let link = connection.and_then(PeerConnection::rest);
 
-    replicas.clone().node().environment().spawn(place, move || {
-        let connection = link.and_then(|mut link| {
-            link.move_to_this_thread()
-                .ok()
-                .map(|()| with_own_buffer(link))
+    replicas
+        .clone()
+        .node()
+        .environment()
+        .spawn(thread, move || {
+            let connection = link.and_then(|mut link| {
+                link.move_to_this_thread()
+                    .ok()
+                    .map(|()| with_own_buffer(link))
+            });
+            let mut task = Task {
+                replicas,
+                slot,
+                fetcher,
+                checker,
+                followed,
+                connection,
+                in_flight,
+                failures,
+                has_moved,
+            };
+            if task.connection.is_none() {
+                task.hang_up();
+            }
+            run(task, thread)
         });
-        let mut task = Task {
-            replicas,
-            slot,
-            fetcher,
-            checker,
-            followed,
-            connection,
-            in_flight,
-            failures,
-            has_moved,
-        };
-        if task.connection.is_none() {
-            task.hang_up();
-        }
-        run(task, place)
-    });
 }
 
 /// Returns when another worker has taken over.
-async fn run(mut task: Task, place: Place) {
+async fn run(mut task: Task, thread: TaskThread) {
     let replicas = task.replicas.clone();
     let slot = task.slot.clone();
     let relay = replicas.relay().filter(|_| slot.lane == Lane::Relayed);
 
     loop {
         if let Some(in_flight) = task.in_flight.take() {
-            let exchanged = task.keep_in_flight(in_flight, place).await;
+            let exchanged = task.keep_in_flight(in_flight, thread).await;
             task.end_exchange(exchanged).await;
         } else {
             task.round(NO_BEAT).await;
         }
 
-        let better_place = task.slot.place(&replicas);
-        if better_place != place {
-            return move_to(better_place, task);
+        let better_thread = task.slot.thread(&replicas);
+        if better_thread != thread {
+            return move_to(better_thread, task);
         }
 
         if let Some(relay) = relay.filter(|_| !task.fetcher.is_empty()) {

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::budget::Budget;
 use super::fetcher;
 use super::lost_leaders::LostLeaders;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::node::Distance;
 use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
@@ -69,9 +69,9 @@ pub(super) enum Change {
 
 impl Slot {
     /// Returns the worker that should run the fetcher now. That of relayed partitions never moves.
-    pub(super) fn place(&self, replicas: &Replicas) -> Place {
+    pub(super) fn thread(&self, replicas: &Replicas) -> TaskThread {
         if self.lane == Lane::Relayed {
-            Place::Worker(self.number)
+            TaskThread::Worker(self.number)
         } else {
             replicas
                 .node()

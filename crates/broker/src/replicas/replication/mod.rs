@@ -23,7 +23,7 @@ pub(crate) use fetchers::{Fetchers, key_of};
 pub(crate) use isr_changes::IsrChanges;
 pub(crate) use nearby::Nearby;
 
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{LAG_AFTER_STALL_MS, STALL_MS};
 use crate::replicas::Replicas;
 
@@ -33,12 +33,12 @@ pub(crate) fn start(replicas: &Arc<Replicas>) {
     replicas
         .node()
         .environment()
-        .spawn(Place::Control, move || isr_changes::send_all(sending));
+        .spawn(TaskThread::Control, move || isr_changes::send_all(sending));
     let checking = replicas.clone();
     replicas
         .node()
         .environment()
-        .spawn(Place::Control, move || check_lag(checking));
+        .spawn(TaskThread::Control, move || check_lag(checking));
 }
 
 /// Looks for lagging followers at half the allowed lag time, so that none lags for much more than

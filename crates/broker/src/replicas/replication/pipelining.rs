@@ -21,7 +21,7 @@ use super::answers::{self, PartitionDuty};
 use super::budget::Share;
 use super::fetcher::{Exchanged, FetcherError, Task, socket_timeout};
 use super::fetchers::Lane;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{
     FETCHER_BUFFER_BYTES_MAX, FETCHER_PROBE_MS, FOLLOWER_APPEND_STEP_BYTES, PEER_FRAME_BYTES_MAX,
 };
@@ -131,11 +131,11 @@ impl InFlight {
 }
 
 impl Task {
-    /// Fetches until the connection is drained, or no partition is due. `place` is the worker that runs it.
+    /// Fetches until the connection is drained, or no partition is due. `thread` is the worker that runs it.
     pub(super) async fn keep_in_flight(
         &mut self,
         mut in_flight: InFlight,
-        place: Place,
+        thread: TaskThread,
     ) -> Result<Exchanged, FetcherError> {
         let Some(mut connection) = self.connection.take() else {
             return Ok(Exchanged::Interrupted);
@@ -159,7 +159,7 @@ impl Task {
 
             let must_be_idle = !questions.is_empty()
                 || connection.is_login_due()
-                || self.slot.place(&self.replicas) != place;
+                || self.slot.thread(&self.replicas) != thread;
             if must_be_idle && drain == Drain::NotDue {
                 drain = Drain::Due;
             }

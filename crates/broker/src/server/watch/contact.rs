@@ -17,7 +17,7 @@ use klamm_protocol::messages::fetch_request::ReplicaState;
 
 use super::doubts;
 use crate::broker::Broker;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{KNOCKS_EACH_WAY_MAX, UNREACHABLE_UNCONFIRMED_MS};
 use crate::peers::Peers;
 
@@ -172,7 +172,7 @@ impl Contact {
 
             broker
                 .environment()
-                .spawn(Place::Watch, move || async move {
+                .spawn(TaskThread::Watch, move || async move {
                     let mut call =
                         pin!(peers.call(&endpoint.host, endpoint.port, &request, timeout));
                     let prompt = tokio::time::timeout(timeout / 3, &mut call).await.ok();

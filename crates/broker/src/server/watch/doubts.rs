@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::broker::Broker;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::DOUBT_DIALS_MAX;
 use crate::peers::{Reach, reach};
 
@@ -45,7 +45,7 @@ pub(super) fn begin(broker: &Arc<Broker>, other_id: i32) {
     let doubting = broker.clone();
     broker
         .environment()
-        .spawn(Place::Watch, move || async move {
+        .spawn(TaskThread::Watch, move || async move {
             dial_until_answered(&doubting, other_id).await;
             doubting.replicas().end_doubt(other_id);
         });

@@ -25,7 +25,7 @@ use self::disks::Disks;
 use self::pulse::Pulse;
 use crate::broker::Broker;
 use crate::condition::{self, Verdicts};
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::events::{Event, EventKind};
 use crate::limits::{STALL_MS, WATCH_ALONE_MS, WATCH_MS};
 
@@ -34,26 +34,27 @@ pub(super) fn start(broker: &Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
     let [watching, reporting, resigning, doubting, naming] = [(); 5].map(|()| broker.clone());
     broker
         .environment()
-        .spawn(Place::Watch, move || run(watching, metadata_dir));
+        .spawn(TaskThread::Watch, move || run(watching, metadata_dir));
     broker
         .environment()
-        .spawn(Place::Watch, move || reports::run(reporting));
+        .spawn(TaskThread::Watch, move || reports::run(reporting));
     broker
         .environment()
-        .spawn(Place::Watch, move || resignation::run(resigning));
+        .spawn(TaskThread::Watch, move || resignation::run(resigning));
+    broker.environment().spawn(TaskThread::Watch, move || {
+        doubts::follow_controller(doubting)
+    });
     broker
         .environment()
-        .spawn(Place::Watch, move || doubts::follow_controller(doubting));
-    broker
-        .environment()
-        .spawn(Place::Watch, move || names::run(naming));
+        .spawn(TaskThread::Watch, move || names::run(naming));
 }
 
 async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
     let mut disks = Disks::new(&broker, metadata_dir);
     let mut contact = Contact::new(&broker);
-    let mut workers = Pulse::of((0..broker.environment().executors.workers()).map(Place::Worker));
-    let mut control = Pulse::of([Place::Control]);
+    let mut workers =
+        Pulse::of((0..broker.environment().executors.workers()).map(TaskThread::Worker));
+    let mut control = Pulse::of([TaskThread::Control]);
     let mut verdicts = Verdicts::default();
     let mut now_ms = 0;
     let clock = &broker.environment().clock;

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use crate::broker::Broker;
-use crate::environment::{Place, TaskMaker};
+use crate::environment::{TaskMaker, TaskThread};
 
 /// One round of such tasks at a time, for some of the threads.
 pub(super) struct Pulse {
-    places: Vec<Place>,
+    threads: Vec<TaskThread>,
     is_stuck: bool,
     /// When the round began, and a value that each of its tasks holds until it has run.
     round: Option<(i64, Arc<()>)>,
@@ -17,9 +17,9 @@ pub(super) struct Pulse {
 }
 
 impl Pulse {
-    pub(super) fn of(places: impl IntoIterator<Item = Place>) -> Self {
+    pub(super) fn of(threads: impl IntoIterator<Item = TaskThread>) -> Self {
         Self {
-            places: places.into_iter().collect(),
+            threads: threads.into_iter().collect(),
             is_stuck: false,
             round: None,
             late_at_ms: 0,
@@ -40,8 +40,8 @@ impl Pulse {
             let token = token.clone();
             Box::new(move || Box::pin(async move { drop(token) }))
         };
-        for place in &self.places {
-            executors.spawn(*place, task());
+        for thread in &self.threads {
+            executors.spawn(*thread, task());
         }
         self.round = Some((now_ms, token));
     }

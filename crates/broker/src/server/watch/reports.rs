@@ -19,7 +19,7 @@ use super::{is_alone, rescue, tell};
 use crate::broker::Broker;
 use crate::condition::Verdicts;
 use crate::condition::hand_over::Hold;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::{
     HAND_OVER_AGAIN_MS, HAND_OVER_CATCH_UP_MS_MAX, HAND_OVER_SPREAD_MS, REPORT_CALL_MS_MAX,
     REPORT_CALM_AFTER_MS, REPORT_CALM_MS, REPORT_MS, REPORT_RETRY_MS, REPORT_ROUND_MS_MAX,
@@ -167,7 +167,7 @@ impl<'b> Reporter<'b> {
         let (done, lagging) = oneshot::channel();
         self.broker
             .environment()
-            .spawn(Place::Worker(0), move || async move {
+            .spawn(TaskThread::Worker(0), move || async move {
                 let _ = done.send(wait_for_followers(&replicas).await);
             });
         timeout(

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::broker::Broker;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::HAND_OVER_CATCH_UP_MS_MAX;
 use crate::replicas::catching_up::wait_for_followers;
 
@@ -34,7 +34,7 @@ pub(super) async fn serve_followers(broker: &Arc<Broker>) -> Vec<LaggingFollower
     let (done, caught_up) = oneshot::channel();
     broker
         .environment()
-        .spawn(Place::Spare, move || async move {
+        .spawn(TaskThread::Spare, move || async move {
             let _ = done.send(wait_for_followers(&replicas).await);
         });
     let lagging = timeout(

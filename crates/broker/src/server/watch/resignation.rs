@@ -7,7 +7,7 @@ use klamm_controller::{Decision, Health};
 
 use crate::broker::Broker;
 use crate::condition::Verdicts;
-use crate::environment::Place;
+use crate::environment::TaskThread;
 use crate::limits::REPORT_MS;
 
 /// Ends with the node.
@@ -17,7 +17,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
         let resigning = broker.clone();
         broker
             .environment()
-            .spawn(Place::Control, move || resign_if_alone_late(resigning));
+            .spawn(TaskThread::Control, move || resign_if_alone_late(resigning));
         let _ = verdicts.wait_for(|verdicts| !verdicts.is_stale()).await;
     }
 }
