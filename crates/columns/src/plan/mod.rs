@@ -73,7 +73,7 @@ pub enum Policy {
 
 /// Where a field's values go.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Place {
+pub enum FieldTarget {
     Column {
         /// Among the columns that the plan was made for.
         index: usize,
@@ -95,7 +95,7 @@ pub struct Plan {
     /// Each old name with the new one.
     pub renames: Vec<(String, String)>,
     /// One for each field.
-    pub places: Vec<Place>,
+    pub targets: Vec<FieldTarget>,
     /// Whether the columns keep their names, whatever the record calls them.
     pub keeps_names: bool,
 }
@@ -180,10 +180,10 @@ impl Plan {
         let matches = plan.find(columns, fields);
         for (field, found) in fields.list.iter().zip(&matches) {
             let is_taken = || columns.iter().any(|column| column.name == field.name);
-            plan.places.push(match *found {
-                Some(index) => plan.place(index, &columns[index], field, fields),
-                None if plan.keeps_names && is_taken() => Place::Taken,
-                None => Place::New,
+            plan.targets.push(match *found {
+                Some(index) => plan.target(index, &columns[index], field, fields),
+                None if plan.keeps_names && is_taken() => FieldTarget::Taken,
+                None => FieldTarget::New,
             });
         }
 
@@ -222,7 +222,7 @@ impl Plan {
         matches
     }
 
-    fn place(&self, index: usize, column: &Column, field: &Field, fields: &Fields) -> Place {
+    fn target(&self, index: usize, column: &Column, field: &Field, fields: &Fields) -> FieldTarget {
         let is_marked = fields.mark_of(column).is_some();
         let (name, needs_mark) = if self.keeps_names {
             (&column.name, column.mark.is_none())
@@ -230,7 +230,7 @@ impl Plan {
             (&field.name, !is_marked || column.name != field.name)
         };
         let mark = field.id.map(|id| fields.mark(id));
-        Place::Column {
+        FieldTarget::Column {
             index,
             name: name.clone(),
             mark: mark.filter(|mark| needs_mark && column.mark != Some(*mark)),

@@ -36,10 +36,10 @@ fn planned(table: &str, record: &str, series: u32, time_ms: i64, policy: Policy)
     let plan = Plan::new(&columns, &Fields::new(&row, None, at(time_ms)), policy);
     let mut words = Vec::from_iter(plan.drops.iter().map(|name| format!("-{name}")));
     words.extend(plan.renames.iter().map(|(old, new)| format!("{old}>{new}")));
-    words.extend(plan.places.iter().map(|place| match place {
-        Place::Column { index, .. } => format!("[{}]", columns[*index].name),
-        Place::New => "[new]".to_owned(),
-        Place::Taken => "[taken]".to_owned(),
+    words.extend(plan.targets.iter().map(|target| match target {
+        FieldTarget::Column { index, .. } => format!("[{}]", columns[*index].name),
+        FieldTarget::New => "[new]".to_owned(),
+        FieldTarget::Taken => "[taken]".to_owned(),
     }));
     words.join(" ")
 }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use klamm_columns::ids::Series;
-use klamm_columns::plan::{Column, Fields, Mark, Place, Plan, Policy, free_name};
+use klamm_columns::plan::{Column, FieldTarget, Fields, Mark, Plan, Policy, free_name};
 use klamm_connect_api::data::{Schema, Value};
 use klamm_connect_api::{Context, Error, SinkRecord};
 use object_store::path::Path;
@@ -136,10 +136,10 @@ impl Known {
         let mut columns = self.columns.clone();
         self.names.clear();
 
-        for (field, place) in fields.list.iter().zip(plan.places) {
+        for (field, target) in fields.list.iter().zip(plan.targets) {
             let mark = field.id.map(|id| fields.mark(id));
-            let name = match place {
-                Place::Column { index, name, .. } => {
+            let name = match target {
+                FieldTarget::Column { index, name, .. } => {
                     // A table that was made again has other ids under the same names.
                     let series = |mark: Option<Mark>| mark.map(|mark| mark.series);
                     if mark.is_some() && series(columns[index].mark) != series(mark) {
@@ -147,9 +147,9 @@ impl Known {
                     }
                     name
                 }
-                Place::New | Place::Taken => {
+                FieldTarget::New | FieldTarget::Taken => {
                     let mut name = field.name.clone();
-                    if place == Place::Taken {
+                    if target == FieldTarget::Taken {
                         let is_used = |name: &str| {
                             columns.iter().any(|column| column.name == name)
                                 || fields.list.iter().any(|field| field.name == name)

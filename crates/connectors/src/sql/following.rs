@@ -3,7 +3,7 @@
 //! A column's comment is its mark, so the two change together. A column that has another comment is
 //! known only by its name. Each statement leaves a table from which the next plan continues.
 
-use klamm_columns::plan::{self, Fields, Mark, Moment, Place, Plan, Policy};
+use klamm_columns::plan::{self, FieldTarget, Fields, Mark, Moment, Plan, Policy};
 use klamm_connect_api::{Error, SinkTaskContext};
 
 use super::database::Database;
@@ -63,12 +63,12 @@ impl Following<'_> {
 
         let columns = Vec::from_iter(table.columns());
         let mut comments = Vec::new();
-        for place in &plan.places {
-            let Place::Column {
+        for target in &plan.targets {
+            let FieldTarget::Column {
                 index,
                 name: column,
                 mark: Some(mark),
-            } = place
+            } = target
             else {
                 continue;
             };

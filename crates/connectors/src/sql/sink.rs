@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use klamm_columns::ids::Series;
 use klamm_columns::merges::Merges;
-use klamm_columns::plan::{DROPS, Fields, Place, Plan, Policy};
+use klamm_columns::plan::{DROPS, FieldTarget, Fields, Plan, Policy};
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::data::Value;
 use klamm_connect_api::unstable::{choice, chosen, given};
@@ -467,10 +467,10 @@ impl SqlSink {
             let fields = &following.fields.list;
             cells.retain_mut(|cell| {
                 let at = fields.iter().position(|field| field.name == cell.name);
-                match at.map(|at| &plan.places[at]) {
-                    Some(Place::Column { name, .. }) => cell.name.clone_from(name),
-                    Some(Place::Taken) => return false,
-                    Some(Place::New) | None => {}
+                match at.map(|at| &plan.targets[at]) {
+                    Some(FieldTarget::Column { name, .. }) => cell.name.clone_from(name),
+                    Some(FieldTarget::Taken) => return false,
+                    Some(FieldTarget::New) | None => {}
                 }
                 true
             });

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_columns::plan::{Column, Fields, Mark, Place, Plan, Policy};
+use klamm_columns::plan::{Column, FieldTarget, Fields, Mark, Plan, Policy};
 use klamm_connect_api::Error;
 use serde::{Deserialize, Serialize};
 
@@ -110,13 +110,13 @@ impl Shape {
             }
         }
 
-        for (field, place) in fields.list.iter().zip(&plan.places) {
-            match (place, field.id) {
-                (Place::Column { index, mark, .. }, _) => {
+        for (field, target) in fields.list.iter().zip(&plan.targets) {
+            match (target, field.id) {
+                (FieldTarget::Column { index, mark, .. }, _) => {
                     marks.columns.extend(mark.map(|mark| (ids[*index], mark)));
                     self.add_alias(&field.name, ids[*index]);
                 }
-                (Place::New, Some(id)) => {
+                (FieldTarget::New, Some(id)) => {
                     self.make_room(&marks, &field.name, fields.mark(id), plan.keeps_names)
                 }
                 _ => {}
