@@ -49,7 +49,7 @@ pub(crate) async fn open(store: &Store, manifest: &Manifest) -> Result<Vec<Gap>,
 
 /// Returns open gaps as sentences, with the command that accepts them.
 pub(crate) fn sentences(store: &Store, gaps: &[Gap]) -> Vec<String> {
-    let location = klamm_operations::doctor::word(&store.place.to_string());
+    let location = klamm_operations::doctor::word(&store.location.to_string());
     let key = if store.is_encrypted() {
         " --key-file FILE"
     } else {

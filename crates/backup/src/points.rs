@@ -93,7 +93,7 @@ pub(crate) async fn required_cluster_id(store: &Store) -> Result<String, Error> 
     let none = || {
         Error::Refused(format!(
             "{} holds no backup: it has no object {}",
-            store.place,
+            store.location,
             format::MARKER
         ))
     };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use klamm_remote::Place;
+use klamm_remote::StoreLocation;
 use object_store::path::Path;
 use object_store::{
     GetResultPayload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
@@ -30,7 +30,7 @@ const CHECKSUMS: (&str, &str) = ("aws_checksum_algorithm", "sha256");
 /// The location of a backup: a folder or a bucket, and its key if it is encrypted.
 #[derive(Clone)]
 pub struct Store {
-    pub(crate) place: Place,
+    pub(crate) location: StoreLocation,
     encryption: Option<Key>,
     /// The client that makes the requests. It is replaced if the store refuses it.
     client: Arc<Mutex<Client>>,
@@ -38,7 +38,7 @@ pub struct Store {
 }
 
 /// Opens the location again, with the credentials as they are now and these further options of its client.
-type Reopen = dyn Fn(&[(&str, &str)]) -> Option<Place> + Send + Sync;
+type Reopen = dyn Fn(&[(&str, &str)]) -> Option<StoreLocation> + Send + Sync;
 
 #[derive(Clone)]
 struct Client {
@@ -48,25 +48,25 @@ struct Client {
 
 impl Store {
     /// Returns a location. It is contacted when it is first used.
-    pub fn new(place: Place, encryption: Option<Key>) -> Self {
+    pub fn new(location: StoreLocation, encryption: Option<Key>) -> Self {
         let client = Client {
-            objects: place.objects().clone(),
+            objects: location.objects().clone(),
             sends_checksums: false,
         };
         Self {
-            place,
+            location,
             encryption,
             client: Arc::new(Mutex::new(client)),
             reopen: None,
         }
     }
 
-    /// Has a request that the store refuses made once more with the place that `reopen` returns. It gets further
-    /// options for [`Place::open`], and should read the credentials again, since they may have been rotated.
+    /// Has a request that the store refuses made once more with the location that `reopen` returns. It gets further
+    /// options for [`StoreLocation::open`], and should read the credentials again, since they may have been rotated.
     #[must_use]
     pub fn reopening(
         self,
-        reopen: impl Fn(&[(&str, &str)]) -> Option<Place> + Send + Sync + 'static,
+        reopen: impl Fn(&[(&str, &str)]) -> Option<StoreLocation> + Send + Sync + 'static,
     ) -> Self {
         Self {
             reopen: Some(Arc::new(reopen)),
@@ -82,12 +82,12 @@ impl Store {
     fn open_again(&self, wants_checksums: bool) -> bool {
         let sends_checksums = wants_checksums || self.client.lock().sends_checksums;
         let options: &[_] = if sends_checksums { &[CHECKSUMS] } else { &[] };
-        let Some(place) = self.reopen.as_ref().and_then(|reopen| reopen(options)) else {
+        let Some(location) = self.reopen.as_ref().and_then(|reopen| reopen(options)) else {
             return false;
         };
 
         *self.client.lock() = Client {
-            objects: place.objects().clone(),
+            objects: location.objects().clone(),
             sends_checksums,
         };
         true
@@ -136,7 +136,9 @@ impl Store {
                 .put_opts(&path, content.clone(), PutMode::Create.into())
                 .await
             {
-                Err(object_store::Error::AlreadyExists { .. }) if self.place.folder().is_some() => {
+                Err(object_store::Error::AlreadyExists { .. })
+                    if self.location.folder().is_some() =>
+                {
                     Ok(false)
                 }
                 // S3 also answers 409 to a write that has met another one and has stored nothing, and the client takes
@@ -217,7 +219,7 @@ impl Store {
 
     /// Opens an object of a folder; `None` in a bucket, and if it is encrypted.
     pub(crate) async fn file(&self, key: &str) -> Result<Option<File>, Error> {
-        if self.place.folder().is_none() || self.encryption_of(key).is_some() {
+        if self.location.folder().is_none() || self.encryption_of(key).is_some() {
             return Ok(None);
         }
         let path = path(key)?;
@@ -283,7 +285,7 @@ impl Store {
         })
         .await?;
         if let Some(root) = self
-            .place
+            .location
             .folder()
             .filter(|_| key.starts_with(format::DATA))
         {
@@ -297,7 +299,7 @@ impl Store {
 
     /// Also removes the half-written files of a killed writer, which a folder's listing hides.
     pub(crate) async fn delete_folder(&self, folder: &str) -> Result<(), Error> {
-        let Some(root) = self.place.folder() else {
+        let Some(root) = self.location.folder() else {
             for object in self.list(folder).await? {
                 self.delete(object.location.as_ref()).await?;
             }
@@ -338,7 +340,7 @@ impl Store {
         let refused = |reason: &str| {
             Err(Error::Refused(format!(
                 "the backup in {} {reason}",
-                self.place
+                self.location
             )))
         };
 
@@ -356,7 +358,7 @@ impl Store {
             [first, ..] if !is_known(first) && first.starts_with("klamm-backup ") => {
                 Err(Error::Refused(format!(
                     "{} has the format `{first:.30}`, which needs a newer Klamm",
-                    self.place
+                    self.location
                 )))
             }
             _ => Err(Error::damaged(
@@ -457,14 +459,14 @@ impl Store {
 
             let text = format!(
                 "cannot {verb} {}/{key}: {}",
-                self.place,
+                self.location,
                 klamm_remote::describe(&error)
             );
             // The client has no error kind for a listing whose credentials are refused, so the
             // status decides.
             let is_refusal = matches!(status, Some(400 | 401 | 403 | 404 | 416));
             let may_pass = matches!(error, object_store::Error::Generic { .. })
-                && self.place.folder().is_none()
+                && self.location.folder().is_none()
                 && !is_refusal;
             if !may_pass
                 || first_failure.get_or_insert_with(Instant::now).elapsed() > STORE_PATIENCE
@@ -483,7 +485,7 @@ impl Store {
     fn no_bucket(&self) -> Error {
         Error::Store(format!(
             "the store does not find {}; create its bucket first",
-            self.place
+            self.location
         ))
     }
 }

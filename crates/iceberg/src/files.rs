@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use klamm_config::RemoteConfig;
 use klamm_connect_api::{Context, Error};
-use klamm_remote::Place;
+use klamm_remote::StoreLocation;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use serde::Deserialize;
@@ -40,7 +40,7 @@ pub(crate) struct Files {
     remote: RemoteConfig,
     access: Access,
     /// By the bucket's URL and the index of the credential.
-    places: RefCell<Vec<(String, Option<usize>, Place)>>,
+    locations: RefCell<Vec<(String, Option<usize>, StoreLocation)>>,
 }
 
 /// Iceberg's names of settings, and those of the stores' clients.
@@ -71,21 +71,21 @@ impl Files {
             waiter,
             remote,
             access: Access::default(),
-            places: RefCell::default(),
+            locations: RefCell::default(),
         }
     }
 
     pub(crate) fn set_access(&mut self, access: Access) {
         if access != self.access {
             self.access = access;
-            self.places.get_mut().clear();
+            self.locations.get_mut().clear();
         }
     }
 
     pub(crate) fn read(&self, url: &str) -> Result<Bytes, Error> {
-        let (place, path) = self.find(url)?;
+        let (location, path) = self.find(url)?;
         self.waiter.wait(async {
-            let object = place
+            let object = location
                 .objects()
                 .get(&path)
                 .await
@@ -100,9 +100,9 @@ impl Files {
     }
 
     pub(crate) fn exists(&self, url: &str) -> Result<bool, Error> {
-        let (place, path) = self.find(url)?;
+        let (location, path) = self.find(url)?;
         self.waiter.wait(async {
-            match place.objects().head(&path).await {
+            match location.objects().head(&path).await {
                 Err(object_store::Error::NotFound { .. }) => Ok(false),
                 found => found.map(|_| true).map_err(failed("look for", url)),
             }
@@ -114,9 +114,9 @@ impl Files {
         url: &str,
         ranges: &[Range<u64>],
     ) -> Result<Vec<Bytes>, Error> {
-        let (place, path) = self.find(url)?;
+        let (location, path) = self.find(url)?;
         self.waiter.wait(async {
-            place
+            location
                 .objects()
                 .get_ranges(&path, ranges)
                 .await
@@ -126,8 +126,8 @@ impl Files {
 
     pub(crate) fn write_all(&self, files: Vec<(String, Vec<u8>)>) -> Result<(), Error> {
         let writes = stream::iter(files).map(|(url, bytes)| async move {
-            let (place, path) = self.find(&url)?;
-            place
+            let (location, path) = self.find(&url)?;
+            location
                 .objects()
                 .put(&path, bytes.into())
                 .await
@@ -143,11 +143,11 @@ impl Files {
         url: &str,
         mut content: SpooledTempFile,
     ) -> Result<(), Error> {
-        let (place, path) = self.find(url)?;
+        let (location, path) = self.find(url)?;
         content.rewind()?;
 
         self.waiter.wait(async {
-            let mut upload = place
+            let mut upload = location
                 .objects()
                 .put_multipart(&path)
                 .await
@@ -188,24 +188,27 @@ impl Files {
         folder: &str,
         is_wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Vec<String>, Error> {
-        let (place, path) = self.find(folder)?;
-        let wanted = place.objects().list(Some(&path)).try_filter_map(|object| {
-            let name = object
-                .location
-                .as_ref()
-                .strip_prefix(path.as_ref())
-                .and_then(|rest| rest.strip_prefix('/'));
-            let name = name.filter(|name| !name.contains('/') && is_wanted(name));
-            std::future::ready(Ok(name.map(|name| format!("{folder}/{name}"))))
-        });
+        let (location, path) = self.find(folder)?;
+        let wanted = location
+            .objects()
+            .list(Some(&path))
+            .try_filter_map(|object| {
+                let name = object
+                    .location
+                    .as_ref()
+                    .strip_prefix(path.as_ref())
+                    .and_then(|rest| rest.strip_prefix('/'));
+                let name = name.filter(|name| !name.contains('/') && is_wanted(name));
+                std::future::ready(Ok(name.map(|name| format!("{folder}/{name}"))))
+            });
         self.waiter
             .wait(wanted.map_err(failed("list", folder)).try_collect())
     }
 
     pub(crate) fn remove_all(&self, urls: Vec<String>) -> Result<(), Error> {
         let removals = stream::iter(urls).map(|url| async move {
-            let (place, path) = self.find(&url)?;
-            match place.objects().delete(&path).await {
+            let (location, path) = self.find(&url)?;
+            match location.objects().delete(&path).await {
                 Err(object_store::Error::NotFound { .. }) => Ok(()),
                 removed => removed.map_err(failed("remove", &url)),
             }
@@ -214,7 +217,7 @@ impl Files {
             .wait(removals.buffer_unordered(REQUESTS_AT_ONCE).try_collect())
     }
 
-    fn find(&self, url: &str) -> Result<(Place, Path), Error> {
+    fn find(&self, url: &str) -> Result<(StoreLocation, Path), Error> {
         let (root, path) = match (
             url.strip_prefix("file:").unwrap_or(url),
             url.split_once("://"),
@@ -237,24 +240,24 @@ impl Files {
             .max_by_key(|(_, credential)| credential.prefix.len())
             .map(|(at, _)| at);
 
-        let mut places = self.places.borrow_mut();
-        if let Some((.., place)) = places
+        let mut locations = self.locations.borrow_mut();
+        if let Some((.., location)) = locations
             .iter()
             .find(|(known, at, _)| known == root && *at == credential)
         {
-            return Ok((place.clone(), path));
+            return Ok((location.clone(), path));
         }
 
         let mut properties = self.access.properties.clone();
         if let Some(at) = credential {
             properties.extend(self.access.credentials[at].config.clone());
         }
-        let place = self.open(root, &properties)?;
-        places.push((root.to_owned(), credential, place.clone()));
-        Ok((place, path))
+        let location = self.open(root, &properties)?;
+        locations.push((root.to_owned(), credential, location.clone()));
+        Ok((location, path))
     }
 
-    fn open(&self, root: &str, properties: &Properties) -> Result<Place, Error> {
+    fn open(&self, root: &str, properties: &Properties) -> Result<StoreLocation, Error> {
         let (url, options) = match root.split_once("://") {
             Some(("s3" | "s3a" | "s3n", bucket)) => {
                 (format!("s3://{bucket}"), s3_options(properties)?)
@@ -280,7 +283,7 @@ impl Files {
             None => (root.to_owned(), Vec::new()),
         };
 
-        Place::open(&url, &with_only(&self.remote, &options), &options)
+        StoreLocation::open(&url, &with_only(&self.remote, &options), &options)
             .map_err(|error| Error::new(format!("cannot open {root}: {}", error.reason())))
     }
 }

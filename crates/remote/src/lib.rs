@@ -1,12 +1,12 @@
 //! Object stores: S3, Google Cloud Storage, Azure and a folder.
 //!
 //! [`open`] returns the store that a node's `klamm.remote.*` settings describe. Its requests run on threads of
-//! their own, so signatures and TLS never delay a thread that serves clients. [`Place`] opens the same stores
+//! their own, so signatures and TLS never delay a thread that serves clients. [`StoreLocation`] opens the same stores
 //! by a URL, for programs that make their own requests.
 
 mod client;
 mod clouds;
-mod place;
+mod location;
 mod role;
 mod status;
 mod store;
@@ -20,7 +20,7 @@ use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 
 pub use crate::clouds::{Proxy, S3Access};
-pub use crate::place::{Place, aws_credentials, settings};
+pub use crate::location::{StoreLocation, aws_credentials, settings};
 pub use crate::role::Role;
 pub use crate::status::http_status;
 pub use crate::store::describe;

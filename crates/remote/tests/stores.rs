@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use klamm_config::{Layers, RemoteConfig};
 use klamm_layout::store::{RemoteStore, StoreError};
-use klamm_remote::{Place, Role, S3Access, http_status};
+use klamm_remote::{Role, S3Access, StoreLocation, http_status};
 use object_store::ObjectStore;
 
 fn open(settings: &[(&str, &str)]) -> Result<Arc<dyn RemoteStore>, String> {
@@ -271,8 +271,12 @@ async fn listing_error(endpoint: &str, access: &S3Access) -> object_store::Error
     let settings = settings.map(|(name, value)| (format!("klamm.remote.{name}"), value.to_owned()));
     let config = RemoteConfig::new(&Layers::new(settings.into_iter().collect()).unwrap());
     let keys = [("aws_access_key_id", "a"), ("aws_secret_access_key", "b")];
-    let place = Place::open_s3("bucket", &config, &keys, access).unwrap();
-    place.objects().list_with_delimiter(None).await.unwrap_err()
+    let location = StoreLocation::open_s3("bucket", &config, &keys, access).unwrap();
+    location
+        .objects()
+        .list_with_delimiter(None)
+        .await
+        .unwrap_err()
 }
 
 #[tokio::test]

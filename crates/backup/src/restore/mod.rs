@@ -533,13 +533,13 @@ async fn open(
         if store.is_encrypted() {
             return Err(Error::Refused(format!(
                 "{} is a tier, which has no key; leave out --key-file",
-                store.place
+                store.location
             )));
         }
         if let Moment::Point(_) = options.moment {
             return Err(Error::Refused(format!(
                 "{} is a tier, which has no restore points",
-                store.place
+                store.location
             )));
         }
         return Ok((

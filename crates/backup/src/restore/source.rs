@@ -325,7 +325,7 @@ pub(super) fn pieces<'a>(
         })
     });
 
-    let ahead = if store.place.folder().is_some() {
+    let ahead = if store.location.folder().is_some() {
         FILES_AHEAD_MAX
     } else {
         READS_AHEAD_MAX
@@ -422,7 +422,7 @@ impl Wanted {
 }
 
 pub(super) fn unreadable(store: &Store, key: &str, error: &io::Error) -> Error {
-    Error::Store(format!("cannot read {}/{key}: {error}", store.place))
+    Error::Store(format!("cannot read {}/{key}: {error}", store.location))
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ pub(super) async fn cluster_folder(store: &Store) -> Result<Option<String>, Erro
     match &clusters[..] {
         [_, _, ..] => Err(Error::Refused(format!(
             "{} has the tiers of several clusters; add one of {} to it",
-            store.place,
+            store.location,
             clusters.join(", ")
         ))),
         _ => Ok(clusters.pop().map(|folder| folder + "/")),

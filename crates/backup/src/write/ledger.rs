@@ -26,7 +26,7 @@ impl Ledger {
     /// Marks an empty location as this cluster's, or continues the backup that it holds. Only a
     /// backup that copies everything again continues after its newest manifest was lost.
     pub(super) async fn open(store: Store, cluster_id: &str, is_anew: bool) -> Result<Self, Error> {
-        let place = &store.place;
+        let location = &store.location;
         let marker = store.marker(cluster_id);
 
         // The marker goes first, so that a wrong key is named as such and not as damage.
@@ -54,14 +54,14 @@ impl Ledger {
             .find(|owner| owner != cluster_id)
         {
             return Err(Error::Refused(format!(
-                "{place} holds the backup of cluster {other}, and this is cluster {cluster_id}; choose another location"
+                "{location} holds the backup of cluster {other}, and this is cluster {cluster_id}; choose another location"
             )));
         }
 
         // The marker exists by now, so a store that honours conditional writes refuses this one.
         if store.create(format::MARKER, marker).await? {
             return Err(Error::Refused(format!(
-                "{place} ignores conditional writes (If-None-Match), so two backups could overwrite each other; \
+                "{location} ignores conditional writes (If-None-Match), so two backups could overwrite each other; \
                  choose another store"
             )));
         }
@@ -95,7 +95,7 @@ impl Ledger {
             let key = format::manifest_key(self.last.number);
             return Err(Error::Store(format!(
                 "{} no longer has {key}; is it still mounted?",
-                self.store.place
+                self.store.location
             )));
         }
 
@@ -111,10 +111,10 @@ impl Ledger {
         if manifest.writer.starts_with(&self.process) {
             return Ok(());
         }
-        let place = &self.store.place;
+        let location = &self.store.location;
         let key = format::manifest_key(manifest.number);
         Err(Error::Refused(format!(
-            "another backup writes to {place}: it has written {key}; this one stops"
+            "another backup writes to {location}: it has written {key}; this one stops"
         )))
     }
 
@@ -205,7 +205,7 @@ impl Ledger {
         let pending = || {
             Error::Store(format!(
                 "another write of {}/{key} is on its way",
-                self.store.place
+                self.store.location
             ))
         };
         self.store.get(key).await?.ok_or_else(pending)

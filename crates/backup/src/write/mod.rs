@@ -315,9 +315,9 @@ impl Backup {
         if now == known {
             return Ok(());
         }
-        let place = &self.ledger.store.place;
+        let location = &self.ledger.store.location;
         Err(Error::Refused(format!(
-            "{place} holds the backup of cluster {known}, and the brokers now are cluster {now}"
+            "{location} holds the backup of cluster {known}, and the brokers now are cluster {now}"
         )))
     }
 

@@ -51,7 +51,7 @@ pub(super) async fn check_history(admin: &Admin, store: &Store) -> Result<(), Er
         .into_iter()
         .flatten()
         .flatten();
-    let place = store.place.to_string();
+    let place = store.location.to_string();
     let mut own = reports.filter(|report| report.place == place);
     let Some((point, mut report)) = own.find_map(|report| Some((report.point?, report))) else {
         return Ok(());
@@ -78,7 +78,7 @@ impl Backup {
 
         let last = &self.ledger.last;
         let mut report = backups::Backup::default();
-        report.place = self.ledger.store.place.to_string();
+        report.place = self.ledger.store.location.to_string();
         report.reported_ms = now_ms();
         report.interval_ms = self.policy.interval_ms;
         report.whole_point_ms = last.newest_whole_point().map(|(_, taken_ms)| taken_ms);

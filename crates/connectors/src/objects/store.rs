@@ -6,7 +6,7 @@ use std::sync::Arc;
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::unstable::given;
 use klamm_connect_api::{Context, Error};
-use klamm_remote::{OpenError, Place, S3Access};
+use klamm_remote::{OpenError, S3Access, StoreLocation};
 use object_store::ObjectStore;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
@@ -165,9 +165,10 @@ impl Location {
             }
         }
 
-        let place = Place::open_s3(bucket, &remote, &options, access).map_err(unusable)?;
+        let location =
+            StoreLocation::open_s3(bucket, &remote, &options, access).map_err(unusable)?;
         Ok(Self::Bucket(Arc::new(PrefixStore::new(
-            place.objects().clone(),
+            location.objects().clone(),
             prefix,
         ))))
     }
@@ -190,8 +191,8 @@ impl Location {
             Self::Folder(path) => {
                 let failed = format!("could not open the folder {path}");
                 tokio::fs::create_dir_all(&path).await.context(&failed)?;
-                let place = Place::open_folder(path.as_ref());
-                Ok(place
+                let location = StoreLocation::open_folder(path.as_ref());
+                Ok(location
                     .map_err(|error| Error::new(format!("{failed}: {}", error.reason())))?
                     .objects()
                     .clone())

@@ -83,7 +83,9 @@ pub(crate) fn open(
 ) -> Result<Box<dyn Catalog>, Error> {
     match (properties.get("uri"), properties.get("warehouse")) {
         (Some(uri), _) => Ok(Box::new(rest::Rest::new(uri, properties, remote, waiter)?)),
-        (None, Some(warehouse)) if let Some(path) = klamm_remote::Place::folder_of(warehouse) => {
+        (None, Some(warehouse))
+            if let Some(path) = klamm_remote::StoreLocation::folder_of(warehouse) =>
+        {
             Ok(Box::new(folder::Folder::new(path)?))
         }
         (None, _) => Err(Error::config(

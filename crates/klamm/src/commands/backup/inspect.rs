@@ -17,7 +17,7 @@ use crate::terminal::output::Output;
 use crate::terminal::printable::printable_json;
 use crate::terminal::question::end_dry_run;
 use crate::terminal::table::Table;
-use klamm_remote::Place;
+use klamm_remote::StoreLocation;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Inspect {
@@ -253,8 +253,8 @@ impl Retire {
     async fn run(&self) -> Result<Vec<String>, Failure> {
         let admin = self.connection.admin()?;
         // A report names a folder in full. One that is gone keeps the name that was given.
-        let folder =
-            Place::folder_of(&self.place).and_then(|folder| Place::open_folder(folder).ok());
+        let folder = StoreLocation::folder_of(&self.place)
+            .and_then(|folder| StoreLocation::open_folder(folder).ok());
         let place = folder.map_or_else(|| self.place.clone(), |folder| folder.to_string());
 
         if self.dry_run {

@@ -13,7 +13,7 @@ use klamm_backup::{BackupOptions, Key, Retention, Round, Selection, Store};
 use klamm_client::Admin;
 use klamm_operations::time::{ParseError, format_time, parse_duration};
 use klamm_operations::units::shown_bytes;
-use klamm_remote::Place;
+use klamm_remote::StoreLocation;
 
 pub(crate) use self::restore::Restore;
 use crate::connection::Connection;
@@ -141,7 +141,7 @@ impl Backup {
             let outlook = self.outlook(admin, to, options).await?;
             return self.caution.announce(|| outlook);
         }
-        if let Some(folder) = Place::folder_of(to) {
+        if let Some(folder) = StoreLocation::folder_of(to) {
             // The folder is private because it will hold the users' keys. Its parent is not
             // created: a missing one is more likely a volume that is not mounted.
             let _ = std::fs::DirBuilder::new().mode(0o700).create(folder);
@@ -205,7 +205,7 @@ impl Backup {
                 .read_dir()
                 .is_ok_and(|mut files| files.next().is_some())
         };
-        if Place::folder_of(to).is_some_and(is_empty) {
+        if StoreLocation::folder_of(to).is_some_and(is_empty) {
             return Ok(format!("{to} gets its first restore point."));
         }
 
@@ -241,16 +241,17 @@ impl StoreOptions {
     }
 
     fn open(&self, url: &str) -> Result<Store, Failure> {
-        let place = self.place(url, &[])?;
+        let location = self.location(url, &[])?;
         let key = self.key_file.as_deref().map(read_key).transpose()?;
 
         let settings = self.clone();
         let url = url.to_owned();
-        Ok(Store::new(place, key).reopening(move |options| settings.place(&url, options).ok()))
+        Ok(Store::new(location, key)
+            .reopening(move |options| settings.location(&url, options).ok()))
     }
 
     /// Reads the files with the store's settings and credentials as they are now.
-    fn place(&self, url: &str, options: &[(&str, &str)]) -> Result<Place, Failure> {
+    fn location(&self, url: &str, options: &[(&str, &str)]) -> Result<StoreLocation, Failure> {
         const PREFIX: &str = "klamm.remote.";
         let whole = |name: &str| format!("{PREFIX}{}", name.strip_prefix(PREFIX).unwrap_or(name));
         let mut values: Vec<(String, String)> = Vec::new();
@@ -288,12 +289,13 @@ impl StoreOptions {
 
         let config =
             klamm_remote::settings(values).map_err(|error| Failure::usage(error.reason()))?;
-        Place::open(url, &config, options).map_err(|error| Failure::new(error.reason()))
+        StoreLocation::open(url, &config, options).map_err(|error| Failure::new(error.reason()))
     }
 
     /// Opens a location to read from. A folder that is missing there is a mistake in its name, or is not mounted.
     fn open_existing(&self, url: &str) -> Result<Store, Failure> {
-        match Place::folder_of(url).filter(|folder| folder.try_exists().is_ok_and(|exists| !exists))
+        match StoreLocation::folder_of(url)
+            .filter(|folder| folder.try_exists().is_ok_and(|exists| !exists))
         {
             Some(folder) => Err(Failure::new(format!(
                 "there is no folder {}; is its volume mounted?",

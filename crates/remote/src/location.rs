@@ -15,7 +15,7 @@ use crate::{OpenError, failed};
 
 /// A bucket with a prefix, or a folder. Its requests run on the caller's runtime.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct StoreLocation {
     objects: Arc<dyn ObjectStore>,
     folder: Option<PathBuf>,
     url: String,
@@ -57,7 +57,7 @@ fn is_known(name: &str) -> bool {
     matches!(klamm_config::classify(name), klamm_config::Name::Known(_))
 }
 
-impl Place {
+impl StoreLocation {
     /// Returns the store at `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://CONTAINER/PREFIX`,
     /// `file://FOLDER` or a folder's path, without contacting it. A folder must exist, and its writes are
     /// flushed.
@@ -165,7 +165,7 @@ impl Place {
         })
     }
 
-    /// Returns the objects, with names relative to the place.
+    /// Returns the objects, with names relative to the location.
     pub fn objects(&self) -> &Arc<dyn ObjectStore> {
         &self.objects
     }
@@ -177,7 +177,7 @@ impl Place {
 }
 
 /// Shows the URL, or the folder's absolute path.
-impl fmt::Display for Place {
+impl fmt::Display for StoreLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.url)
     }
