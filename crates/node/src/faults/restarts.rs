@@ -15,14 +15,14 @@ use crate::process;
 
 /// The state that the node should be in, and the one that it is in.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum NodeState {
     Serving,
     Stopped,
 }
 
 /// Asks for a state. `reached` is dropped without a word if the process ends first.
 struct Order {
-    state: State,
+    state: NodeState,
     reached: oneshot::Sender<()>,
 }
 
@@ -103,7 +103,7 @@ impl Runs {
             };
             let _ = stopped.send(());
 
-            let Some(started) = self.next_change(State::Stopped).await else {
+            let Some(started) = self.next_change(NodeState::Stopped).await else {
                 return Ok(());
             };
             ready = Box::new(move |_| _ = started.send(()));
@@ -143,7 +143,7 @@ impl Runs {
         let lost = || "the node ended without a reason".to_owned();
         let waiting = tokio::select! {
             ended = &mut running => return ended.context(lost)?.map(|()| None),
-            waiting = self.next_change(State::Serving) => waiting,
+            waiting = self.next_change(NodeState::Serving) => waiting,
         };
 
         drop(stop);
@@ -155,7 +155,7 @@ impl Runs {
     }
 
     /// Waits for an order to leave a state. `None` if the process should end.
-    async fn next_change(&mut self, present: State) -> Option<oneshot::Sender<()>> {
+    async fn next_change(&mut self, present: NodeState) -> Option<oneshot::Sender<()>> {
         loop {
             let order = tokio::select! {
                 _ = self.ending.wait_for(|is_ending| *is_ending) => return None,
@@ -180,7 +180,7 @@ fn pin_ports(loaded: &mut Loaded, server: &Server) {
 }
 
 impl OnlyNode {
-    fn order(&self, id: i32, state: State) -> Result<(), klamm_faults::Error> {
+    fn order(&self, id: i32, state: NodeState) -> Result<(), klamm_faults::Error> {
         if id != self.id {
             return Err(klamm_faults::Error::Invalid(format!(
                 "this process runs only node {}",
@@ -197,10 +197,10 @@ impl OnlyNode {
 
 impl Nodes for OnlyNode {
     fn stop(&self, id: i32) -> Result<(), klamm_faults::Error> {
-        self.order(id, State::Stopped)
+        self.order(id, NodeState::Stopped)
     }
 
     fn start(&self, id: i32) -> Result<(), klamm_faults::Error> {
-        self.order(id, State::Serving)
+        self.order(id, NodeState::Serving)
     }
 }
