@@ -14,9 +14,9 @@ use crate::injected::{Injected, InjectedFaults};
 
 /// The faults of a cluster. Clones share them. All methods block, and work inside any runtime or none.
 #[derive(Clone)]
-pub struct Faults(Arc<State>);
+pub struct Faults(Arc<ClusterControls>);
 
-struct State {
+struct ClusterControls {
     injected: Arc<InjectedFaults>,
     /// The last run of each node, by its id.
     observers: Mutex<BTreeMap<i32, Observer>>,
@@ -36,7 +36,7 @@ impl Faults {
     /// Returns the faults of a cluster whose nodes are yet to be attached.
     #[doc(hidden)]
     pub fn new(nodes: Box<dyn Nodes>) -> Self {
-        Self(Arc::new(State {
+        Self(Arc::new(ClusterControls {
             injected: Arc::default(),
             observers: Mutex::default(),
             nodes,
