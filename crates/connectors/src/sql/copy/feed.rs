@@ -31,7 +31,7 @@ pub(super) struct Target {
 pub(super) struct Feed {
     partition: TopicPartition,
     table: TableName,
-    state: State,
+    state: TargetTable,
     examined_at: Instant,
     /// The last record whose definition the table was given.
     aligned: Option<SinkRecord>,
@@ -40,7 +40,7 @@ pub(super) struct Feed {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum State {
+enum TargetTable {
     /// The table has to be looked at, once this time has come. The partition is paused until then.
     Unknown(Option<Instant>),
     /// There is no table, and the topic is read from its start.
@@ -66,7 +66,7 @@ impl Feed {
         Self {
             partition,
             table,
-            state: State::Unknown(None),
+            state: TargetTable::Unknown(None),
             examined_at: Instant::now(),
             aligned: None,
             failure: None,
@@ -80,7 +80,7 @@ impl Feed {
         mut records: &[SinkRecord],
     ) -> Result<(), Error> {
         let outcome = match self.state {
-            State::Unknown(Some(due)) if Instant::now() < due => Ok(()),
+            TargetTable::Unknown(Some(due)) if Instant::now() < due => Ok(()),
             _ => self.advance(target, &mut records).await,
         };
         if let Some(unwritten) = records.first() {
@@ -93,7 +93,7 @@ impl Feed {
         };
 
         // Each table would wait for a connection of its own. The worker repeats the call instead.
-        self.state = State::Unknown(None);
+        self.state = TargetTable::Unknown(None);
         self.aligned = None;
         if !error.is_data() {
             target.sink.connect().await?;
@@ -112,7 +112,7 @@ impl Feed {
             .as_ref()
             .map_or(PAUSE_MIN, |earlier| (2 * earlier.pause).min(PAUSE_MAX));
         self.failure = Some(Failure { reason, pause });
-        self.state = State::Unknown(Some(Instant::now() + pause));
+        self.state = TargetTable::Unknown(Some(Instant::now() + pause));
         target.context.pause(std::slice::from_ref(&self.partition));
         Ok(())
     }
@@ -124,16 +124,16 @@ impl Feed {
         records: &mut &[SinkRecord],
     ) -> Result<(), Error> {
         let is_due = match self.state {
-            State::Unknown(_) => true,
-            State::Missing => false,
-            State::Made(_) => self.examined_at.elapsed() >= EXAMINE_INTERVAL,
+            TargetTable::Unknown(_) => true,
+            TargetTable::Missing => false,
+            TargetTable::Made(_) => self.examined_at.elapsed() >= EXAMINE_INTERVAL,
         };
         if is_due {
             let partition = std::slice::from_ref(&self.partition);
             self.state = self.examine(target).await?;
             self.examined_at = Instant::now();
             target.context.resume(partition);
-            if self.state == State::Missing {
+            if self.state == TargetTable::Missing {
                 target.context.seek_to_start(partition);
                 self.aligned = None;
                 *records = &[];
@@ -154,7 +154,7 @@ impl Feed {
                 .as_ref()
                 .is_some_and(|aligned| is_alike(aligned, first));
             if let Some(definition) = Definition::of(first).filter(|_| !is_aligned) {
-                if self.state == State::Missing
+                if self.state == TargetTable::Missing
                     && !self.is_committed_before(&target.context, first).await?
                 {
                     target.context.request_commit();
@@ -175,10 +175,10 @@ impl Feed {
     }
 
     /// Returns the state of the table. One from before a rebuild, or of an earlier copy, is dropped.
-    async fn examine(&self, target: &mut Target) -> Result<State, Error> {
+    async fn examine(&self, target: &mut Target) -> Result<TargetTable, Error> {
         let database = &mut target.sink.database;
         let Some(mark) = columns::mark(database, &self.table).await? else {
-            return Ok(State::Missing);
+            return Ok(TargetTable::Missing);
         };
 
         let name = database.dialect.table(&self.table);
@@ -186,12 +186,12 @@ impl Feed {
             .destination
             .key_in(&name, &self.partition.topic, &mark)?
         {
-            Some(key) => Ok(State::Made(key)),
+            Some(key) => Ok(TargetTable::Made(key)),
             None => {
                 database
                     .transact(&format!("; DROP TABLE {name}"), &target.context)
                     .await?;
-                Ok(State::Missing)
+                Ok(TargetTable::Missing)
             }
         }
     }
@@ -221,11 +221,11 @@ impl Feed {
         } = target;
         sink.forget_tables();
         let topic = &self.partition.topic;
-        if self.state != State::Made(key) {
+        if self.state != TargetTable::Made(key) {
             let mark = destination.mark(topic, key);
-            let replaces = self.state != State::Missing;
+            let replaces = self.state != TargetTable::Missing;
             columns::create(sink, &self.table, definition, &mark, replaces, context).await?;
-            self.state = State::Made(key);
+            self.state = TargetTable::Made(key);
         }
         columns::change(sink, &self.table, topic, definition, context).await
     }
@@ -242,7 +242,7 @@ impl Feed {
                 .is_some_and(|aligned| is_alike(aligned, record));
             let is_own_delete = || {
                 let key = record.key.schema.as_ref().map(signature);
-                Definition::of(record).is_none() && key.map(State::Made) == Some(self.state)
+                Definition::of(record).is_none() && key.map(TargetTable::Made) == Some(self.state)
             };
             has_room && !is_definition(record) && (is_alike || is_own_delete())
         };
@@ -277,7 +277,7 @@ impl Feed {
 
     /// Returns the members of a sink's report that `klamm_operations::databases` reads.
     pub(super) fn facts(&self, context: &SinkTaskContext) -> Value {
-        let is_made = matches!(self.state, State::Made(_));
+        let is_made = matches!(self.state, TargetTable::Made(_));
         json!({
             "topic": &*self.partition.topic,
             "schema": self.table.0,
