@@ -50,7 +50,7 @@ pub(crate) struct Cluster {
 
 struct Node {
     machine: Machine,
-    state: State,
+    state: NodeLifecycle,
     /// Counts its processes, so that what became of an earlier one is not taken for the current one's.
     life: u64,
     /// What becomes of the disk when the machine goes down in the middle of an operation, and how long it
@@ -65,7 +65,7 @@ struct Node {
     due_damage: Vec<Damage>,
 }
 
-enum State {
+enum NodeLifecycle {
     Down { until: Option<Instant> },
     Starting,
     Up(klamm_node::Node),
@@ -130,7 +130,7 @@ impl Cluster {
         let others = self.machines().filter(|machine| machine.node != node);
         let scene = Scene {
             others: others.map(damage::files_of).collect(),
-            is_running: !matches!(self.nodes[node].state, State::Down { .. }),
+            is_running: !matches!(self.nodes[node].state, NodeLifecycle::Down { .. }),
             victim: &mut self.nodes[node].machine,
         };
         let Some(done) = self.decay.apply(damage, scene) else {
@@ -170,14 +170,14 @@ impl Cluster {
     /// Why one does not start.
     pub(crate) async fn start_all(&mut self) -> Result<(), String> {
         for node in 0..self.nodes.len() {
-            if matches!(self.nodes[node].state, State::Down { .. }) {
+            if matches!(self.nodes[node].state, NodeLifecycle::Down { .. }) {
                 self.start(node);
             }
         }
         while !self
             .nodes
             .iter()
-            .all(|node| matches!(node.state, State::Up(_)))
+            .all(|node| matches!(node.state, NodeLifecycle::Up(_)))
         {
             self.turn().await?;
         }
@@ -195,7 +195,7 @@ impl Cluster {
         while !self
             .nodes
             .iter()
-            .all(|node| matches!(node.state, State::Down { .. }))
+            .all(|node| matches!(node.state, NodeLifecycle::Down { .. }))
         {
             self.turn().await?;
         }
@@ -231,7 +231,7 @@ impl Cluster {
             if self.nodes[node].resume_at.is_some_and(|at| at <= now) {
                 self.resume(node);
             }
-            if matches!(self.nodes[node].state, State::Down { until: Some(until) } if until <= now)
+            if matches!(self.nodes[node].state, NodeLifecycle::Down { until: Some(until) } if until <= now)
             {
                 self.net.cut_from(node, Cut::Reset);
                 if self.dice.percent(50) {
@@ -249,7 +249,7 @@ impl Cluster {
     /// A node that cannot go on ends itself, and whoever looks after it has the disk repaired and starts it
     /// again.
     fn end_if_failed(&mut self, index: usize) {
-        let State::Up(running) = &self.nodes[index].state else {
+        let NodeLifecycle::Up(running) = &self.nodes[index].state else {
             return;
         };
         if let Some(reason) = running.server().failure() {
@@ -274,7 +274,7 @@ impl Cluster {
 
         let node = &mut self.nodes[index];
         node.life += 1;
-        node.state = State::Starting;
+        node.state = NodeLifecycle::Starting;
         let (life, starting) = (node.life, node.machine.start());
         let process = node.machine.process.clone();
         self.changes
@@ -288,10 +288,11 @@ impl Cluster {
     /// Stops a node in order; it starts again after `down_ms`, if that is given.
     pub(crate) fn stop(&mut self, index: usize, down_ms: Option<u64>) {
         let node = &mut self.nodes[index];
-        if !matches!(node.state, State::Up(_)) {
+        if !matches!(node.state, NodeLifecycle::Up(_)) {
             return;
         }
-        let State::Up(running) = std::mem::replace(&mut node.state, State::Stopping { down_ms })
+        let NodeLifecycle::Up(running) =
+            std::mem::replace(&mut node.state, NodeLifecycle::Stopping { down_ms })
         else {
             return;
         };
@@ -303,18 +304,18 @@ impl Cluster {
 
     async fn changed(&mut self, index: usize, change: Change) -> Result<(), String> {
         match (change, &self.nodes[index].state) {
-            (Change::Started(Ok(running)), State::Starting) => {
+            (Change::Started(Ok(running)), NodeLifecycle::Starting) => {
                 self.trace.note(format_args!("node {index} runs"));
                 self.nodes[index].machine.process.note_start();
                 self.checks.process_runs(index, running.server().observer());
-                self.nodes[index].state = State::Up(running);
+                self.nodes[index].state = NodeLifecycle::Up(running);
                 self.nodes[index].is_healed = false;
                 Ok(())
             }
-            (Change::Started(Err(reason)), State::Starting) => {
+            (Change::Started(Err(reason)), NodeLifecycle::Starting) => {
                 self.start_failed(index, &reason).await
             }
-            (Change::Stopped(stopped), State::Stopping { down_ms }) => {
+            (Change::Stopped(stopped), NodeLifecycle::Stopping { down_ms }) => {
                 let down_ms = *down_ms;
                 if let Err(reason) = &stopped {
                     self.trace.note(format_args!(
@@ -325,7 +326,7 @@ impl Cluster {
                 self.end(index, crash, Some(Cut::Reset), down_ms).await;
                 if self.is_fair { stopped } else { Ok(()) }
             }
-            (Change::Died, State::Up(_)) => {
+            (Change::Died, NodeLifecycle::Up(_)) => {
                 let (crash, down_ms) = self.nodes[index].fall;
                 self.kill(index, crash, Some(Cut::Reset), down_ms).await;
                 Ok(())
@@ -370,7 +371,7 @@ impl Cluster {
         cut: Option<Cut>,
         down_ms: u64,
     ) {
-        if matches!(self.nodes[index].state, State::Down { .. }) {
+        if matches!(self.nodes[index].state, NodeLifecycle::Down { .. }) {
             return;
         }
         self.trace.note(match crash {
@@ -392,7 +393,7 @@ impl Cluster {
         node.life += 1;
         node.resume_at = None;
         let until = down_ms.map(|down_ms| Instant::now() + Duration::from_millis(down_ms));
-        node.state = State::Down { until };
+        node.state = NodeLifecycle::Down { until };
         node.machine.disk.restart(crash);
         if crash == Crash::Power {
             self.checks.power_lost();
@@ -455,7 +456,7 @@ impl Cluster {
     /// Returns a look into a node; `None` unless it is up.
     pub(crate) fn observer(&self, index: usize) -> Option<Observer> {
         match &self.nodes[index].state {
-            State::Up(running) => Some(running.server().observer()),
+            NodeLifecycle::Up(running) => Some(running.server().observer()),
             _ => None,
         }
     }
@@ -539,7 +540,7 @@ impl Cluster {
 
 impl Node {
     fn new(machine: Machine) -> Self {
-        let state = State::Down { until: None };
+        let state = NodeLifecycle::Down { until: None };
         Self {
             machine,
             state,
@@ -555,7 +556,7 @@ impl Node {
     /// When something is to be done with it.
     fn due(&self) -> Option<Instant> {
         let start_at = match self.state {
-            State::Down { until } => until,
+            NodeLifecycle::Down { until } => until,
             _ => None,
         };
         start_at.into_iter().chain(self.resume_at).min()

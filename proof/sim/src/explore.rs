@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::random::Dice;
 use crate::scenario::{Outcome, Scenario, Variation};
 use crate::shape::Shape;
-use crate::states::State;
+use crate::states::PartitionSituation;
 
 /// A state is rare while no more runs have reached it.
 const RARE_RUNS_MAX: usize = 4;
@@ -13,9 +13,9 @@ const RARE_RUNS_MAX: usize = 4;
 /// The runs so far.
 #[derive(Default)]
 pub struct Explorer {
-    states: BTreeMap<State, Reached>,
+    states: BTreeMap<PartitionSituation, Reached>,
     /// The runs that were the first in some state.
-    kept: Vec<(Scenario, Vec<State>)>,
+    kept: Vec<(Scenario, Vec<PartitionSituation>)>,
 }
 
 struct Reached {
@@ -77,10 +77,10 @@ impl Explorer {
 
     /// Returns few runs that together reach all states, the most fruitful first.
     pub fn cover(&self) -> Vec<&Scenario> {
-        let (mut left, mut cover): (Vec<State>, _) =
+        let (mut left, mut cover): (Vec<PartitionSituation>, _) =
             (self.states.keys().copied().collect(), Vec::new());
         while !left.is_empty() {
-            let gain = |states: &[State]| {
+            let gain = |states: &[PartitionSituation]| {
                 left.iter()
                     .filter(|state| states.binary_search(state).is_ok())
                     .count()

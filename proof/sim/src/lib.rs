@@ -52,6 +52,6 @@ pub use run::simulate;
 pub use scenario::{Outcome, Scenario, Variation, Without};
 pub use shape::Shape;
 pub use shrink::shrunk;
-pub use states::{State, States};
+pub use states::{PartitionSituation, States};
 pub use suite::Suite;
 pub use trace::Recorded;

@@ -27,9 +27,9 @@ pub(crate) struct Cost {
 
 /// The load on one machine. Clones are the same.
 #[derive(Clone)]
-pub(crate) struct Overload(Arc<Mutex<State>>);
+pub(crate) struct Overload(Arc<Mutex<BusyThreads>>);
 
-struct State {
+struct BusyThreads {
     dice: Dice,
     /// `None` while work takes no time.
     cost: Option<Cost>,
@@ -38,7 +38,7 @@ struct State {
 
 impl Overload {
     pub(crate) fn new(dice: Dice) -> Self {
-        Self(Arc::new(Mutex::new(State {
+        Self(Arc::new(Mutex::new(BusyThreads {
             dice,
             cost: None,
             busy_until: [None; THREADS],

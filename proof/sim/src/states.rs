@@ -7,11 +7,11 @@ use klamm_metadata::MetadataImage;
 use klamm_metadata::partition::LeaderRecoveryState;
 
 /// Each state, with the virtual milliseconds from the beginning of the misfortunes to its first occurrence.
-pub type States = BTreeMap<State, u64>;
+pub type States = BTreeMap<PartitionSituation, u64>;
 
 /// A partition in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct State {
+pub struct PartitionSituation {
     /// Whether a coordinator lives on it.
     is_internal: bool,
     in_sync: usize,
@@ -35,7 +35,7 @@ pub(crate) fn note(states: &mut States, image: &MetadataImage, at_ms: u64) {
                     .iter()
                     .filter_map(|id| image.cluster.broker(*id))
             };
-            let state = State {
+            let state = PartitionSituation {
                 is_internal: topic.name.starts_with("__"),
                 in_sync: partition.isr.len(),
                 eligible: partition.elr.len(),

@@ -15,9 +15,9 @@ use tracing::subscriber::DefaultGuard;
 
 /// The trace of a run. Clones are the same trace.
 #[derive(Clone)]
-pub(crate) struct Trace(Arc<Mutex<State>>);
+pub(crate) struct Trace(Arc<Mutex<TraceLog>>);
 
-struct State {
+struct TraceLog {
     start: Instant,
     hash: DefaultHasher,
     entries: u64,
@@ -46,7 +46,7 @@ impl Trace {
     pub(crate) fn new(has_details: bool) -> Self {
         let (hash, history, violations) = (DefaultHasher::new(), Vec::new(), Vec::new());
         let start = Instant::now();
-        Self(Arc::new(Mutex::new(State {
+        Self(Arc::new(Mutex::new(TraceLog {
             start,
             hash,
             entries: 0,
@@ -127,7 +127,7 @@ impl Trace {
     }
 }
 
-impl State {
+impl TraceLog {
     fn add(&mut self, what: impl Display, keep: bool) {
         self.line.clear();
         let _ = write!(self.line, "{what}");

@@ -70,9 +70,9 @@ pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// The model and its checks. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Checks(Arc<Mutex<State>>);
+pub(crate) struct Checks(Arc<Mutex<Checkers>>);
 
-struct State {
+struct Checkers {
     trace: Trace,
     /// Counts the losses that were forgiven.
     era: u32,
@@ -112,7 +112,7 @@ impl Checks {
     /// Nothing has happened.
     pub(crate) fn new(trace: Trace, min_isr: usize) -> Self {
         let (partitions, groups) = (BTreeMap::new(), Groups::default());
-        Self(Arc::new(Mutex::new(State {
+        Self(Arc::new(Mutex::new(Checkers {
             trace,
             era: 0,
             life: 0,
@@ -375,7 +375,7 @@ impl Checks {
         state.groups.sent(call);
         state.owners.sent(call);
         state.shares.sent(call);
-        let State {
+        let Checkers {
             followers, nodes, ..
         } = &mut *state;
         followers.note_window(call);
@@ -387,7 +387,7 @@ impl Checks {
     /// A request was answered.
     pub(crate) fn answered(&self, call: &Call, response: &[u8]) {
         let mut state = self.0.lock();
-        let State {
+        let Checkers {
             trace,
             groups,
             nodes,
@@ -466,7 +466,7 @@ impl Checks {
     }
 }
 
-impl State {
+impl Checkers {
     fn partition(&mut self, partition: &TopicPartition) -> &mut Partition {
         self.partitions.entry(partition.clone()).or_default()
     }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{Net, Party, State};
+use super::{Net, NetworkState, Party};
 use crate::random::Dice;
 
 /// The latency of one way. The way back is drawn on its own, so that an acknowledgement can overtake an answer.
@@ -28,7 +28,7 @@ impl Net {
     }
 }
 
-impl State {
+impl NetworkState {
     /// Returns the latency from the first party to the second.
     pub(super) fn latency(&self, way: (Party, Party)) -> Duration {
         self.latencies.get(&way).copied().unwrap_or_default()

@@ -39,9 +39,9 @@ const DIAL_AGAIN: Duration = Duration::from_secs(1);
 
 /// The network. Clones are the same network.
 #[derive(Clone)]
-pub(crate) struct Net(Arc<Mutex<State>>);
+pub(crate) struct Net(Arc<Mutex<NetworkState>>);
 
-struct State {
+struct NetworkState {
     dice: Dice,
     trace: Trace,
     tap: Tap,
@@ -108,7 +108,7 @@ impl Net {
     pub(crate) fn new(dice: Dice, trace: Trace, tap: Tap) -> Self {
         let (listeners, links) = (BTreeMap::new(), Vec::new());
         let weather = Weather::FAIR;
-        Self(Arc::new(Mutex::new(State {
+        Self(Arc::new(Mutex::new(NetworkState {
             dice,
             trace,
             tap,
@@ -281,7 +281,7 @@ impl Net {
     }
 }
 
-impl State {
+impl NetworkState {
     /// Whether a connection cannot be made, because one of the ways is closed.
     fn is_unreachable(&self, host: &Host, address: SocketAddr) -> bool {
         let from = host.party;
