@@ -94,13 +94,24 @@ fn relay(mut client: &TcpStream, mut server: &TcpStream, inspect: impl Fn(&[u8])
     });
 }
 
-/// `node7` is 10.0.0.7.
-fn named(host: &str, port: u16) -> SocketAddr {
+/// `node7` is 10.0.0.7. No other name exists.
+///
+/// Nodes look up every registered host in the background, also one that a test has made up. That must fail as it
+/// does at a name server, and not end the process.
+fn look_up(host: &str, port: u16) -> io::Result<SocketAddr> {
     let number = host
         .trim_start_matches("node")
         .parse()
-        .expect("a host is called node and its number");
-    SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, number)), port)
+        .map_err(|_| io::Error::new(io::ErrorKind::NotFound, format!("{host} is not known")))?;
+    Ok(SocketAddr::new(
+        IpAddr::V4(Ipv4Addr::new(10, 0, 0, number)),
+        port,
+    ))
+}
+
+/// Returns the address of a node that a test names.
+fn named(host: &str, port: u16) -> SocketAddr {
+    look_up(host, port).expect("a host is called node and its number")
 }
 
 impl Network for Names {
@@ -126,18 +137,14 @@ impl Network for Names {
         host: &'a str,
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
-        Box::pin(std::future::ready(Ok(vec![named(host, port)])))
+        Box::pin(async move { Ok(vec![look_up(host, port)?]) })
     }
 
     fn dial<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Stream>> {
         Box::pin(async move {
-            self.dialled.lock().unwrap().push(named(host, port));
-            if self
-                .unreachable
-                .lock()
-                .unwrap()
-                .contains(&named(host, port))
-            {
+            let address = look_up(host, port)?;
+            self.dialled.lock().unwrap().push(address);
+            if self.unreachable.lock().unwrap().contains(&address) {
                 return Err(io::ErrorKind::HostUnreachable.into());
             }
             let real = self
@@ -145,5 +152,20 @@ impl Network for Names {
                 .ok_or(io::ErrorKind::ConnectionRefused)?;
             TcpNetwork.dial(&real.ip().to_string(), real.port()).await
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_host_that_is_no_node_is_not_found() {
+        let names = Names::default();
+        let resolved = names.resolve("127.0.0.1", 9092).await;
+        assert_eq!(resolved.unwrap_err().kind(), io::ErrorKind::NotFound);
+
+        let refusal = names.dial("127.0.0.1", 9092).await.err().unwrap();
+        assert_eq!(refusal.kind(), io::ErrorKind::NotFound);
     }
 }
