@@ -8,11 +8,10 @@ use klamm_client::{
     SendError,
 };
 use klamm_records::Header;
-use tokio::sync::mpsc;
 
+use crate::commands::produce::chunk::{Chunk, InputPosition, InputRecord};
 use crate::commands::produce::placement::Placement;
-use crate::commands::produce::record::NewRecord;
-use crate::commands::produce::source::{Chunk, InputPosition};
+use crate::commands::produce::source::Chunks;
 use crate::runtime::DELAY_NOTED;
 use crate::terminal::advice::explain_code;
 use crate::terminal::count::counted;
@@ -84,10 +83,7 @@ impl<'a> Deliverer<'a> {
 
     /// Sends all records, and waits until they are written. The first failure ends the sending, but
     /// the records sent before it are still written. Returns how many records were written.
-    pub(crate) async fn deliver_all(
-        &mut self,
-        mut chunks: mpsc::Receiver<Chunk>,
-    ) -> Result<u64, Failure> {
+    pub(crate) async fn deliver_all(&mut self, mut chunks: Chunks) -> Result<u64, Failure> {
         let sent = self.send_all(&mut chunks).await;
         let written = self.settle_all().await;
         let failure = match sent.and(written) {
@@ -152,12 +148,12 @@ impl<'a> Deliverer<'a> {
         policy.is_none_or(|policy| policy.contains("compact"))
     }
 
-    async fn send_all(&mut self, chunks: &mut mpsc::Receiver<Chunk>) -> Result<(), Stop> {
+    async fn send_all(&mut self, chunks: &mut Chunks) -> Result<(), Stop> {
         loop {
             tokio::select! {
                 biased;
                 chunk = chunks.recv() => match chunk {
-                    Some(chunk) => self.send_chunk(chunk?).await?,
+                    Some(chunk) => self.send_chunk(&chunk?).await?,
                     None => return Ok(()),
                 },
                 outcome = settled(&self.pending), if !self.pending.is_empty() => {
@@ -173,13 +169,11 @@ impl<'a> Deliverer<'a> {
         }
     }
 
-    async fn send_chunk(
-        &mut self,
-        records: Vec<(InputPosition, NewRecord)>,
-    ) -> Result<(), Failure> {
-        for (place, record) in records {
+    async fn send_chunk(&mut self, chunk: &Chunk) -> Result<(), Failure> {
+        for record in chunk.records() {
+            let position = record.position;
             if self.is_placement_watched {
-                self.check_placement(&place, &record).await?;
+                self.check_placement(&record).await?;
             }
             self.has_keyless |= record.key.is_none();
             let headers: Vec<Header<'_>> = record.headers.iter().map(header).collect();
@@ -187,27 +181,24 @@ impl<'a> Deliverer<'a> {
                 topic: self.topic,
                 partition: record.partition,
                 timestamp_ms: record.timestamp_ms,
-                key: record.key.as_deref(),
-                value: record.value.as_deref(),
+                key: record.key,
+                value: record.value,
                 headers: &headers,
             };
             let delivery = self
                 .producer
                 .send(record)
                 .await
-                .map_err(|error| not_sent(&place, error))?;
+                .map_err(|error| not_sent(position, error))?;
             self.pending.push_back(delivery);
         }
         Ok(())
     }
 
     /// The numbers in a copy of another topic fit only as many partitions as that one has.
-    async fn check_placement(
-        &mut self,
-        place: &InputPosition,
-        record: &NewRecord,
-    ) -> Result<(), Failure> {
-        let (Some(key), Some(partition)) = (&record.key, record.partition) else {
+    async fn check_placement(&mut self, record: &InputRecord<'_>) -> Result<(), Failure> {
+        let position = record.position;
+        let (Some(key), Some(partition)) = (record.key, record.partition) else {
             return Ok(());
         };
         let placement = match &mut self.placement {
@@ -215,7 +206,7 @@ impl<'a> Deliverer<'a> {
             None => {
                 let topic = self.producer.topic(self.topic).await;
                 let count = topic
-                    .map_err(|error| not_sent(place, error))?
+                    .map_err(|error| not_sent(position, error))?
                     .partitions
                     .len();
                 self.placement.insert(Placement::new(count as i32))
@@ -227,7 +218,7 @@ impl<'a> Deliverer<'a> {
             self.is_placement_watched = false;
             self.progress.clear();
             note(&format!(
-                "{place}: the input names other partitions for its keys than producers choose in {}, so a key may \
+                "{position}: the input names other partitions for its keys than producers choose in {}, so a key may \
                  end up in two; leave \"partition\" out, or use klamm topic copy",
                 self.topic
             ));
@@ -303,7 +294,7 @@ fn header((name, value): &(String, Option<Vec<u8>>)) -> Header<'_> {
     }
 }
 
-fn not_sent(place: &InputPosition, error: SendError) -> Failure {
+fn not_sent(position: InputPosition<'_>, error: SendError) -> Failure {
     match error {
         SendError::UnknownTopic {
             topic,
@@ -316,9 +307,9 @@ fn not_sent(place: &InputPosition, error: SendError) -> Failure {
         }
         SendError::Lookup { source, .. } => source.into(),
         SendError::TooLarge { size, .. } => Failure::new(format!(
-            "{place}: {error}; allow more with --property max.request.size={size}, and with the topic's max.message.bytes"
+            "{position}: {error}; allow more with --property max.request.size={size}, and with the topic's max.message.bytes"
         )),
-        SendError::NoSuchPartition { .. } => Failure::new(format!("{place}: {error}")),
+        SendError::NoSuchPartition { .. } => Failure::new(format!("{position}: {error}")),
         _ => Failure::new(error.to_string()),
     }
 }

@@ -1,5 +1,6 @@
 //! `klamm produce`: records from standard input or files into a topic.
 
+mod chunk;
 mod deliver;
 mod destination;
 mod input;

@@ -1,14 +1,13 @@
 //! The source of records: a thread that reads files or standard input, and may block.
 
-use std::fmt::{self, Display};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::thread;
 
 use tokio::sync::mpsc;
 
+use crate::commands::produce::chunk::{Chunk, Origin};
 use crate::commands::produce::input::{Delimiter, Pieces};
 use crate::commands::produce::json;
 use crate::commands::produce::record::{Defaults, NewRecord};
@@ -30,34 +29,9 @@ pub(crate) enum Format {
     WholeFiles,
 }
 
-/// Records that were read together, each with its position in the input, or the failure that ended
-/// the reading.
-pub(crate) type Chunk = Result<Vec<(InputPosition, NewRecord)>, Failure>;
+/// The input's records in their order. A failure ends them.
+pub(crate) type Chunks = mpsc::Receiver<Result<Chunk, Failure>>;
 
-/// The position of a record in the input.
-#[derive(Clone, Debug)]
-pub(crate) struct InputPosition {
-    /// The file, or standard input.
-    source: Arc<str>,
-    /// The record's number, the first being 1; 0 for a whole file.
-    number: u64,
-    /// The name of what is counted: `line`, or `record` with another delimiter.
-    unit: &'static str,
-}
-
-impl Display for InputPosition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.number {
-            0 => f.write_str(&self.source),
-            number => write!(f, "{}, {} {number}", self.source, self.unit),
-        }
-    }
-}
-
-/// Records of a chunk, at most.
-const CHUNK_RECORDS: usize = 1_000;
-/// Bytes of a chunk after which no further record is added to it.
-const CHUNK_BYTES: usize = 1024 * 1024;
 /// Chunks that wait for the producer, at most; then reading waits.
 const CHUNKS_WAITING: usize = 4;
 
@@ -67,7 +41,7 @@ pub(crate) fn start(
     format: Format,
     defaults: Defaults,
     encoding: Encoding,
-) -> Result<mpsc::Receiver<Chunk>, Failure> {
+) -> Result<Chunks, Failure> {
     let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
     let read = move || {
         let source = Source {
@@ -90,7 +64,7 @@ pub(crate) fn start(
 }
 
 struct Source {
-    sender: mpsc::Sender<Chunk>,
+    sender: mpsc::Sender<Result<Chunk, Failure>>,
     format: Format,
     defaults: Defaults,
     encoding: Encoding,
@@ -117,15 +91,11 @@ impl Source {
         let mut value = Vec::new();
         file.read_to_end(&mut value)
             .context(|| format!("cannot read {name}"))?;
-        let place = InputPosition {
-            source: name.into(),
-            number: 0,
-            unit: "",
-        };
-        let record = self
-            .complete(of_value(value))
-            .context(|| place.to_string())?;
-        self.send(vec![(place, record)]);
+        let record = self.complete(of_value(value)).context(|| name.clone())?;
+
+        let mut chunk = Chunk::new(Origin { name, unit: None });
+        chunk.push(1, record);
+        self.send(chunk);
         Ok(())
     }
 
@@ -136,22 +106,20 @@ impl Source {
         } else {
             "record"
         };
-        let mut place = InputPosition {
-            source: name.into(),
-            number: 0,
-            unit,
+        let origin = Origin {
+            name: name.to_owned(),
+            unit: Some(unit),
         };
 
         let mut pieces = Pieces::new(stream, delimiter);
-        let mut chunk = Vec::new();
-        let mut bytes = 0;
+        let mut chunk = Chunk::new(origin.clone());
+        let mut number = 0;
         let mut piece = Vec::new();
         while pieces
             .read_piece(&mut piece)
             .context(|| format!("cannot read {name}"))?
         {
-            place.number += 1;
-            bytes += piece.len();
+            number += 1;
             if pieces.has_returns_only(&piece) {
                 return Err(Failure::new(format!(
                     "{name}: its lines end in \\r alone; -D '\\r' reads them"
@@ -162,17 +130,17 @@ impl Source {
                 .parse(&piece)
                 .and_then(|record| record.map(|record| self.complete(record)).transpose())
             {
-                Ok(Some(record)) => chunk.push((place.clone(), record)),
+                Ok(Some(record)) => chunk.push(number, record),
                 Ok(None) => {}
                 Err(problem) => {
                     self.send(chunk);
-                    return Err(Failure::new(format!("{place}: {problem}")));
+                    return Err(Failure::new(format!("{}: {problem}", origin.at(number))));
                 }
             }
 
-            if !pieces.has_more_at_hand() || chunk.len() >= CHUNK_RECORDS || bytes >= CHUNK_BYTES {
-                bytes = 0;
-                if !self.send(std::mem::take(&mut chunk)) {
+            if !pieces.has_more_at_hand() || chunk.is_full() {
+                let is_wanted = self.send(chunk.take());
+                if !is_wanted {
                     return Ok(());
                 }
             }
@@ -212,7 +180,7 @@ impl Source {
     }
 
     /// Sends a chunk. Returns whether the receiver still wants records.
-    fn send(&self, chunk: Vec<(InputPosition, NewRecord)>) -> bool {
+    fn send(&self, chunk: Chunk) -> bool {
         chunk.is_empty() || self.sender.blocking_send(Ok(chunk)).is_ok()
     }
 }
@@ -246,7 +214,13 @@ mod tests {
         let mut records = Vec::new();
         while let Some(chunk) = chunks.blocking_recv() {
             match chunk {
-                Ok(chunk) => records.extend(chunk.into_iter().map(|(_, record)| record)),
+                Ok(chunk) => records.extend(chunk.records().map(|record| NewRecord {
+                    key: record.key.map(Vec::from),
+                    value: record.value.map(Vec::from),
+                    headers: record.headers.to_vec(),
+                    partition: record.partition,
+                    timestamp_ms: record.timestamp_ms,
+                })),
                 Err(failure) => return (records, Some(failure.to_string())),
             }
         }
