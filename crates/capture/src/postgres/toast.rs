@@ -23,6 +23,7 @@ pub(super) fn fill_from(old: Option<&Row>, new: &mut Row) {
     }
 }
 
+/// Fills the unchanged cells of `new` from the table. `transaction` is the one that made the update.
 pub(super) async fn look_up(
     lookup: &mut Lookup<'_>,
     relation: &Relation,
@@ -32,6 +33,7 @@ pub(super) async fn look_up(
     let Some(condition) = condition(relation, new) else {
         return Ok(());
     };
+    // A commit is in the log before queries see it, so an earlier query could return an older value.
     lookup.wait_for(transaction).await?;
 
     let mut gaps: Vec<Gap<'_>> = (relation.columns.iter().zip(&mut new.0))
@@ -42,7 +44,8 @@ pub(super) async fn look_up(
         return Ok(());
     }
 
-    // The table has changed since the update. Its other columns are still there, perhaps under another name.
+    // The table or a column was renamed or dropped since the update. The table's id still finds its present name
+    // (field 0) and those of its columns (field 1). A dropped table gives no rows.
     let query = format!(
         "SELECT attrelid::regclass, attname FROM pg_attribute WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped",
         relation.id
@@ -54,10 +57,11 @@ pub(super) async fn look_up(
     }
 
     if new.has_gaps() {
+        let (_schema, table) = &relation.name;
         tracing::warn!(
             target: "klamm_connectors::postgres::toast",
             "an update of {} carries placeholders for large values",
-            relation.name.1
+            table
         );
     }
     Ok(())

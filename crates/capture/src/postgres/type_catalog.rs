@@ -1,4 +1,7 @@
 //! The types of a table's columns, through domains and arrays, and the form that each has in Debezium's events.
+//!
+//! A `Form` gives a column's Connect schema, and converts its values from PostgreSQL's text. A modifier is PostgreSQL's
+//! `typmod`, which encodes a type's arguments, as in `varchar(20)`. It is negative without arguments.
 
 use std::collections::BTreeMap;
 
@@ -97,14 +100,17 @@ impl Types {
         Ok(types)
     }
 
-    /// Returns a column without its schema, and its form unless events leave its type out.
+    /// Returns a column and its form, from which the caller makes the column's schema. The form is `None` if events
+    /// leave the type out. `default` is the SQL of the column's default.
     pub(super) fn describe(
         &self,
         column: &pgoutput::Column,
         default: Option<&str>,
         capture: &Capture,
     ) -> (Column, Option<Form>) {
+        // The catalog has no serial types, only integers whose default comes from a sequence.
         let is_counted = default.is_some_and(|default| default.starts_with("nextval("));
+        // A type that was dropped after the change has no entry, and so no name.
         let type_name = match self
             .by_id
             .get(&column.type_id)
@@ -117,6 +123,7 @@ impl Types {
         };
 
         let (id, modifier) = self.root(column.type_id, column.modifier);
+        // An array type has the name of its items behind an underscore, and is reported with their size.
         let root = self
             .by_id
             .get(&id)
@@ -169,6 +176,7 @@ impl Types {
         })
     }
 
+    /// Returns the form of a type that is no array or domain; `None` if events leave it out.
     fn scalar(&self, id: u32, modifier: i32, capture: &Capture) -> Option<Form> {
         let text = |name| Form::Text(logical(Type::String, name));
         // A type that was dropped after the change has only its text.
@@ -186,7 +194,8 @@ impl Types {
             return Some(Form::of_kind(kind, length, scale, capture));
         }
 
-        // A composite type of a user may have any name.
+        // Only PostgreSQL's own types and the base types of extensions are known by name. A user's composite type may
+        // have the same name, so it gets one that matches nothing below.
         let name = if id < FIRST_USER_ID || entry.is_base_type {
             entry.name.as_str()
         } else {
@@ -209,6 +218,7 @@ impl Types {
             "timetz" => Form::ZonedTime,
             "interval" => Form::Interval,
             "hstore" => Form::Hstore,
+            // Shapes are the geometric types and vectors. Any other type needs `include.unknown.datatypes`.
             name => Shape::named(name)
                 .map(Form::Shape)
                 .or(capture.types.includes_unknown.then_some(Form::Unknown))?,
@@ -238,14 +248,17 @@ pub(super) fn numeric_digits(modifier: i32) -> Option<(i32, i32)> {
 
 /// Returns the length and the scale that PostgreSQL's JDBC driver reports.
 fn size(name: &str, modifier: i32) -> (i32, Option<i32>) {
+    // The low 16 bits of a time type's modifier are the digits of a second's fraction: 6 by default, and at most.
     let digits = if modifier < 0 {
         6
     } else {
         (modifier & 0xffff).min(6)
     };
+    // A time's length is that of its text: the part without a fraction, the digits, and a point if there are any.
     let timed = |length: i32| (length + digits + digits.signum(), Some(digits));
     // The modifier of a text is 4 more than its length.
     let own = modifier.saturating_sub(4);
+    // The numbers are the driver's constants: digits for numbers, characters for times, and `i32::MAX` for no limit.
     let length = match name {
         "numeric" => {
             let (precision, scale) = numeric_digits(modifier).unzip();

@@ -4,6 +4,10 @@
 //! PostgreSQL does not shut down before its streams are read to their end. So while the stream is stalled, the
 //! watch connects every second, and has the task hang up when the server refuses. It keeps no session, since a
 //! smart shutdown would wait for that.
+//!
+//! The identity is the stored list of the captured tables and their publication, with their ids. A gap is a change of
+//! rows that has no events; `coverage` keeps the gaps for the task's status. A copy is a connector that feeds the copy
+//! of a whole database, and closes its gaps by itself with snapshots.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -137,29 +141,35 @@ impl Watch<'_> {
     async fn visit(&mut self) -> Result<(), Error> {
         let capture = self.capture;
         let began = Instant::now();
-        let mut connection = Connection::open(&capture.server, false).await?;
+        let mut connection = Connection::open(&capture.server, /* is_replication */ false).await?;
 
         if began >= self.check_due {
             let mut found = publication::read(&mut connection, capture).await?;
+            // The lock cannot be held across queries. The clone also keeps the tables from before this check.
             let identity = self.shared.lock().identity.clone();
             identity
                 .check_publication(&found)
                 .map_err(|reason| capture.halt(&reason))?;
+            // New tables that the settings choose are added to the publication.
             if publication::extend(&mut connection, capture, &found, &identity).await? {
                 found = publication::read(&mut connection, capture).await?;
             }
 
+            // The task halts if a rename would publish a column that the settings mask or leave out.
             if self.shared.lock().hidden.is_needed(capture) {
                 let layouts =
                     hidden::layouts(&mut connection, capture, &found.published_ids()).await?;
                 self.shared.lock().hidden.check_all(capture, &layouts)?;
             }
 
+            // The status names the generated columns and unlogged tables, as far as the stream lacks them.
             generated::warn(&mut connection, capture, &found).await?;
             if capture.common.coverage.is_copy() {
                 unlogged::warn(&mut connection, capture).await?;
             }
 
+            // `ALTER TABLE` can change rows without events, which shows in the catalog's columns and files. Values that
+            // have changed in this way are no gap if the table is empty.
             let storage = rewrites::read(&mut connection, &found).await?;
             let suspects = self
                 .shared
@@ -168,6 +178,7 @@ impl Watch<'_> {
                 .suspects(capture, &found, &storage);
             let empty = rewrites::empty_among(&mut connection, suspects).await;
 
+            // The time is taken first, so that all changes up to it lie before the end.
             let time_ms = jiff::Timestamp::now().as_millisecond();
             let end = connection.query(&format!("SELECT {LOG_END}")).await?.pop();
             let end = end
@@ -179,6 +190,7 @@ impl Watch<'_> {
             // An end that the stream has not reached yet stays, or a stream that lags would never
             // reach one.
             watched.log_end = watched.log_end.take().or(end);
+            // Dropped and replaced tables get their gaps now, before `adopt_tables` overwrites their former state.
             membership::note_gaps(capture, &watched.identity, &found);
             watched.rewrites.check(capture, &found, storage, &empty);
             if self.omitted != found.omitted {
@@ -186,6 +198,7 @@ impl Watch<'_> {
                 self.omitted.clone_from(&found.omitted);
             }
 
+            // The identity takes over the published tables, and returns the new ones.
             for name in watched
                 .identity
                 .adopt_tables(&found, |name| capture.may_follow(name))
@@ -197,7 +210,9 @@ impl Watch<'_> {
                     ..
                 } = found.tables[&name];
                 // A table that was created since the last check, and published from its first row
-                // on, has all its rows in the stream.
+                // on, has all its rows in the stream. `is_implied` means published through its schema or
+                // parent. A rewritten table may have been unlogged at first. It gets a snapshot, and so
+                // does one that replaces a known table.
                 if is_implied
                     && !is_rewritten
                     && id > self.newest_id
@@ -252,18 +267,21 @@ fn note_tables(
         .stopped
         .retain(|name, _| found.tables.contains_key(name));
 
+    // A table counts as captured if the patterns of the settings fail with an error on its name.
     let captured = found
         .tables
         .iter()
         .filter(|((schema, table), _)| capture.includes(schema, table).unwrap_or(true));
     let tables = captured.map(|(name, chosen)| {
         let replaced = || "it was replaced, or has left the publication".to_owned();
+        // A table's changes are not sent after one that could not be sent, or once the table is lost.
         let stop = identity
             .stopped
             .get(name)
             .cloned()
             .or(identity.is_lost(name).then(replaced));
         let seen = Seen {
+            // The version changes with the table's columns and key.
             version: rewrites.version(chosen.id),
             is_left_out: !chosen.is_published && stop.is_none(),
             stop,
