@@ -59,10 +59,12 @@ impl ClassicMember {
         session_timeout_ms: i32,
         rebalance_timeout_ms: i32,
     ) -> Result<Generation, RequestError> {
+        // The coordinator borrows this clone, so that `check` can still borrow `self` mutably.
         let cluster = Arc::clone(&self.cluster);
         let coordinator = cluster.group_coordinator(&self.group).await?;
         let connection = coordinator.connection().await?;
         let version = connection.version_of(ApiKey::JoinGroup)?;
+        // The coordinator answers when all members have joined, at the latest after the rebalance timeout.
         let patience =
             connection.timeout() + Duration::from_millis(rebalance_timeout_ms.max(0) as u64);
 
@@ -89,7 +91,8 @@ impl ClassicMember {
                 .await?;
             let response = frame.decode::<JoinGroupRequest<'_>>()?;
 
-            // A coordinator answers a new member's first join with the id to join with.
+            // A coordinator answers a new member's first join with the id to join with. If it names the same id
+            // again, the error is returned, so that this does not loop for ever.
             if response.error_code == ErrorCode::MEMBER_ID_REQUIRED
                 && self.member_id != response.member_id
             {
@@ -181,6 +184,8 @@ impl ClassicMember {
         self.check(coordinator, &connection, ApiKey::LeaveGroup, code)
     }
 
+    /// Turns a response's code into a result. Forgets a coordinator that may have moved, and a member id that the group
+    /// no longer knows.
     fn check(
         &mut self,
         coordinator: Coordinator<'_>,

@@ -237,6 +237,7 @@ impl CompactedLog {
         error
     }
 
+    /// Applies the batches from the positions up to the ends that the partitions have now.
     async fn read_news(&mut self, apply: Apply<'_>) -> Result<(), CompactedLogError> {
         let admin = self.consumer.admin();
         let Some(count) = partition_count(&admin, &self.topic).await? else {
@@ -253,9 +254,11 @@ impl CompactedLog {
                 if *position > end {
                     *position = 0;
                 }
+                // After `limit_to_last`, all but the last `records_max` offsets are skipped.
                 *position = (*position).max(end - self.records_max);
 
                 if *position < end {
+                    // The log may no longer start at offset 0.
                     let start = if *position == 0 {
                         StartAt::Earliest
                     } else {
@@ -307,6 +310,7 @@ impl CompactedLog {
         }
     }
 
+    /// Applies an event's records, and moves its partition's position behind them.
     fn take(
         &self,
         event: Result<Event, ConsumeError>,
@@ -318,7 +322,9 @@ impl CompactedLog {
                 apply(records.partition(), &decoded).map_err(CompactedLogError::NotApplied)?;
                 (records.partition().clone(), records.next_offset())
             }
+            // A log may end with transaction markers or aborted records. Only this event passes those.
             Ok(Event::EndOfPartition { partition, offset }) => (partition, offset),
+            // The other events are rebalances, and this consumer has no group.
             Ok(_) => return Ok(()),
             Err(ConsumeError::Corrupt {
                 partition,

@@ -114,6 +114,7 @@ erased!(
 
         /// Returns the ACLs that a filter selects.
         pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, AdminError> {
+            // DescribeAcls has the same fields as a filter of DeleteAcls.
             let filter = filter.to_wire();
             let request = DescribeAclsRequest {
                 resource_type_filter: filter.resource_type_filter,
@@ -125,6 +126,7 @@ erased!(
                 permission_type: filter.permission_type,
             };
 
+            // The closure finds the code that shows a change of the controller, which is retried.
             let response = self
                 .cluster
                 .call_broker_or_controller(&request, |response| response.error_code)
@@ -135,6 +137,7 @@ erased!(
                 response.error_message.as_deref(),
             )?;
 
+            // The ACLs take the form of metadata records, which `Acl` can be parsed from.
             let records = response.resources.into_iter().flat_map(|resource| {
                 resource
                     .acls

@@ -144,6 +144,7 @@ fn streams_member(
         instance_id: super::owned(member.instance_id),
         client_id: member.client_id.into_owned(),
         client_host: member.client_host.into_owned(),
+        // A streams member has no subscription of its own, so it is shown with the whole topology's inputs.
         subscribed_topics: topology
             .iter()
             .flat_map(|subtopology| topics(&subtopology.subtopology_id))

@@ -98,6 +98,7 @@ erased!(
             &self,
             include_fenced: bool,
         ) -> Result<ClusterDescription, AdminError> {
+            // A client with `bootstrap.controllers` lists controllers, which are never fenced.
             let asks_controllers = self.cluster.config().asks_controllers();
             let request = |include_fenced_brokers| DescribeClusterRequest {
                 endpoint_type: if asks_controllers {
@@ -177,6 +178,7 @@ erased!(
                 validate_only,
             };
 
+            // The closure finds the code that shows a change of the controller, which is retried.
             let response = self
                 .cluster
                 .call_controller(&request, |response| response.error_code)
@@ -223,6 +225,7 @@ erased!(
                 topics.map(topic).collect()
             });
             let request = ElectLeadersRequest {
+                // The protocol has 0 for a preferred election, and 1 for an unclean one.
                 election_type: i8::from(election == ElectionType::Unclean),
                 topic_partitions: topics,
                 timeout_ms: self.operation_timeout_ms(),
@@ -232,7 +235,7 @@ erased!(
                 .cluster
                 .call_controller(&request, |response| response.error_code)
                 .await?;
-            Refusal::check(response.error_code, None::<&str>)
+            Refusal::check(response.error_code, /* message */ None::<&str>)
                 .map_err(|refusal| AdminError::refused("the election", refusal))?;
 
             let results = response
@@ -267,6 +270,7 @@ erased!(
             &self,
             partitions: &[TopicPartition],
         ) -> Result<Outcomes<TopicPartition, Vec<ProducerState>>, AdminError> {
+            // The closure runs for each leader with its share of these partitions, and again after retriable errors.
             self.ask_leaders(
                 partitions.to_vec(),
                 |cluster, leader, partitions| async move {

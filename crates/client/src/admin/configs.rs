@@ -232,7 +232,8 @@ erased!(
                 .map(|(resource, _)| resource.clone())
                 .collect();
 
-            // Among controllers only the active one stores a setting, but each has its own log levels.
+            // A client with `bootstrap.controllers` sends a node's settings to the active controller, since only
+            // that one stores them. Log levels always go to the node itself.
             let asks_controllers = self.cluster.config().asks_controllers();
             let node = |resource: &ConfigResource| match resource.kind {
                 ResourceType::Broker if asks_controllers => None,
@@ -252,6 +253,7 @@ erased!(
                 let response = match broker {
                     Some(id) => self.cluster.call_broker(id, &request).await?,
                     None => {
+                        // The closure finds the code that shows a change of the controller, which is retried.
                         self.cluster
                             .call_broker_or_controller(&request, |response| {
                                 first_error(
@@ -262,6 +264,7 @@ erased!(
                     }
                 };
                 all.extend(response.responses.into_iter().filter_map(|result| {
+                    // The response repeats the request's types, so none is unknown.
                     let kind = ResourceType::from_code(result.resource_type)?;
                     let resource = ConfigResource {
                         kind,

@@ -72,15 +72,17 @@ erased!(
                 request.owner_principal_name = Some(owner.name.to_string().into());
             }
 
+            // The closure finds the code that shows a change of the controller, which is retried.
             let token = self
                 .cluster
                 .call_controller(&request, |response| response.error_code)
                 .await?;
-            AdminError::check(SUBJECT, token.error_code, None)?;
+            AdminError::check(SUBJECT, token.error_code, /* message */ None)?;
             Ok(DelegationToken {
                 id: token.token_id.into_owned(),
                 hmac: token.hmac.into_owned(),
                 owner: principal(&token.principal_type, &token.principal_name),
+                // The response does not repeat the renewers.
                 renewers: new.renewers.clone(),
                 issued_ms: token.issue_timestamp_ms,
                 expires_ms: token.expiry_timestamp_ms,

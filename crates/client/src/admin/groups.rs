@@ -91,6 +91,8 @@ erased!(
             let mut groups = Vec::new();
             for node in brokers {
                 let id = node.broker.id;
+                // `call_broker` retries only a request without an answer. This also retries refusals, as that of a
+                // coordinator which is still loading.
                 let response = self
                     .cluster
                     .retrying(
@@ -98,7 +100,10 @@ erased!(
                         AdminError::is_retriable,
                         || async {
                             let response = self.cluster.call_broker(id, &request).await?;
-                            let checked = Refusal::check(response.error_code, None::<&str>);
+                            let checked = Refusal::check(
+                                response.error_code,
+                                /* message */ None::<&str>,
+                            );
                             checked.map_err(|refusal| {
                                 AdminError::refused(format!("groups of broker {id}"), refusal)
                             })?;
@@ -199,8 +204,11 @@ erased!(
                 .cluster
                 .retrying(deadline, offsets::OffsetsError::is_retriable, || async {
                     let coordinator = self.cluster.group_coordinator(group).await?;
+                    // On the side connection, a request does not wait behind a JoinGroup of this client.
                     let connection = coordinator.side_connection().await?;
+                    // A group without members accepts a commit without a member id and a generation.
                     let nobody = offsets::Committer::none();
+                    // No topic ids are given, so the offsets go to whichever topics have these names.
                     let read_from = BTreeMap::new();
                     let commit = offsets::Commit {
                         offsets,
@@ -219,7 +227,8 @@ erased!(
                 .await
                 .map_err(|error| offsets_error(group, error))?;
 
-            let check = |(partition, code)| (partition, Refusal::check(code, None::<&str>));
+            let check =
+                |(partition, code)| (partition, Refusal::check(code, /* message */ None::<&str>));
             Ok(committed.codes.into_iter().map(check).collect())
         }
 
@@ -246,14 +255,18 @@ erased!(
 
             let (_, topics) = self
                 .of_coordinator(group, &request, |response| {
-                    Refusal::check(response.error_code, None::<&str>).map(|()| response.topics)
+                    Refusal::check(response.error_code, /* message */ None::<&str>)
+                        .map(|()| response.topics)
                 })
                 .await?;
 
             let results = topics.into_iter().flat_map(|topic| {
                 topic.partitions.into_iter().map(move |result| {
                     let partition = TopicPartition::new(&topic.name, result.partition_index);
-                    (partition, Refusal::check(result.error_code, None::<&str>))
+                    (
+                        partition,
+                        Refusal::check(result.error_code, /* message */ None::<&str>),
+                    )
                 })
             });
             Ok(results.collect())

@@ -66,6 +66,7 @@ erased!(
             broker: i32,
             directories: &BTreeMap<TopicPartition, String>,
         ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
+            // The request lists the partitions by target directory, and within that by topic.
             let mut paths: Vec<&String> = directories.values().collect();
             paths.sort();
             paths.dedup();
@@ -95,7 +96,10 @@ erased!(
             let results = response.results.into_iter().flat_map(|topic| {
                 topic.partitions.into_iter().map(move |result| {
                     let partition = TopicPartition::new(&topic.topic_name, result.partition_index);
-                    (partition, Refusal::check(result.error_code, None::<&str>))
+                    (
+                        partition,
+                        Refusal::check(result.error_code, /* message */ None::<&str>),
+                    )
                 })
             });
             Ok(results.collect())

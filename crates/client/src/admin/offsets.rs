@@ -65,6 +65,7 @@ erased!(
             specs: &BTreeMap<TopicPartition, OffsetSpec>,
             isolation_level: IsolationLevel,
         ) -> Result<Outcomes<TopicPartition, ListedOffset>, AdminError> {
+            // The closure runs for each leader with its share of these partitions, and again after retriable errors.
             self.ask_leaders(
                 specs.keys().cloned().collect(),
                 |cluster, leader, partitions| async move {
@@ -92,7 +93,8 @@ erased!(
                             };
                             (
                                 partition,
-                                Refusal::check(result.error_code, None::<&str>).map(|()| listed),
+                                Refusal::check(result.error_code, /* message */ None::<&str>)
+                                    .map(|()| listed),
                             )
                         })
                     });
@@ -112,6 +114,7 @@ erased!(
             self.ask_leaders(
                 before.keys().cloned().collect(),
                 |cluster, leader, partitions| async move {
+                    // In DeleteRecords the offset −1 stands for the high watermark.
                     let chosen = partitions.iter().filter_map(|partition| {
                         Some((partition, before.get(partition)?.unwrap_or(-1)))
                     });
@@ -141,8 +144,9 @@ erased!(
 
                     let results = response.topics.into_iter().flat_map(|topic| {
                         topic.partitions.into_iter().map(move |result| {
-                            let checked = Refusal::check(result.error_code, None::<&str>)
-                                .map(|()| result.low_watermark);
+                            let checked =
+                                Refusal::check(result.error_code, /* message */ None::<&str>)
+                                    .map(|()| result.low_watermark);
                             (
                                 TopicPartition::new(&topic.name, result.partition_index),
                                 checked,

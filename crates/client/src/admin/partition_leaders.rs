@@ -33,8 +33,8 @@ impl Admin {
         loop {
             let mut last_error = None;
             let mut again: Vec<(TopicPartition, Refusal)> = Vec::new();
-            let (by_leader, unknown) = self.by_leader(&open).await?;
-            for (partition, refusal) in unknown {
+            let (by_leader, leaderless) = self.by_leader(&open).await?;
+            for (partition, refusal) in leaderless {
                 // Waiting may bring a leader, but not a missing topic.
                 match refusal.code {
                     ErrorCode::LEADER_NOT_AVAILABLE => again.push((partition, refusal)),
@@ -49,6 +49,7 @@ impl Admin {
                         sort_out(outcomes, &mut done, &mut again);
                     }
                     Err(error) if error.is_retriable() => {
+                        // The request as a whole has failed. Its partitions keep this refusal if the time runs out.
                         let code = ErrorCode::NETWORK_EXCEPTION;
                         let refusal = Refusal {
                             code,
@@ -115,7 +116,7 @@ impl Admin {
             .await?;
 
         let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
-        let mut unknown = Vec::new();
+        let mut leaderless = Vec::new();
         for partition in partitions {
             match metadata.leader(&partition.topic, partition.partition) {
                 Some(leader) => by_leader.entry(leader).or_default().push(partition.clone()),
@@ -128,7 +129,7 @@ impl Admin {
                         None if exists => ErrorCode::LEADER_NOT_AVAILABLE,
                         None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                     };
-                    unknown.push((
+                    leaderless.push((
                         partition.clone(),
                         Refusal {
                             code,
@@ -138,7 +139,7 @@ impl Admin {
                 }
             }
         }
-        Ok((by_leader, unknown))
+        Ok((by_leader, leaderless))
     }
 }
 

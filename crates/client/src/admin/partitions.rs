@@ -66,7 +66,7 @@ impl Admin {
                 );
             }
 
-            // The response is paged. The next request continues at its cursor.
+            // The response is paged in the order of names, so the topics before its cursor are complete.
             let Some(next) = response.next_cursor else {
                 break;
             };

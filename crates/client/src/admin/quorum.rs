@@ -59,6 +59,7 @@ erased!(
                 }],
             };
 
+            // A client that asks controllers retries if the closure's code says that another one is active.
             let response = self
                 .cluster
                 .call_broker_or_controller(&request, |response| response.error_code)

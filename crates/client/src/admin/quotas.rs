@@ -62,6 +62,7 @@ erased!(
         pub async fn describe_client_quotas(
             &self,
         ) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>, AdminError> {
+            // A filter that has no components and is not strict matches all entities.
             let response = self
                 .cluster
                 .call_any(&DescribeClientQuotasRequest::default())
@@ -112,6 +113,7 @@ erased!(
             });
             let ops = changes.iter().map(|(key, value)| OpData {
                 key: key.to_string().into(),
+                // The value of a removal is ignored.
                 value: value.unwrap_or(0.0),
                 remove: value.is_none(),
             });
@@ -124,6 +126,7 @@ erased!(
                 validate_only: false,
             };
 
+            // The closure finds the code that shows a change of the controller, which is retried.
             let call = self.cluster.call_controller(&request, |response| {
                 first_error(response.entries.iter().map(|entry| entry.error_code))
             });

@@ -60,6 +60,7 @@ erased!(
                 ..AlterPartitionReassignmentsRequest::default()
             };
 
+            // The closure finds the code that shows a change of the controller, which is retried.
             let response = self
                 .cluster
                 .call_controller(&request, |response| response.error_code)

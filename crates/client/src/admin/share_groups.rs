@@ -47,11 +47,13 @@ erased!(
                 groups: vec![asked],
             };
 
-            let (_, topics) = self
+            // The group's coordinator is asked again as long as the closure returns a retriable refusal.
+            let (_coordinator, topics) = self
                 .of_coordinator(group, &request, |response| {
                     let Some(described) = response.groups.into_iter().next() else {
                         return Ok(Vec::new());
                     };
+                    // The result has no place for a partition's error, so that fails the whole call.
                     for partition in described.topics.iter().flat_map(|topic| &topic.partitions) {
                         Refusal::check(partition.error_code, partition.error_message.clone())?;
                     }
@@ -103,7 +105,7 @@ erased!(
                 topics: topics.collect(),
             };
 
-            let (_, topics) = self
+            let (_coordinator, topics) = self
                 .of_coordinator(group, &request, |response| {
                     Refusal::check(response.error_code, response.error_message)
                         .map(|()| response.responses)

@@ -260,6 +260,7 @@ impl Admin {
 
         let results = response.responses.into_iter().map(|topic| {
             (
+                // The name can be null only for a topic that was asked for by id.
                 owned(topic.name).unwrap_or_default(),
                 Refusal::check(topic.error_code, topic.error_message),
             )
@@ -268,7 +269,8 @@ impl Admin {
     }
 }
 
-/// Returns the first topic's code. A node that is not the controller says so for every topic.
+/// Returns the first topic's code. A node that is not the controller says so for every topic, and
+/// `call_controller` then looks the controller up and retries.
 fn first_code(mut codes: impl Iterator<Item = ErrorCode>) -> ErrorCode {
     codes.next().unwrap_or(ErrorCode::NONE)
 }

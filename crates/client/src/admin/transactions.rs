@@ -132,7 +132,9 @@ erased!(
                     let asked = cluster
                         .coordinator(CoordinatorType::Transaction, transactional_id)
                         .await?;
+                    // On the side connection, a request does not wait behind a JoinGroup of this client.
                     let response = asked.side_connection().await?.call(&request).await?;
+                    // The response has one state for each id that was asked for.
                     let state = response
                         .transaction_states
                         .into_iter()
@@ -140,6 +142,7 @@ erased!(
                         .unwrap_or_default();
 
                     let coordinator = asked.node;
+                    // The coordinator stays cached, unless the code says that it may have moved.
                     asked.answered(state.error_code);
                     let refused = |refusal| {
                         AdminError::refused(
@@ -147,7 +150,8 @@ erased!(
                             refusal,
                         )
                     };
-                    Refusal::check(state.error_code, None::<&str>).map_err(refused)?;
+                    Refusal::check(state.error_code, /* message */ None::<&str>)
+                        .map_err(refused)?;
 
                     let partitions = state.topics.iter().flat_map(|topic| {
                         topic
@@ -172,6 +176,8 @@ erased!(
         /// Fences the producer of a transactional id. Its open transaction is aborted on all partitions
         /// when this returns.
         pub async fn fence_producer(&self, transactional_id: &str) -> Result<(), AdminError> {
+            // InitProducerId raises the epoch, as for a new producer. The coordinator answers with the retriable
+            // CONCURRENT_TRANSACTIONS until it has aborted the open transaction.
             let request = InitProducerIdRequest {
                 transactional_id: Some(transactional_id.into()),
                 transaction_timeout_ms: self
@@ -195,7 +201,7 @@ erased!(
                         .await?
                         .error_code;
                     asked.answered(code);
-                    Refusal::check(code, None::<&str>).map_err(|refusal| {
+                    Refusal::check(code, /* message */ None::<&str>).map_err(|refusal| {
                         AdminError::refused(
                             format!("transactional id `{transactional_id}`"),
                             refusal,
@@ -216,6 +222,7 @@ erased!(
                 .map(|open| (open.partition.clone(), open))
                 .collect();
 
+            // The closure runs for each leader with its share of these partitions, and again after retriable errors.
             self.ask_leaders(
                 by_partition.keys().cloned().collect(),
                 |cluster, leader, partitions| {
@@ -235,6 +242,7 @@ erased!(
                                 // A producer without a marker yet has −1, and the first coordinator
                                 // epoch is 0.
                                 coordinator_epoch: open.coordinator_epoch.max(0),
+                                // The marker has the producer's present epoch. From version 2 on it would raise it.
                                 transaction_version: 0,
                             }
                         });
@@ -255,7 +263,13 @@ erased!(
                             topic.partitions.into_iter().map(move |result| {
                                 let partition =
                                     TopicPartition::new(&topic.name, result.partition_index);
-                                (partition, Refusal::check(result.error_code, None::<&str>))
+                                (
+                                    partition,
+                                    Refusal::check(
+                                        result.error_code,
+                                        /* message */ None::<&str>,
+                                    ),
+                                )
                             })
                         });
                         Ok(results.collect())
@@ -285,6 +299,7 @@ erased!(
                 open.extend(old.map(|producer| OpenTransaction {
                     partition: partition.clone(),
                     producer_id: producer.producer_id,
+                    // An epoch has 16 bits, though DescribeProducers sends it in 32.
                     producer_epoch: producer.producer_epoch as i16,
                     coordinator_epoch: producer.coordinator_epoch,
                 }));
@@ -293,6 +308,7 @@ erased!(
                 return Ok(open);
             }
 
+            // Partitions know only producer ids. The listing finds their transactional ids.
             let producer_ids = open
                 .iter()
                 .map(|transaction| transaction.producer_id)
@@ -306,6 +322,7 @@ erased!(
             for listed in self.list_transactions(&filter).await? {
                 match self.describe_transaction(&listed.transactional_id).await {
                     Ok(described) => known.push(described),
+                    // The id has expired since it was listed, so it covers no transaction.
                     Err(AdminError::Refused { refusal, .. })
                         if refusal.code == ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => {}
                     Err(error) => return Err(error),
@@ -321,11 +338,13 @@ erased!(
 );
 
 impl Admin {
+    /// Returns the transactional ids that one broker coordinates.
     async fn list_at(
         &self,
         node: i32,
         request: &ListTransactionsRequest<'_>,
     ) -> Result<Vec<TransactionListing>, AdminError> {
+        // This is the oldest version that has the request's filters. A negative duration is no filter.
         let needed = match (&request.transactional_id_pattern, request.duration_filter) {
             (Some(_), _) => PATTERN_SINCE,
             (None, 0..) => DURATION_SINCE,

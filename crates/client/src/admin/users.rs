@@ -60,6 +60,7 @@ erased!(
                     result.error_message.as_deref(),
                 )?;
                 let infos = result.credential_infos.iter().filter_map(|info| {
+                    // A mechanism that this client does not know is left out.
                     let mechanism = ScramMechanism::from_code(info.mechanism)?;
                     Some(ScramCredentialInfo {
                         mechanism,

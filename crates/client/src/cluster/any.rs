@@ -41,13 +41,15 @@ pub(super) struct Turn {
 erased!(
     /// The choice of a broker.
     impl Cluster {
-        /// Returns a connection to any broker; to the `doubted` one only if no other accepts.
+        /// Returns a connection to any broker; to the `doubted` one only if no other accepts. A broker is
+        /// doubted after a request to it as a coordinator has failed.
         pub(super) async fn any_broker_but(
             &self,
             doubted: Option<i32>,
         ) -> Result<Connection, ConnectError> {
             let start = self.turn.questions.fetch_add(1, Ordering::Relaxed);
             let (mut known, bootstrap) = self.candidates(start);
+            // A cluster's only broker cannot be avoided. With no known broker, the bootstrap addresses are the choice.
             let has_choice = known.len() != 1;
             let doubted = doubted
                 .filter(|_| has_choice)
@@ -55,12 +57,14 @@ erased!(
 
             let mut open = self.open_connections(&known);
             open.retain(|connection| Some(connection.broker()) != doubted.as_ref());
+            // A bootstrap connection may lead to the doubted broker, so it serves only if none is doubted.
             if open.is_empty() && doubted.is_none() {
                 open = self.open_connections(&bootstrap);
                 let first = start % open.len().max(1);
                 open.rotate_left(first);
             }
 
+            // An open connection is used, unless it is the only one and a second broker is due.
             let avoided = match &open[..] {
                 [] => doubted,
                 [only] if has_choice => {
@@ -74,7 +78,8 @@ erased!(
             };
 
             if avoided.is_some() {
-                // A broker that was dialled before and has no connection now may be down.
+                // A broker that was dialled before and has no connection now may be down. It has a slot, so those
+                // without one go first.
                 let slots = self.slots.lock();
                 known.sort_by_key(|(key, _)| slots.contains_key(key));
             }
@@ -161,7 +166,9 @@ impl Cluster {
                         .iter()
                         .max_by_key(|failure| failure.is_authentication())
                         .cloned();
+                    // Without any candidate there is no failure, and no broker to name.
                     let last = last.unwrap_or(ConnectError::UnknownBroker { id: -1 });
+                    // If all addresses have refused, the retries log that and measure how long it lasts.
                     self.outage.note(failures);
                     return Err(last);
                 }
@@ -179,6 +186,7 @@ impl Cluster {
                     return Ok(connection);
                 }
                 Ok(Err(error)) => failures.push(error),
+                // The silent attempts go on beside the next candidate's.
                 Err(_) => {}
             }
         }

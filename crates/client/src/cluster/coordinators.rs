@@ -205,6 +205,7 @@ erased!(
             };
             let response = connection.call(&request).await?;
 
+            // A batched response has one entry for the key, and an older one has the fields at its top.
             let (code, node, message) = match response.coordinators.into_iter().next() {
                 Some(named) => (named.error_code, named.node_id, named.error_message),
                 None => (
@@ -222,7 +223,7 @@ erased!(
             }
 
             // The broker that knows of the move also knows whether the former coordinator is fenced. Its
-            // metadata takes that one out of the turn, so that it is not asked the next time.
+            // metadata, which is fetched here, lacks a fenced broker, so later look-ups do not ask that one.
             if doubted.is_some_and(|doubted| doubted != node) {
                 self.fetch_from(&connection, Topics::None, /* auto_create */ false)
                     .await?;

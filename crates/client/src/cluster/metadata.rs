@@ -132,6 +132,7 @@ impl Metadata {
                 self.topics.clone()
             },
             names: HashMap::new(),
+            // Only the latest answer's errors are kept.
             errors: HashMap::new(),
             generation: self.generation + 1,
             fetched_at_ms: now_ms,
@@ -141,6 +142,7 @@ impl Metadata {
             next.set_topic(topic, self);
         }
 
+        // The index by id is built again, so that it loses the ids of deleted topics.
         next.names = next
             .topics
             .values()
@@ -170,7 +172,9 @@ impl Metadata {
         }
     }
 
+    /// Enters one topic of an answer into this snapshot. `before` is the previous snapshot.
     fn set_topic(&mut self, topic: &MetadataResponseTopic<'_>, before: &Self) {
+        // The answer may lack the name of a topic that was asked for by id. Without a name it cannot be stored.
         let known_name = topic.name.as_deref().map(Arc::from);
         let Some(name) = known_name.or_else(|| before.topic_name(topic.topic_id).cloned()) else {
             return;

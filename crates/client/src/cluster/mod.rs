@@ -316,6 +316,7 @@ erased!(
             self.open(self.name_of(id)?).await
         }
 
+        /// Returns the connection of `key`, and dials `name` unless one to that address is open.
         async fn connect(
             &self,
             key: NodeKey,
@@ -332,6 +333,7 @@ erased!(
                     is_refused: false,
                 }))
             }));
+            // The lock is held while dialling, so that concurrent callers share one connection.
             let mut slot = slot.lock().await;
 
             let usable = slot
@@ -353,7 +355,8 @@ erased!(
                 Err(error) => {
                     slot.not_before = Instant::now() + slot.backoff.next();
                     slot.connection = None;
-                    // A running client retries in the background, where no caller sees the error.
+                    // A running client retries in the background, where no caller sees the error. So a client that has
+                    // had metadata before logs the first of a series of refused logins.
                     let was_refused =
                         std::mem::replace(&mut slot.is_refused, error.is_authentication());
                     if slot.is_refused && !was_refused && self.metadata().generation > 0 {

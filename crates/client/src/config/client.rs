@@ -129,7 +129,8 @@ pub(super) trait HasClient {
     fn client_mut(&mut self) -> &mut ClientConfig;
 }
 
-/// The table of the common settings, for a struct that contains them.
+/// The table of the common settings, for a struct that contains them. Each setter gets the struct `c` and the
+/// value's text `v`. A range gives the allowed numbers.
 pub(super) const fn settings<C: HasClient>() -> &'static [Setting<C>] {
     &[
         Setting {

@@ -132,6 +132,7 @@ fn set_in<C>(
     value: &str,
 ) -> Result<(), ConfigError> {
     let rows = || tables.iter().flat_map(|table| table.iter());
+    // The names of librdkafka are accepted too. Any other name passes unchanged.
     let kafka_name = librdkafka::kafka_name(name);
     if let Some(row) = rows().find(|row| row.name == kafka_name) {
         return (row.set)(config, value.trim()).map_err(|reason| ConfigError::Invalid {

@@ -13,6 +13,7 @@ macro_rules! texts {
     };
 }
 
+/// Returns the table of `security.protocol` and of the settings that are kept as text.
 pub(super) const fn settings<C: HasClient>() -> &'static [Setting<C>] {
     texts![
         "sasl.jaas.config",

@@ -113,12 +113,14 @@ impl FrameReader {
             });
         }
 
+        // The offered buffer is for this frame alone. It is freed if the frame is already whole in the chunk.
         let recycled = std::mem::take(&mut self.recycled);
         if let Some(frame) = rest.get(..size) {
             let frame = frame.to_vec();
             self.start += PREFIX_BYTES + size;
             return Ok(Some(frame));
         }
+        // All remaining bytes of the chunk belong to this frame and move to its buffer, so the chunk is empty again.
         self.large = Some(LargeFrame::new(size, rest, recycled));
         self.start = 0;
         self.end = 0;

@@ -51,7 +51,9 @@ struct ConnectionShared {
     client_id: String,
     timeout: Duration,
     requests: mpsc::Sender<Outgoing>,
+    /// Until when the broker has muted the connection for exceeding a quota (KIP-219).
     throttle: Throttle,
+    /// The client's failing addresses. A failure that lasts is logged, and an answer ends it.
     troubles: Arc<Troubles>,
     is_given_up: AtomicBool,
     task: Arc<TaskGuard>,
@@ -102,15 +104,17 @@ impl Connection {
         };
 
         let timeout = Duration::from_millis(config.connection_setup_timeout_ms);
+        // Unusable TLS or SASL settings count as a failed login, which is not retriable.
         let security = security.get(&config.security).await;
         let security = security.map_err(|error| {
             failed(ConnectError::authentication(
                 broker.clone(),
                 error.to_string(),
-                None,
+                /* sasl_message */ None,
             ))
         })?;
 
+        // Inside a broker's process, the wrapper reaches that broker even if its advertised address does not.
         let dialled = Link::dial(
             &own_broker::WithOwnBroker(network),
             &broker.host,
@@ -236,6 +240,7 @@ impl Connection {
             .await
     }
 
+    /// Hands an encoded request to the connection's task.
     async fn enqueue_frame(
         &self,
         api: ApiKey,
@@ -248,6 +253,7 @@ impl Connection {
         let timeout = response_within.unwrap_or(self.inner.timeout);
         let deadline = Instant::now() + timeout;
         let outgoing = Outgoing {
+            // The external buffers are large batches, which are written into the frame's gaps without a copy.
             frame: RequestFrame::new(writer, buffers.external),
             response_buffer: buffers.response,
             reply,
@@ -293,6 +299,7 @@ impl Pending {
             throttle, troubles, ..
         } = &*connection.inner;
 
+        // The time limit starts again at the end of a throttle, since the broker reads no request before that.
         let mut answered = tokio::time::timeout_at(deadline, &mut answer).await;
         while answered.is_err()
             && let Some(later) = throttle.postpone(deadline, timeout)
@@ -311,6 +318,7 @@ impl Pending {
                     broker,
                 });
             }
+            // The connection's task has ended, and has dropped the sender of the answer.
             Ok(Err(_)) => {
                 connection.inner.is_given_up.store(true, Ordering::Relaxed);
                 // The failure dates from now, since a long poll was healthy while it waited.
@@ -380,12 +388,14 @@ fn not_opened(broker: &BrokerName, error: PeerError) -> ConnectError {
             sasl_message,
             ..
         } => ConnectError::authentication(broker, reason, sasl_message),
+        // A token or ticket cannot be fetched at the moment. Unlike a refused login, that is retriable.
         PeerError::NoCredentials { reason, .. } => ConnectError::Dial {
             broker,
             source: Arc::new(std::io::Error::other(reason)),
         },
         PeerError::Disconnected { .. } => ConnectError::Closed { broker },
         PeerError::TimedOut { after_ms, .. } => ConnectError::TimedOut { broker, after_ms },
+        // The broker has answered the handshake with an error code.
         PeerError::Unreadable {
             reason: Unreadable::Refusal(code),
             ..

@@ -74,6 +74,7 @@ pub(super) async fn run(
         writing: None,
         written: 0,
         awaits_login: false,
+        // `begin` counts up first, so the first request has 0.
         correlation_id: -1,
         in_flight: VecDeque::new(),
         reader: FrameReader::default(),
@@ -93,6 +94,7 @@ pub(super) async fn run(
                 tracing::debug!(%error, "connection lost");
                 return;
             }
+            // The timer is not reset by requests. The connection ends after a whole period without any.
             Err(_) if task.busy || !task.in_flight.is_empty() => {}
             Err(_) => return,
         }
@@ -111,6 +113,7 @@ impl Task {
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pause>> {
         loop {
             if self.writing.is_none() {
+                // This wait and the one for a login need no waker: `poll_read` calls this again after an answer.
                 if self.in_flight.len() >= IN_FLIGHT_MAX {
                     return Poll::Pending;
                 }
@@ -129,14 +132,16 @@ impl Task {
             }
 
             if let Some(request) = &self.writing {
+                // `more` tells the socket that further bytes follow at once, so that they can share a packet.
                 let more = !self.requests.is_empty();
                 let stream = self.link.stream();
+                // A frame has several parts if large batches have stayed in their own buffers.
                 while let Some(part) = request.frame.after(self.written) {
                     let more = more || request.frame.after(self.written + part.len()).is_some();
                     self.written += ready!(stream.poll_write(cx, part, more))?;
                 }
-                // Reading goes on with a flush that is pending. A request without a response counts as sent
-                // only after it.
+                // The stream's `poll_read` continues a pending flush, so only a request without a response waits for
+                // it here. Such a request counts as sent once it is finished.
                 if stream.poll_flush(cx)?.is_pending() && !request.expects_response {
                     return Poll::Pending;
                 }

@@ -46,7 +46,7 @@ impl Troubles {
         }
     }
 
-    /// Returns the warning that is due.
+    /// Records a failure of the broker's address. Returns a warning if one is due.
     fn note(
         &self,
         broker: &BrokerName,
@@ -55,6 +55,7 @@ impl Troubles {
         error: RequestError,
     ) -> Option<String> {
         let mut troubles = self.by_address.lock();
+        // The pause counts up to this attempt's start, so that a slow attempt does not make its address forgotten.
         troubles
             .retain(|_, trouble| began.saturating_duration_since(trouble.last_at) < REPEAT_AFTER);
         self.has_any.store(true, Ordering::Relaxed);

@@ -39,6 +39,8 @@ impl Consumer {
         self.close_after_commit(commits, patience).await
     }
 
+    /// Commits if `commits` is set, and then ends the driver, which is the background task that leaves the group. Both
+    /// steps share `patience`.
     pub(crate) async fn close_after_commit(
         mut self,
         commits: bool,
@@ -47,7 +49,8 @@ impl Consumer {
         let began = Instant::now();
         let mut committed = Ok(());
         if commits {
-            // Taken first, since a failed commit may end with the loss of the partitions.
+            // These offsets are only for the error. They are read first, since a failed commit may end with the loss
+            // of the partitions.
             let offsets = self
                 .shared
                 .state
@@ -70,6 +73,7 @@ impl Consumer {
 
         let remaining = patience.saturating_sub(began.elapsed());
         let ended = timeout(remaining, self.end_driver()).await;
+        // A member that could not leave is removed when its session ends, so this is no error.
         if ended.is_err()
             && let Some(driver) = &self.driver
         {

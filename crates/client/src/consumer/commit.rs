@@ -1,4 +1,10 @@
 //! Committing offsets in the group's name.
+//!
+//! A dispatcher is the task that reads the consumer for partition streams, whose workers acknowledge records in any
+//! order. It stores the first unacknowledged offset, and lists the acknowledged records behind that in the offset's
+//! metadata.
+//!
+//! `committer.losses` counts how often the group has taken the member's partitions without a revocation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -112,6 +118,7 @@ async fn commit_acknowledged(shared: &ConsumerShared) -> Result<(), CommitError>
         };
 
         match *code {
+            // The refusal has lowered the limit, so the next attempt has shorter metadata and needs no pause.
             ErrorCode::OFFSET_METADATA_TOO_LARGE if metadata_bytes_max() < tried_bytes_max => {
                 let bytes = metadata_bytes_max();
                 tracing::warn!(
@@ -119,6 +126,7 @@ async fn commit_acknowledged(shared: &ConsumerShared) -> Result<(), CommitError>
                 );
                 continue;
             }
+            // This refusal is reported only if there is no other, so the other topics are committed.
             code if offsets::is_unknown_topic(code) => {
                 unknown_topic_attempts += 1;
                 if unknown_topic_attempts == UNKNOWN_TOPIC_ATTEMPTS {
@@ -181,6 +189,7 @@ pub(super) async fn commit_offsets(
     offsets: &BTreeMap<TopicPartition, GroupOffset>,
 ) -> Result<(), CommitError> {
     let _turn = shared.committing.lock().await;
+    // The application's offsets belong to the topic ids that its last records came from.
     let (read_from, committer) = {
         let state = shared.state.lock();
         check_membership(&state, offsets)?;
@@ -265,7 +274,8 @@ async fn commit_with_retries(
 ) -> Result<TopicIds, CommitError> {
     let is_dispatched = shared.state.lock().has_dispatcher();
     let is_retriable = |error: &OffsetsError| match error {
-        // A rebalance would wait for this commit, with all partitions of the other topics.
+        // Retries for a deleted topic would hold up a rebalance until the deadline, also for the other topics.
+        // `commit_acknowledged` makes a few attempts instead.
         OffsetsError::Refused(code) if is_dispatched && offsets::is_unknown_topic(*code) => false,
         _ => error.is_retriable(),
     };
@@ -285,12 +295,14 @@ async fn commit_with_retries(
 
     let mut state = shared.state.lock();
     for (partition, code) in &codes {
+        // Only a faulty coordinator answers for a partition that was not sent.
         let Some(offset) = commit.offsets.get(partition) else {
             continue;
         };
         if !code.is_error() {
             state.positions.note_committed(partition, offset);
         } else if *code == ErrorCode::OFFSET_METADATA_TOO_LARGE {
+            // The coordinator does not name its limit, so later commits keep to half of this size at most.
             state.positions.note_metadata_refused(offset.metadata.len());
         }
     }

@@ -3,6 +3,9 @@
 //! Each round reads the shared state and starts the background steps that are due. It then waits
 //! for a step to end, for the application, or for the next deadline. At most one fetch per broker
 //! is in flight.
+//!
+//! In the shared state, `positions` has the assigned partitions with their offsets and prefetched records, and `topics`
+//! is the subscription. A method that starts a step may return the time in milliseconds at which it is due again.
 
 mod fetching;
 mod lookups;
@@ -58,9 +61,11 @@ pub(super) enum Event {
     WatermarksListed {
         leader: i32,
         ends: HashMap<TopicPartition, i64>,
+        /// False if the leader has not answered for all partitions, which may have moved.
         is_complete: bool,
     },
     Refreshed(Result<Arc<Metadata>, RequestError>),
+    /// The metadata of all topics, from which a subscription by pattern chooses its own.
     TopicsListed(Result<Arc<Metadata>, RequestError>),
     Group(GroupEvent),
 }
@@ -68,7 +73,9 @@ pub(super) enum Event {
 struct Driver {
     checker: Checker,
     shared: Arc<ConsumerShared>,
+    /// The steps that run as tasks of their own.
     events: JoinSet<Event>,
+    /// The fetches in flight, which this task polls itself.
     requests: InFlight<Event>,
     nodes: BTreeMap<i32, Node>,
     /// The ids of the topics that were fetched from.
@@ -77,6 +84,7 @@ struct Driver {
     generation: u64,
     /// The ids of topics that were created again. A broker that lags behind may still name one.
     former_topic_ids: BTreeSet<Uuid>,
+    /// Subscribed topics that the cluster does not show. They are looked up again and again.
     unknown_topics: UnknownTopics,
     /// `None` while all partitions have leaders.
     leaderless_warn_at_ms: Option<i64>,
@@ -112,6 +120,7 @@ pub(super) fn run(shared: Arc<ConsumerShared>) -> impl Future<Output = ()> {
 }
 
 async fn drive(shared: Arc<ConsumerShared>) {
+    // A follower's end is behind the leader's, so a consumer that reports ends reads only leaders by default.
     if shared.config.client.rack().is_some() && !shared.config.may_read_followers() {
         tracing::warn!(
             "client.rack has no effect with enable.partition.eof, unless enable.follower.eof is set"
@@ -181,8 +190,10 @@ impl Driver {
         // The group has acted first, so that new partitions begin their look-ups in this round.
         self.look_up_committed(now);
         self.look_up_offsets(now);
+        // A new leader has to confirm a partition's end before the application is told of it.
         self.check_ends(now);
         self.fetch(now);
+        // This keeps the lag of partitions current while they are not fetched.
         let watermarks_at = self.look_up_watermarks(now);
 
         // The refresh comes after the steps that may ask for one.
@@ -191,6 +202,7 @@ impl Driver {
             .take_due(&self.shared.state.lock().topics, now);
         let refresh_at = self.refresh(now);
         let positions_at = self.shared.state.lock().positions.next_ms(now);
+        // A subscription by pattern lists the cluster's topics from time to time.
         let pattern_at = pattern::act(&self.shared, &mut self.events, now);
         self.warn_of_leaderless(now);
 
@@ -212,6 +224,7 @@ impl Driver {
     /// fetched, so no request fails for it.
     fn warn_of_leaderless(&mut self, now: i64) {
         let metadata = self.shared.cluster.metadata();
+        // A topic with neither an entry nor an error was not looked up by the last refresh, and may have leaders.
         let is_leaderless = |TopicPartition { topic, partition }: &&TopicPartition| {
             metadata.leader(topic, *partition).is_none()
                 && (metadata.topic(topic).is_some() || metadata.topic_error(topic).is_some())
@@ -305,6 +318,7 @@ impl Driver {
             .partitions()
             .map(|partition| Arc::clone(&partition.topic));
         let subscribed = state.topics.iter().map(|topic| Arc::from(topic.as_str()));
+        // The leader of a classic group watches all members' topics, to rebalance when their partitions change.
         let of_members = self.group.iter().flat_map(GroupDriver::assigned_topics);
         let of_members = of_members.map(|topic| Arc::from(topic.as_str()));
         let mut topics: Vec<Arc<str>> = assigned.chain(subscribed).chain(of_members).collect();
@@ -315,6 +329,8 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         let auto_create = self.shared.creates_topics();
         self.events.spawn(async move {
+            // `refresh` may settle for a concurrent answer about other topics, as long as these are cached. A periodic
+            // look-up must replace the cached ones, so it always sends a request.
             Event::Refreshed(if is_periodic {
                 shared.cluster.fetch_topics(&topics).await
             } else {
@@ -348,6 +364,7 @@ impl Driver {
             }
             Event::Group(event) => {
                 if let Some(error) = event.failure() {
+                    // The application hears of the failure only if a retry cannot fix it.
                     self.shared.note_failure(error);
                 }
                 if let Some(group) = &mut self.group {

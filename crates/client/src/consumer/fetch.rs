@@ -65,6 +65,7 @@ pub(super) async fn fetch(
     response_buffer: Vec<u8>,
 ) -> Result<Response, RequestError> {
     let newest = connection.version_of(ApiKey::Fetch)?;
+    // A zero id is unknown. The request then needs a version that has topics' names.
     let ids = session.changed.values().map(|fetch| fetch.topic_id);
     let ids_known = ids
         .chain(session.forgotten.iter().map(|(_, id)| *id))
@@ -75,6 +76,7 @@ pub(super) async fn fetch(
         newest.min(FIRST_VERSION_WITH_IDS - 1)
     };
 
+    // The broker may hold a fetch for `fetch.max.wait.ms`, which does not count against `request.timeout.ms`.
     let timeout =
         connection.timeout() + std::time::Duration::from_millis(config.fetch_max_wait_ms as u64);
     let buffers = Buffers {
@@ -99,6 +101,7 @@ fn request(
     session: SessionFetch,
     version: i16,
 ) -> FetchRequest<'static> {
+    // Topics get both their name and their id, and the version decides which is encoded.
     let mut topics: BTreeMap<Arc<str>, FetchTopic<'static>> = BTreeMap::new();
     for (partition, fetch) in session.changed {
         let topic = topics
@@ -113,6 +116,7 @@ fn request(
             .push(fetch_partition(options, &partition, fetch, version));
     }
 
+    // The partitions that leave the session are grouped by their topic's name and the bytes of its id.
     let mut forgotten: BTreeMap<(Arc<str>, [u8; 16]), Vec<i32>> = BTreeMap::new();
     for (partition, id) in session.forgotten {
         forgotten
@@ -182,6 +186,8 @@ pub(super) fn read(
 
     let mut partitions = Vec::new();
     for topic in decoded.responses {
+        // An answer by id has an empty name. If the metadata has lost that id meanwhile, the name stays empty and
+        // matches nothing that was asked for.
         let by_id = metadata
             .topic_name(topic.topic_id)
             .filter(|_| topic.topic.is_empty());
@@ -192,6 +198,7 @@ pub(super) fn read(
                 partition: partition.partition_index,
             };
             if let Some(offset) = asked.get(&key) {
+                // A successful answer does not name the leader's epoch, so the cached one stands in for it.
                 let epoch = metadata
                     .partition(&name, key.partition)
                     .map_or(-1, |known| known.leader_epoch);
@@ -211,6 +218,7 @@ pub(super) fn read(
     })
 }
 
+/// Classifies the answer for a partition that was fetched at `offset`.
 fn partition_answer(
     frame: &Arc<Vec<u8>>,
     response: PartitionResponse<'_>,
@@ -236,6 +244,7 @@ fn partition_answer(
             end_offset: end.end_offset,
         });
     }
+    // A consumer without `client.rack` reads only leaders.
     if response.preferred_read_replica >= 0 && config.client.rack().is_some() {
         return PartitionAnswer::Redirected(response.preferred_read_replica);
     }
@@ -281,7 +290,8 @@ fn contents(
 
     let mut filter = AbortedFilter::new(aborted.collect());
     let mut contents = Vec::new();
-    // The first batch may begin before the offset asked for, or even end there.
+    // The first batch may lie before `offset`, in part or whole. Each later one must begin behind its predecessor,
+    // and reach `offset`.
     let mut due = Due::default();
     for batch in klamm_records::any_batches(bytes) {
         match checked(batch, due, config) {

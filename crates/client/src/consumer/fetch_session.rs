@@ -51,6 +51,7 @@ impl FetchSession {
         wanted: BTreeMap<TopicPartition, PartitionFetch>,
     ) -> SessionFetch {
         // A broker says nothing of a partition that has not changed for it, except in answer to a full request.
+        // After a new `start` the consumer needs the partition's end again, so the session starts over.
         if wanted.iter().any(|(partition, fetch)| {
             self.known
                 .get(partition)
@@ -60,6 +61,7 @@ impl FetchSession {
         }
 
         let is_full = self.epoch == 0;
+        // A partition also leaves the session if its topic was created again. It then joins under the new id.
         let same_id = |partition, fetch: &PartitionFetch| {
             wanted
                 .get(partition)

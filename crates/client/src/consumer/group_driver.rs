@@ -1,4 +1,11 @@
 //! Carries out what the membership asks for, and turns rebalances into events for the application.
+//!
+//! The membership is the sans-IO state machine of either group protocol. `Beat` and `Beaten` are the request and the
+//! response of ConsumerGroupHeartbeat. Events reach the application through `notices`, and `ready` wakes it.
+//!
+//! A revocation is `Announced` while its event is queued, `Taken` once the application has the event, and `Done` when
+//! the application has finished with the partitions. A dispatcher is the task that reads the consumer for partition
+//! streams, whose workers acknowledge records in any order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -179,6 +186,7 @@ impl GroupDriver {
         (!state.is_polling && !is_late).then_some(deadline_ms)
     }
 
+    /// Carries out one action. A request runs as a task in `events`, and its result comes back to `handle`.
     fn carry_out(
         &mut self,
         action: Action,
@@ -234,6 +242,7 @@ impl GroupDriver {
             Action::Lost(partitions) => self.lose(&shared, partitions),
             Action::Assigned(partitions) => assigned(&shared, partitions),
             Action::Leave(member_id) => {
+                // The membership expects no result. Outside of `events`, the request also outlives the driver.
                 tokio::spawn(async move { leave(&shared, &group, &member_id).await });
             }
             Action::Failed(code) => {
@@ -287,7 +296,9 @@ impl GroupDriver {
             || (revocation == Revocation::Taken && !state.has_dispatcher());
         drop(state);
 
+        // After the rebalance timeout the group no longer waits, so the partitions are released without a commit.
         let is_late = now >= self.give_up_deadline_ms;
+        // This holds with `enable.auto.commit`, and always with a dispatcher.
         let auto_commit = shared.commits_by_itself();
         if is_taken
             && auto_commit
@@ -350,6 +361,7 @@ impl GroupDriver {
         Some(self.auto_commit_at_ms.max(now + 1))
     }
 
+    /// Starts a commit of the processed records. If no offset has moved, the commit counts as done at once.
     fn commit(
         &mut self,
         shared: &Arc<ConsumerShared>,
@@ -371,6 +383,7 @@ impl GroupDriver {
         let shared = Arc::clone(shared);
         events.spawn(async move {
             let result = commit::commit_positions(&shared, commit::Done::Processed).await;
+            // No later commit covers the revoked partitions, so the dispatcher reports this failure to the application.
             if before_revocation
                 && let Err(error) = &result
                 && let Some(dispatch) = &mut shared.state.lock().dispatch
@@ -384,10 +397,12 @@ impl GroupDriver {
         });
     }
 
+    /// Passes the result of a request to the membership.
     pub(super) fn handle(&mut self, event: GroupEvent, now: i64) {
         match event {
             GroupEvent::CoordinatorFound(found) => {
                 self.membership.coordinator_found(found.is_ok(), now);
+                // Any other failure of the look-up is retried.
                 if let Err(RequestError::Refused {
                     code: code @ ErrorCode::GROUP_AUTHORIZATION_FAILED,
                     ..
@@ -397,6 +412,7 @@ impl GroupDriver {
                 }
             }
             GroupEvent::Joined(Ok(joined)) => {
+                // The counts were those of the former assignment. The new leader asks for its own.
                 self.counts.clear();
                 self.classic(|member| member.joined(joined, now));
             }
@@ -424,10 +440,12 @@ impl GroupDriver {
                 before_revocation,
             } => {
                 self.is_committing = false;
+                // A failed commit counts too, so that it does not hold up the rebalance.
                 self.is_committed_before_revocation |= before_revocation;
                 if let Err(error) = result {
                     tracing::warn!(%error, "offsets not committed");
                     if let CommitError::Refused { code, .. } = error {
+                        // The refusal may show a rebalance, or that the group has removed this member.
                         self.membership.group_said(code, now);
                     }
                 }
@@ -568,6 +586,7 @@ async fn send_join(
         .response()
         .await?;
     let joined = joined(response.decode::<JoinGroupRequest<'_>>()?.into_static());
+    // The coordinator stays cached, unless the code says that it may have moved.
     coordinator.answered(joined.code);
     Ok(joined)
 }

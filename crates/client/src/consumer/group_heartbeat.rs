@@ -57,6 +57,8 @@ async fn try_send(
     beaten(shared, response).await
 }
 
+/// Builds a heartbeat. The protocol takes null, and a timeout of −1, for "unchanged". `beat` has topics only if the
+/// coordinator may not know them, as at a join, and the timeout and the assignor are sent along with them.
 fn request<'b>(
     shared: &'b ConsumerShared,
     group: &'b str,

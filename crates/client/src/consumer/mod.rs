@@ -3,6 +3,10 @@
 //! The logic (positions and buffer, fetch sessions, aborted transactions, group membership, assignors) is
 //! sans-IO. One task, the [`driver`], does the talking and fetches ahead; [`Consumer::next`] takes from the
 //! buffer. Both meet in [`state`].
+//!
+//! In that state, `positions` has the assigned partitions with their offsets and the buffer, and `notices` has the
+//! rebalances and errors for the application. `wake` wakes the driver, and `ready` wakes the application. A dispatcher
+//! is the task that reads the consumer for partition streams, whose workers acknowledge records in any order.
 
 pub(crate) mod aborted;
 mod close;
@@ -136,6 +140,7 @@ impl Consumer {
         }
 
         let mut state = self.shared.state.lock();
+        // This drops partitions that were assigned by hand, and restarts `max.poll.interval.ms`.
         state.begin_subscription();
         state.topics = topics;
         state.pattern = None;
@@ -239,17 +244,20 @@ impl Consumer {
     fn take(&self) -> Option<Result<Event, ConsumeError>> {
         let mut state = self.shared.state.lock();
         if let Some(notice) = state.notices.pop_front() {
-            // A revocation that has timed out is over, and nothing would end it again.
+            // `Taken` tells the driver that the application has seen the revocation. One that has timed out is `None`
+            // already, and stays so for a dispatcher, since the driver would not end it a second time.
             let is_awaited = !state.has_dispatcher() || state.revocation != Revocation::None;
             if is_awaited && matches!(notice, Ok(Event::Revoked(_))) {
                 state.revocation = Revocation::Taken;
             }
+            // The driver waits for this: to commit after a revocation, and to join again after a loss.
             if matches!(notice, Ok(Event::Revoked(_) | Event::Lost(_))) {
                 self.shared.wake.notify_one();
             }
             return Some(notice);
         }
 
+        // The driver's task is gone, as after the end of its tokio runtime.
         if state.has_ended {
             return Some(Err(self.shared.runtime_ended()));
         }
@@ -265,6 +273,7 @@ impl Consumer {
             // while the application waits.
             state.positions.note_processed();
         }
+        // The delivery may have made room for a fetch, or a partition may need a new start offset.
         if state.positions.take_has_work() {
             self.shared.wake.notify_one();
         }

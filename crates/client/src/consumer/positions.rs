@@ -4,6 +4,9 @@
 //! it is to start there; the offset of a point in time is looked up, if there is none; then it has an offset
 //! to fetch from.
 //!
+//! A dispatcher is the task that reads the consumer for partition streams, whose records are acknowledged in any
+//! order. It lists the acknowledged records behind a stored offset in that offset's metadata.
+//!
 //! Invariants:
 //! - `position` is the offset of the record to be delivered next, `fetch_offset` that of the batch to be
 //!   fetched next; `position` ≤ `fetch_offset`, and what lies between is in the buffer.
@@ -202,6 +205,8 @@ const UNKNOWN: i64 = -1;
 const NO_EPOCH: i32 = -1;
 
 impl PartitionState {
+    /// `stored` is `Some` if the application stores offsets itself. It has the offset that was stored before a seek, or
+    /// `UNKNOWN`.
     fn new(start: StartAt, version: u64, stored: Option<i64>) -> Self {
         let mut state = Self {
             step: Step::NeedsCommitted,
@@ -601,6 +606,7 @@ impl Positions {
         state.is_blocked = false;
         state.retry_at_ms = 0;
         state.high_watermark = Some(data.high_watermark);
+        // An answer without an error confirms the topic id that the fetch named.
         state.topic_id = state.asked_topic_id;
 
         for content in data.contents {
@@ -609,6 +615,7 @@ impl Positions {
                 self.buffered_bytes += range.len();
                 self.fetched_bytes += range.len() as u64;
             }
+            // An answer's first batch may end before the fetch offset, which must not move back.
             state.fetch_offset = state.fetch_offset.max(next_offset(&content));
             state.fetched_epoch = leader_epoch(&content).unwrap_or(state.fetched_epoch);
             self.buffer.push_back(Fetched {
@@ -628,6 +635,7 @@ impl Positions {
             return;
         }
 
+        // If ends are told and the fetch has reached a confirmed one, it goes into the buffer behind the records.
         state.end.note_fetched(data.end_offset, data.leader_epoch);
         self.tell_end(partition);
     }
@@ -695,6 +703,7 @@ impl Positions {
         while at < self.buffer.len() {
             let fetched = &self.buffer[at];
             let state = self.states.get_mut(&fetched.partition);
+            // An entry is dropped if its partition was removed or has moved since.
             let Some(state) = state.filter(|state| state.version == fetched.version) else {
                 self.buffer.remove(at);
                 continue;
@@ -703,6 +712,7 @@ impl Positions {
                 at += 1;
                 continue;
             }
+            // This cannot fail, since `at` is in range.
             let Some(fetched) = self.buffer.remove(at) else {
                 break;
             };
@@ -711,6 +721,7 @@ impl Positions {
             let from_offset = state.position;
             state.position = state.position.max(next_offset(&fetched.content));
             state.leader_epoch = leader_epoch(&fetched.content).unwrap_or(state.leader_epoch);
+            // Looking only at the last entry is cheap, and a duplicate does no harm.
             if self.unprocessed.last() != Some(&fetched.partition) {
                 self.unprocessed.push(fetched.partition.clone());
             }
@@ -770,6 +781,7 @@ impl Positions {
             }
         };
 
+        // A dispatcher's metadata can change while its offset waits for one slow record.
         let has_news = |state: &PartitionState| {
             let has_acknowledgements = self.metadata_bytes_max > 0
                 && self.metadata_to_commit(state) != state.committed_metadata;

@@ -82,11 +82,13 @@ impl Records {
         };
 
         let body = match batch.decompress(limits) {
+            // The batch is not compressed, so its records stay in the frame, behind its header.
             Ok(Cow::Borrowed(_)) => Body::Received(
                 Arc::clone(frame),
                 range.start + BatchHeader::SIZE..range.start + batch.bytes().len(),
             ),
             Ok(Cow::Owned(body)) => Body::Decompressed(Arc::new(body)),
+            // A caller with a limit of its own can go on behind the batch. Beyond the default limit it is corrupt.
             Err(RecordError::BatchTooLarge { max }) if bytes_max.is_some() => Body::TooLarge(max),
             Err(error) => return Err(error.into()),
         };

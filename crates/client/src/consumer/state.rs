@@ -135,6 +135,7 @@ pub(super) struct ConsumerShared {
 impl ConsumerShared {
     pub(super) fn new(config: ConsumerConfig, network: Arc<dyn Network>) -> Self {
         let positions = Positions::new(limits(&config));
+        // The consumer has no member id and no generation before it has joined.
         let committer = Committer {
             instance_id: config.group_instance_id.clone(),
             ..Committer::none()

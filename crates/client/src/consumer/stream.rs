@@ -1,6 +1,9 @@
 //! The consumer record by record, and as a [`Stream`].
 //!
 //! The position moves with each record, so a commit never covers a record that was not returned.
+//!
+//! `positions` has the assigned partitions and the buffer of fetched batches, and `notices` has the rebalances and
+//! errors. `wake` wakes the driver, which is the background task that fetches and keeps the membership.
 
 use std::fmt;
 use std::pin::Pin;
@@ -122,10 +125,12 @@ impl ConsumerShared {
         }
     }
 
+    /// Returns the next record or error; `None` if the caller has to wait.
     fn take_record(&self) -> Option<Received> {
         let mut state = self.state.lock();
         // The fast path for all records of a batch but the first. It looks their partition up once
-        // and reads no clock.
+        // and reads no clock: the driver gives the poll its time. It is not taken if the driver has ended, or has to
+        // be woken because the application had exceeded `max.poll.interval.ms`.
         let is_quiet = state.notices.is_empty() && state.revocation == Revocation::None;
         if is_quiet
             && !state.has_ended
@@ -137,6 +142,7 @@ impl ConsumerShared {
             return Some(Ok(record));
         }
 
+        // This marks the earlier records as processed, and restarts `max.poll.interval.ms`.
         self.note_poll(&mut state);
         while let Some(notice) = state.notices.pop_front() {
             match notice {
@@ -146,6 +152,7 @@ impl ConsumerShared {
                     state.revocation = Revocation::Done;
                     self.wake.notify_one();
                 }
+                // The partitions are gone already. The driver may wait for this notice to be taken before it joins.
                 Ok(Event::Revoked(_) | Event::Lost(_)) => self.wake.notify_one(),
                 Ok(_) => {}
                 Err(error) => return Some(Err(error)),
@@ -155,12 +162,14 @@ impl ConsumerShared {
         if state.has_ended {
             return Some(Err(self.runtime_ended()));
         }
+        // Nothing is delivered until the driver has released the revoked partitions.
         if state.revocation != Revocation::None {
             return None;
         }
 
         let bytes_max = state.decompressed_bytes_max;
         let received = next_record(&mut state.positions, bytes_max);
+        // The delivery may have made room for a fetch, or a partition may need a new start offset.
         if state.positions.take_has_work() {
             self.wake.notify_one();
         }
@@ -174,9 +183,12 @@ fn next_record(positions: &mut Positions, bytes_max: Option<usize>) -> Option<Re
         if let Some(record) = positions.next_record() {
             return Some(Ok(record));
         }
+        // The buffer's front has no record ready. `next` takes a whole batch, and moves the position behind it.
+        // `put_back` puts it in front for the next round, and moves the position back to its first unread record.
         match positions.next()? {
             Delivery::End { .. } => {}
             Delivery::Failed(error) => return Some(Err(error)),
+            // The batch was opened earlier, and is no longer in front, as after a pause.
             Delivery::Rest(unread) => positions.put_back(unread),
             Delivery::Batch {
                 partition,
@@ -189,6 +201,7 @@ fn next_record(positions: &mut Positions, bytes_max: Option<usize>) -> Option<Re
                 match records.and_then(|records| Ok(Unread::new(records)?)) {
                     Ok(unread) => positions.put_back(unread),
                     Err(source) => {
+                        // The position returns to the damaged batch, and the partition waits for a seek.
                         positions.halt(&partition, from_offset);
                         return Some(Err(ConsumeError::Corrupt {
                             partition,

@@ -65,6 +65,7 @@ impl UnknownTopics {
                 since_ms: now_ms,
                 told: None,
             });
+            // Each code is told once. A topic has none if this answer was about other topics.
             let Some(code) = metadata
                 .topic_error(topic)
                 .filter(|code| unknown.told != Some(*code))
@@ -72,8 +73,10 @@ impl UnknownTopics {
                 continue;
             };
 
+            // A refusal is an error that waiting does not fix: the topic is forbidden, or its name is invalid.
             if metadata.topic_refusal(topic).is_some() {
                 refusals.push(ConsumeError::Partition {
+                    // The partition −1 stands for the whole topic.
                     partition: TopicPartition::new(topic, -1),
                     code,
                 });
@@ -86,6 +89,7 @@ impl UnknownTopics {
             }
         }
 
+        // The pause is as long as the newest of these topics has been unknown, so it doubles with each look-up.
         let latest_ms = self.unknown.values().map(|unknown| unknown.since_ms).max();
         self.due_ms = latest_ms
             .map(|since_ms| now_ms + (now_ms - since_ms).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS));

@@ -1,4 +1,7 @@
 //! A group's committed offsets on the wire: fetching and committing.
+//!
+//! A topic that is deleted and created again has a new id. It would lose its first records if it got the offsets of the
+//! former topic, so a commit leaves those partitions out and returns them as `replaced`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -216,6 +219,7 @@ pub(crate) async fn fetch(
     Ok(Fetched { offsets, topic_ids })
 }
 
+/// Builds an OffsetFetch in the layout of `version`. It asks for stable offsets if the version can.
 fn fetch_request<'r>(
     metadata: &Metadata,
     version: i16,
@@ -266,6 +270,7 @@ fn fetch_request<'r>(
     }
 }
 
+/// Returns a response's offsets, or its first error. Partitions without a committed offset are left out.
 fn committed(
     metadata: &Metadata,
     response: OffsetFetchResponse<'static>,
@@ -294,6 +299,7 @@ fn committed(
     for group in response.groups {
         group.error_code.check()?;
         for topic in group.topics {
+            // The request took its ids from this metadata, so only a topic that was not asked for has no name.
             let Some(name) = topic_name(metadata, &topic.name, topic.topic_id) else {
                 continue;
             };
@@ -355,6 +361,7 @@ pub(crate) async fn commit(
     committer: &Committer,
     Commit { offsets, read_from }: Commit<'_>,
 ) -> Result<Answers, OffsetsError> {
+    // A partition's topic id is the one that it was read from, or else the cached one.
     let ids = CommitTopics {
         read_from,
         metadata: cluster.metadata(),
@@ -362,7 +369,8 @@ pub(crate) async fn commit(
     let version = version(connection, ApiKey::OffsetCommit, ids.knows_ids(offsets))?;
     let is_by_id = version >= FIRST_VERSION_WITH_IDS;
 
-    // A commit by name cannot be refused for a former topic, so the ids are checked first.
+    // A commit by name cannot be refused for a former topic, so the ids are checked first. `replaced` asks the
+    // coordinator's broker for the present ids, and returns the partitions that were read under another.
     let mut replaced = if is_by_id {
         TopicIds::new()
     } else {
@@ -394,6 +402,7 @@ pub(crate) async fn commit(
                 *topic.name == *answered.name
             }
         };
+        // An answer by id has no name, so the name comes from the request. A topic that was not sent is ignored.
         let Some(topic) = topics.iter().find(is_answered) else {
             continue;
         };
@@ -406,6 +415,8 @@ pub(crate) async fn commit(
         }
     }
 
+    // A refused id may be that of a former topic. If the offset was read from it, the partition counts as replaced. If
+    // the id only came from the cache, the cache is refreshed for the next attempt.
     let unknown = codes
         .iter()
         .filter(|(_, code)| *code == ErrorCode::UNKNOWN_TOPIC_ID);
@@ -426,7 +437,9 @@ pub(crate) async fn commit(
     let code = first_refusal(&codes)
         .filter(|_| all_refused)
         .map_or(ErrorCode::NONE, |(_, code)| *code);
+    // The coordinator stays cached, unless the code says that it may have moved.
     coordinator.answered(code);
+    // Callers retry an `Err`. All other refusals are returned for each partition.
     if code.is_error() && code.is_retriable() {
         return Err(OffsetsError::Refused(code));
     }

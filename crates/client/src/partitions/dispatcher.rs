@@ -3,6 +3,9 @@
 //! It always reads the consumer, and waits for no worker and no commit while it does. So a slow,
 //! revoked or deleted partition holds no other back. It passes acknowledgements to the consumer,
 //! whose own task commits them.
+//!
+//! Each partition has a feed, which is the dispatcher's end of its stream. The feed's `turn` gives access to the
+//! window, which holds the partition's queued and running records.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -91,15 +94,20 @@ impl Dispatcher {
         // The commit needs some of the time, also if a worker hangs.
         let drain_patience = patience / 4 * 3;
         let mut drain = self.begin_drain(self.feeds.keys(), drain_patience);
+        // The streams have ended. `advance` cancels the records that still run after `drain_patience`, and returns true
+        // once none runs, or shortly after it has cancelled them. Workers signal `progress`.
         while !drain.advance() {
             let _ = timeout(drain.time_left(), self.news.progress.notified()).await;
         }
 
         let unacknowledged = |feed: &Feed| feed.turn.read(Window::unacknowledged);
         let left = self.feeds.values().map(unacknowledged).sum();
+        // The consumer gets the last acknowledgements for its final commit.
         self.store();
         self.feeds.clear();
 
+        // Unacknowledged records are the workers' doing, so their error names no failed request.
+        let last_request_error = None;
         let commits = self.consumer.config().group_id.is_some();
         match self
             .consumer
@@ -107,7 +115,11 @@ impl Dispatcher {
             .await
         {
             Ok(()) if left == 0 => Ok(()),
-            Ok(()) => Err(CloseError::unacknowledged(left, drain_patience, None)),
+            Ok(()) => Err(CloseError::unacknowledged(
+                left,
+                drain_patience,
+                last_request_error,
+            )),
             Err(error) => Err(error.with_unacknowledged(left)),
         }
     }

@@ -75,6 +75,7 @@ impl Acknowledged {
     /// Reads the metadata that stands beside `base_offset` of this topic. `None` if it is another
     /// program's, is damaged, or names another topic or offset, as one that a mirror has copied.
     pub(super) fn decode(text: &str, topic_id: Uuid, base_offset: i64) -> Option<Self> {
+        // Without an id, a mirror's copy of the text could not be told from the original.
         if topic_id.is_zero() {
             return None;
         }

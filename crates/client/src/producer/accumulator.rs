@@ -193,6 +193,7 @@ impl Accumulator {
     /// Sets a topic's partition count. The count falls only with a new `id`: a topic cannot lose
     /// partitions, but a broker that lags behind may name fewer.
     pub(crate) fn set_partition_count(&mut self, topic: &str, id: Uuid, count: i32) {
+        // No partition could be chosen for a record, so such an answer is ignored.
         if count <= 0 {
             return;
         }
@@ -216,6 +217,7 @@ impl Accumulator {
         let is_new_topic = std::mem::replace(&mut entry.id, id) != id;
         if is_new_topic && count < entry.partition_count {
             entry.partition_count = count;
+            // The sticky partition may be one that the new topic lacks.
             entry.sticky = StickyPartition::new(seed, count);
         }
         entry.partition_count = entry.partition_count.max(count);
@@ -327,6 +329,7 @@ impl Accumulator {
             (Some(partition), _) => partition,
             (None, Some(key)) if !sticky => (self.partitioner)(key, count),
             (None, _) if topic.nearby.is_empty() => topic.sticky.current(),
+            // Here the sticky value is an index into `nearby`. It may have been chosen among more partitions.
             (None, _) => topic.nearby[topic.sticky.current() as usize % topic.nearby.len()],
         };
         if !(0..count).contains(&partition) {
@@ -346,6 +349,7 @@ impl Accumulator {
             } else {
                 topic.nearby.len() as i32
             };
+            // The sticky partition changes to another of the choices after `batch.size` bytes.
             topic.sticky.record(bytes, self.limits.batch_size, choices);
         }
         let name = Arc::clone(&topic.name);
@@ -380,6 +384,7 @@ impl Accumulator {
         }
     }
 
+    /// Appends a record to the queue with this index. Begins a new batch if the open one has no room.
     fn append_to(
         &mut self,
         index: usize,
@@ -402,6 +407,7 @@ impl Accumulator {
         let batch = queue.open.get_or_insert_with(|| {
             let ordinal = self.next_ordinal;
             self.next_ordinal += 1;
+            // A batch has one part until it is split.
             self.incomplete.insert(ordinal, 1);
             wake_sender = true;
             Batch::new(topic, partition, index, ordinal, now_ms)
@@ -450,13 +456,16 @@ impl Accumulator {
         can_take: impl Fn(i32) -> bool,
     ) -> Drained {
         let mut drained = Drained::default();
+        // The batches have no transaction to go into once it has failed or is aborted, or the producer is fenced.
         if self.phase.as_ref().is_some_and(Phase::drops_waiting) && !self.active.is_empty() {
             self.drop_waiting(&DeliveryError::Aborted);
             drained.freed = true;
         }
 
+        // These are the bytes of each node's request so far.
         let mut sizes: BTreeMap<i32, usize> = BTreeMap::new();
         let mut served = Vec::new();
+        // Each queue is visited once, though `requeue` appends to `active` meanwhile.
         for _ in 0..self.active.len() {
             let Some(index) = self.active.pop_front() else {
                 break;
@@ -505,7 +514,7 @@ impl Accumulator {
 
         let is_retry = queue.closed.front().is_some_and(|batch| batch.attempts > 0);
         // The batches behind a failed one come back as out of order. Waiting for them restores the queue's order
-        // before anything is sent again.
+        // before anything is sent again. Sequences are broken if a batch that was given up has left a hole in them.
         let is_recovering = is_retry || queue.sequences.is_broken();
         // A log takes any sequence from a producer that it does not know. If it refused the first batch, a later one
         // could overtake it.
@@ -520,6 +529,7 @@ impl Accumulator {
             return None;
         }
 
+        // A closed batch does not linger. Its `retry_at_ms` is 0 unless it has failed.
         if let Some(batch) = queue.closed.front() {
             return Some(batch.retry_at_ms);
         }
@@ -569,6 +579,7 @@ impl Accumulator {
 
         let queue = &mut self.queues[index];
         let batch = queue.closed.pop_front().or_else(|| queue.open.take());
+        // This is `first` from above, so it is always there.
         let Some(mut batch) = batch else { return false };
         batch.attempts += 1;
         queue.in_flight += 1;
@@ -684,7 +695,7 @@ impl Accumulator {
         let Some(topic) = self.topics.get(topic) else {
             return;
         };
-        let first = if refusal.is_some() {
+        let first_partition = if refusal.is_some() {
             0
         } else {
             topic.partition_count as usize
@@ -692,7 +703,7 @@ impl Accumulator {
         let code = refusal.unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
 
         let mut waiting = Vec::new();
-        for index in &topic.queues[first..] {
+        for index in &topic.queues[first_partition..] {
             let queue = &mut self.queues[*index];
             waiting.extend(queue.closed.drain(..).chain(queue.open.take()));
         }

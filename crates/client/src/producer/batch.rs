@@ -128,6 +128,7 @@ impl Batch {
             let timestamp = record.timestamp;
             let key = record.key;
             let value = record.value;
+            // The new delivery is dropped, since the application holds the one from the original batch.
             drop(parts[usize::from(index >= at)].append(&NewRecord {
                 timestamp,
                 key,
@@ -136,9 +137,11 @@ impl Batch {
             }));
         }
 
+        // A record that could not be read has ended the loop early.
         if parts[0].count + parts[1].count != self.count {
             return None;
         }
+        // The application's deliveries now wait for the outcome of the part that has their record.
         self.outcome
             .split(at, parts.each_ref().map(|part| Arc::clone(&part.outcome)));
         Some(parts)

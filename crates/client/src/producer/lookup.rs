@@ -87,7 +87,8 @@ impl ProducerShared {
         }
     }
 
-    /// Waits for a topic. No attempt begins after `deadline`, and none outlasts the delivery timeout as well.
+    /// Waits for a topic's metadata. No retry begins after `deadline`. An attempt in flight may go on until the longer
+    /// of `max.block.ms` and `delivery.timeout.ms` has passed.
     pub(super) async fn topic_until(
         &self,
         topic: &str,
@@ -126,6 +127,8 @@ impl ProducerShared {
         tokio::time::timeout(Duration::from_millis(after_ms), attempts)
             .await
             .unwrap_or_else(|_| {
+                // The last failure of a connection says best why no answer came. Without one, the error names the first
+                // bootstrap address, since the silent broker is not known here.
                 let silence = || RequestError::TimedOut {
                     broker: cluster.bootstrap_name(),
                     api: ApiKey::Metadata,

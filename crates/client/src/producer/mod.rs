@@ -232,16 +232,18 @@ impl Producer {
         network: Arc<dyn Network>,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
-        // A rack alone is usual, since producers and consumers share files of settings.
+        // The opposite case gets no warning: `client.rack` alone is usual in a file that consumers read too.
         if config.is_rack_aware() && config.client.rack().is_none() {
             tracing::warn!("partitioner.rack.aware has no effect without client.rack");
         }
 
+        // The seed only decides in which order records without a key visit the partitions.
+        let seed = now_ms() as u64;
         let transactional_id = config.transactional_id.as_deref();
         let shared = Arc::new(ProducerShared {
             transactions: transactional_id
                 .map(|id| Transactions::new(id, config.transaction_timeout_ms)),
-            accumulator: Mutex::new(Accumulator::new(limits(&config), now_ms() as u64)),
+            accumulator: Mutex::new(Accumulator::new(limits(&config), seed)),
             cluster: Cluster::with_network(config.client.clone(), network),
             config,
             wake: Notify::new(),

@@ -164,8 +164,11 @@ impl Sender {
 
     fn drain(&mut self, now: i64) -> Round {
         let metadata = self.shared.cluster.metadata();
-        // This task polls the requests' timeouts, so it must not block on a queue that they have filled.
+        // A connection queues `QUEUE_MAX` requests, and one more would block this task. It could then not poll the
+        // timeouts of the earlier ones.
         let in_flight_max = self.shared.config.max_in_flight.min(QUEUE_MAX);
+        // The accumulator asks `can_take` only about leaders that a batch is due for, so those are the ones to dial. It
+        // takes an `Fn`, which needs the cell.
         let unconnected = RefCell::new(BTreeSet::new());
         let can_take = |node: i32| {
             let state = self.nodes.get(&node);
@@ -303,15 +306,18 @@ impl Sender {
         None
     }
 
+    /// Queues one produce request with these batches at the broker `id`.
     async fn send(&mut self, id: i32, mut batches: Vec<Batch>) {
-        // The request lists batches by topic, and its external batches must have the same order.
+        // The request lists batches by topic, and `buffers` must list the external ones in the same order.
         batches.sort_by(|left, right| left.topic.cmp(&right.topic));
         let codec = self.shared.config.codec();
         let is_transactional = self.shared.transactions.is_some();
         for batch in &mut batches {
+            // This compresses the records and writes the header, outside of the accumulator's lock.
             batch.seal(codec, is_transactional);
         }
 
+        // `drain` hands out batches only for a node with a connection, and no event was handled since.
         let Some(connection) = self.nodes.get(&id).and_then(|node| node.connection.clone()) else {
             return;
         };
@@ -320,11 +326,13 @@ impl Sender {
             .iter()
             .map(|batch| (Arc::clone(&batch.topic), batch.partition));
         // A broker refuses transactional records for a partition that the coordinator does not know of yet.
+        // `announce` sends AddPartitionsToTxn if one is needed.
         let queued = match self.shared.announce(partitions).await {
             Ok(()) => self.enqueue(&connection, &batches, &metadata).await,
             Err(error) => return self.not_announced(batches, &error),
         };
 
+        // A request that could not be queued takes the same way, so that `answered` settles its batches.
         self.nodes.entry(id).or_default().in_flight += 1;
         let expects_answers = self.shared.config.acks != Acks::None;
         // The future keeps the metadata that the request was made from, since the response names topics by id.
@@ -356,6 +364,7 @@ impl Sender {
         self.shared.settled.notify_waiters();
     }
 
+    /// Chooses the request's version, and queues the request on the connection.
     async fn enqueue(
         &self,
         connection: &Connection,
@@ -377,6 +386,8 @@ impl Sender {
             });
         }
 
+        // Below `transaction.version` 2 the producer announces its partitions itself, and must not use a version that
+        // asks the broker to add them. A producer without transactions may use any.
         let adds_partitions = self
             .shared
             .transactions
@@ -407,6 +418,8 @@ impl Sender {
                 .or_default()
                 .push(PartitionProduceData {
                     index: batch.partition,
+                    // A large batch is external: the request leaves a gap of its size, and the connection writes the
+                    // batch from its own buffer without a copy.
                     records: Some(match batch.external() {
                         Some(bytes) => Records::External(bytes.len()),
                         None => Records::Bytes(batch.bytes().into()),
@@ -418,6 +431,7 @@ impl Sender {
             .into_iter()
             .map(|(name, partition_data)| TopicProduceData {
                 name: name.into(),
+                // A zero id is unknown, and makes `enqueue` choose a version with names.
                 topic_id: metadata.topic(name).map_or(Uuid::ZERO, |topic| topic.id),
                 partition_data,
             });

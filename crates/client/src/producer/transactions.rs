@@ -41,6 +41,9 @@ const TXN_OFFSET_COMMIT_NAMES_MAX: i16 = 5;
 /// From this version on, a producer can continue with the next epoch of its id.
 const INIT_PRODUCER_ID_GOES_ON_SINCE: i16 = 3;
 
+/// The limit for a request that may have any version.
+const ANY_VERSION: i16 = i16::MAX;
+
 /// A producer that has no id yet sends this one.
 const NO_IDENTITY: ProducerIdentity = ProducerIdentity { id: -1, epoch: -1 };
 /// From this `transaction.version` on the cluster adds partitions by itself.
@@ -236,7 +239,7 @@ erased!(
             let transactions = self.shared.transactions()?;
             let _turn = transactions.turn.lock().await;
 
-            // A commit that failed or was cancelled has left this phase, and only repeats EndTxn.
+            // After an EndTxn that was unanswered or cancelled this phase remains, so the next call only repeats it.
             while self.shared.phase() != (Phase::Ending { is_commit: true }) {
                 self.shared.expect_open("commit_transaction")?;
                 self.flush().await;
@@ -244,13 +247,16 @@ erased!(
                 // Another task may have sent more records meanwhile. They belong to this transaction.
                 let mut accumulator = self.shared.accumulator.lock();
                 match accumulator.phase() {
+                    // Without a record or an offset, the coordinator knows of no transaction to end.
                     Some(Phase::Open { is_used: false }) => {
                         accumulator.set_phase(Phase::Ready);
                         return Ok(());
                     }
+                    // The highest mark covers all batches, also those that were begun after the flush.
                     Some(Phase::Open { .. }) if accumulator.is_flushed(u64::MAX) => {
                         accumulator.set_phase(Phase::Ending { is_commit: true });
                     }
+                    // The next round flushes the new records, or returns the transaction's failure.
                     _ => {}
                 }
             }
@@ -263,6 +269,7 @@ erased!(
                     .to_owned(),
                 ended => return ended,
             };
+            // The commit has certainly failed. Leaving its phase lets the application abort.
             self.shared.set_phase(Phase::Failed {
                 reason: reason.clone(),
             });
@@ -475,6 +482,7 @@ impl ProducerShared {
     ) -> Result<ProducerIdentity, TransactionError> {
         let transactions = self.transactions()?;
         let deadline = Instant::now() + Duration::from_millis(self.config.max_block_ms);
+        // Any broker can name the cluster's `transaction.version`, which decides the protocol of the new epoch.
         let asked = self
             .cluster
             .retrying(deadline, RequestError::is_retriable, || async {
@@ -503,7 +511,7 @@ impl ProducerShared {
             ..InitProducerIdRequest::default()
         };
         let response = self
-            .ask(&request, i16::MAX, |response| response.error_code)
+            .ask(&request, ANY_VERSION, |response| response.error_code)
             .await?;
         Ok(ProducerIdentity {
             id: response.producer_id,
@@ -511,6 +519,7 @@ impl ProducerShared {
         })
     }
 
+    /// Commits or aborts at the coordinator, and makes the producer ready for its next transaction.
     async fn end_transaction(&self, committed: bool) -> Result<(), TransactionError> {
         let transactions = self.transactions()?;
         let identity = self.identity();
@@ -523,7 +532,7 @@ impl ProducerShared {
 
         if transactions.adds_partitions() {
             let response = self
-                .ask(&request, i16::MAX, |response| response.error_code)
+                .ask(&request, ANY_VERSION, |response| response.error_code)
                 .await?;
             let next = ProducerIdentity {
                 id: response.producer_id,
@@ -539,6 +548,7 @@ impl ProducerShared {
                 response.error_code
             })
             .await?;
+            // If the new epoch below is not obtained, a repeated abort does not send EndTxn again.
             transactions.announced.lock().clear();
         }
         if committed {
@@ -643,6 +653,7 @@ impl ProducerShared {
         sent.inspect_err(|error| self.accumulator.lock().fail_transaction(&error.to_string()))
     }
 
+    /// Adds the group to the transaction, and sends its offsets with retries.
     async fn commit_offsets(
         &self,
         commit: Commit<'_>,
@@ -657,9 +668,10 @@ impl ProducerShared {
                 producer_epoch: identity.epoch,
                 group_id: group.group_id.as_str().into(),
             };
-            self.ask(&request, i16::MAX, |response| response.error_code)
+            self.ask(&request, ANY_VERSION, |response| response.error_code)
                 .await?;
-            // Offsets have begun the transaction too. No topic has this name, so it hides no partition.
+            // The coordinator now knows of the transaction, so `announced` must not be empty. This placeholder
+            // equals no real partition.
             transactions.announced.lock().insert((Arc::from(""), -1));
         }
 
@@ -677,6 +689,8 @@ impl ProducerShared {
         sent
     }
 
+    /// Sends one TxnOffsetCommit. Returns the partitions that were read from a former topic, which is one that was
+    /// deleted and created again since.
     async fn send_offsets(
         &self,
         transactions: &Transactions,
@@ -691,6 +705,7 @@ impl ProducerShared {
             .map_err(CallError::Request)?;
         let connection = coordinator.connection().await.map_err(CallError::Request)?;
 
+        // A partition's topic id is the one that it was read from, or else the cached one.
         let ids = CommitTopics {
             read_from,
             metadata: self.cluster.metadata(),
@@ -698,7 +713,7 @@ impl ProducerShared {
         let version_max = match (transactions.adds_partitions(), ids.knows_ids(offsets)) {
             (false, _) => TXN_OFFSET_COMMIT_ANNOUNCED_MAX,
             (true, false) => TXN_OFFSET_COMMIT_NAMES_MAX,
-            (true, true) => i16::MAX,
+            (true, true) => ANY_VERSION,
         };
         let version = connection
             .version_of(ApiKey::TxnOffsetCommit)
@@ -725,8 +740,11 @@ impl ProducerShared {
         let code = codes
             .find(|code| code.is_error())
             .unwrap_or(ErrorCode::NONE);
+        // The coordinator stays cached, unless the code says that it may have moved.
         coordinator.answered(code);
 
+        // A former topic may be why a topic is unknown, and a commit by name succeeds without noticing one. In both
+        // cases `replaced` asks the coordinator's broker for the present ids.
         // A topic that still has its id after the request had it during the request too. The
         // offsets count only when the transaction commits, so this check is not too late.
         let is_unknown = matches!(
@@ -743,6 +761,7 @@ impl ProducerShared {
             }
         }
 
+        // An id from the cache may be outdated, so it is refreshed for the retry.
         if code == ErrorCode::UNKNOWN_TOPIC_ID {
             let cached = names_of(
                 offsets

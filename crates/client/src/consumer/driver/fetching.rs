@@ -1,4 +1,8 @@
 //! The driver's fetches: which broker is asked for which partitions, and what its answer changes.
+//!
+//! `positions` has the assigned partitions with their offsets and prefetched records. A partition gets a new `version`
+//! with each seek, and `positions` ignores an answer for an older one. `read_replicas` has the followers that leaders
+//! have named to fetch from (KIP-392).
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -21,6 +25,8 @@ use crate::{RequestError, TopicPartition};
 const BRIEF_POLL_MS: i32 = 20;
 /// How many responses of a broker are in memory at once.
 const FRAMES_PER_NODE: usize = 2;
+/// A time for the next fetch that has always passed.
+const AT_ONCE_MS: i64 = 0;
 
 #[derive(Default)]
 pub(super) struct Node {
@@ -58,13 +64,15 @@ impl Driver {
                 .of(partition, &metadata, now)
                 .or_else(|| metadata.leader(&partition.topic, partition.partition))
         };
-        // A long poll for a broker's other partitions would delay the next fetch of its full ones.
+        // A full partition has enough records in the buffer. Its broker is not asked meanwhile, since a long poll for
+        // the other partitions would delay the full one's next fetch.
         let held_up: Vec<i32> = fetchables.full.iter().filter_map(source).collect();
 
         let mut by_node: BTreeMap<i32, Vec<Fetchable>> = BTreeMap::new();
         for fetchable in fetchables.ready {
             let TopicPartition { topic, partition } = &fetchable.partition;
             let topic_id = metadata.topic(topic).map_or(Uuid::ZERO, |known| known.id);
+            // This is false if the position was read under another topic id. A zero id is unknown, and matches any.
             let is_in_topic = self
                 .shared
                 .state
@@ -125,6 +133,7 @@ impl Driver {
         }
     }
 
+    /// Starts a fetch of these partitions from one broker.
     fn fetch_from(&mut self, node: i32, mut asked: Vec<Fetchable>, metadata: &Metadata, now: i64) {
         let mut state = self.shared.state.lock();
         let config = &self.shared.config;
@@ -134,10 +143,13 @@ impl Driver {
             } else {
                 i32::MAX
             }),
+            // After a follower has failed, the rack is left out for a while, so that leaders serve the fetches.
             names_rack: config.may_read_followers() && self.read_replicas.are_wanted(now),
             max_bytes: config.fetch_max_bytes,
             partition_max_bytes: config.max_partition_fetch_bytes,
         };
+        // The dispatcher of partition streams limits the memory of all responses together. That is divided among the
+        // brokers that can be asked, which are no more than the assigned partitions.
         if let Some(dispatch) = &state.dispatch {
             let sizes = dispatch.fetch_sizes;
             let brokers = metadata.brokers.len().min(state.positions.entry_count());
@@ -148,7 +160,8 @@ impl Driver {
                 at_most(sizes.partition_bytes).min(options.partition_max_bytes);
         }
 
-        // The application may have moved or removed a partition since the lock was last held.
+        // `fetching` blocks a partition until the answer. It returns false if the application has moved or removed
+        // the partition since the lock was last held.
         asked.retain(|fetchable| {
             state
                 .positions
@@ -159,6 +172,7 @@ impl Driver {
             return;
         }
 
+        // `note_new_topics` compares later metadata with these ids.
         let topics = asked
             .iter()
             .filter_map(|fetchable| metadata.topic(&fetchable.partition.topic));
@@ -196,6 +210,7 @@ impl Driver {
         });
     }
 
+    /// Handles the outcome of a fetch from the broker `id`.
     pub(super) fn fetched(
         &mut self,
         id: i32,
@@ -218,6 +233,7 @@ impl Driver {
         let node = self.nodes.entry(id).or_default();
         node.is_fetching = false;
         match read {
+            // `answered` advances the fetch session. At an error of the whole response it resets it, and returns false.
             Ok(answer) if node.session.answered(answer.code, answer.session_id) => {
                 node.keep(&answer.frame);
                 self.take_in(id, asked, answer, now);
@@ -238,8 +254,10 @@ impl Driver {
                 self.fetch_again(asked, at);
             }
             Err(error) => {
+                // The broker may or may not have seen the request, so the next one is a full fetch.
                 node.session.lost();
                 self.shared.note_failure(&error);
+                // The partitions that were fetched from a follower return to their leaders.
                 for fetchable in asked {
                     self.read_replicas.failed(&fetchable.partition, id, now);
                 }
@@ -249,6 +267,7 @@ impl Driver {
         }
     }
 
+    /// Unblocks these partitions for another fetch at the time `at`.
     fn fetch_again(&self, asked: &[Fetchable], at: i64) {
         let mut state = self.shared.state.lock();
         for fetchable in asked {
@@ -264,14 +283,15 @@ impl Driver {
             answer.partitions.into_iter().collect();
         for fetchable in asked {
             match answers.remove(&fetchable.partition) {
-                // An incremental answer leaves out the partitions without news.
+                // An incremental answer leaves out the partitions without news. That still confirms their high
+                // watermarks, whose age `note_answered` resets.
                 None => {
                     self.shared
                         .state
                         .lock()
                         .positions
                         .note_answered(&fetchable.partition, now);
-                    self.fetch_again(std::slice::from_ref(fetchable), 0);
+                    self.fetch_again(std::slice::from_ref(fetchable), AT_ONCE_MS);
                 }
                 Some(PartitionAnswer::Data(data)) => {
                     let mut state = self.shared.state.lock();
@@ -283,9 +303,9 @@ impl Driver {
                 Some(PartitionAnswer::Redirected(replica)) => {
                     self.redirected(fetchable, replica, now)
                 }
-                // After any error from a follower, the leader is asked again.
+                // After any error from a follower, the leader is asked again. `failed` is false for a leader.
                 Some(_) if self.read_replicas.failed(&fetchable.partition, node, now) => {
-                    self.fetch_again(std::slice::from_ref(fetchable), 0);
+                    self.fetch_again(std::slice::from_ref(fetchable), AT_ONCE_MS);
                 }
                 Some(PartitionAnswer::Diverged(end)) => {
                     tracing::info!(partition = %fetchable.partition, ?end, "the leader's log was truncated below the consumer's position");
@@ -314,9 +334,10 @@ impl Driver {
             self.read_replicas.failed(&asked.partition, replica, now);
             self.wants_refresh = true;
         }
-        self.fetch_again(std::slice::from_ref(asked), 0);
+        self.fetch_again(std::slice::from_ref(asked), AT_ONCE_MS);
     }
 
+    /// Handles a partition's error. `leader` is the current leader, if the answer names it (KIP-951).
     fn refused(
         &mut self,
         asked: &Fetchable,
@@ -325,6 +346,7 @@ impl Driver {
         now: i64,
     ) {
         let partition = &asked.partition;
+        // A leader that is new to the cached metadata can be asked at once, without a refresh.
         let is_moved = leader.is_some_and(|NamedLeader { id, epoch }| {
             self.shared
                 .cluster
@@ -333,7 +355,7 @@ impl Driver {
 
         match fetch_failure(code) {
             FetchFailure::Later { .. } if is_moved => {
-                self.fetch_again(std::slice::from_ref(asked), 0)
+                self.fetch_again(std::slice::from_ref(asked), AT_ONCE_MS)
             }
             FetchFailure::Later { refresh } => {
                 self.wants_refresh |= refresh;
@@ -387,6 +409,7 @@ fn begin_new_topic(shared: &ConsumerShared, fetchable: &Fetchable) -> Option<Uui
 fn partition_fetch(fetchable: &Fetchable, metadata: &Metadata, tells_ends: bool) -> PartitionFetch {
     let TopicPartition { topic, partition } = &fetchable.partition;
     PartitionFetch {
+        // A new `start` makes the fetch a full one, whose answer names the partition's end again after a seek.
         start: if tells_ends { fetchable.version } else { 0 },
         topic_id: metadata.topic(topic).map_or(Uuid::ZERO, |topic| topic.id),
         offset: fetchable.offset,

@@ -1,4 +1,7 @@
 //! The driver's look-ups of offsets: committed ones, those of a point in time, and partitions' ends.
+//!
+//! `positions` has the assigned partitions with their offsets. It blocks a partition from the start of its look-up
+//! until it gets the answer or a time to retry. It ignores both if a seek has given the partition a new `version`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -34,12 +37,15 @@ impl Driver {
         });
     }
 
+    /// Starts partitions at the committed offsets that were fetched, or schedules another look-up.
     pub(super) fn committed(
         &mut self,
         asked: &[CommittedLookup],
         result: Result<Fetched, OffsetsError>,
         now: i64,
     ) {
+        // Every failure is retried below. The application also hears of those that a retry will not fix, such as a
+        // missing right, which OffsetFetch or already FindCoordinator may report.
         match &result {
             Err(
                 OffsetsError::Refused(code @ ErrorCode::GROUP_AUTHORIZATION_FAILED)
@@ -57,13 +63,16 @@ impl Driver {
         }
 
         let mut state = self.shared.state.lock();
+        // A partition is stuck if it has no committed offset and `auto.offset.reset` is `none`.
         let stuck = match result {
             Ok(Fetched { offsets, topic_ids }) => {
+                // The ids show later whether a topic was deleted and created again since.
                 state.positions.note_committed_in(asked, &topic_ids);
                 state.positions.committed(asked, &offsets, now)
             }
             Err(error) => {
                 tracing::debug!(%error, "committed offsets not fetched");
+                // The look-up has had its own retries, so the longest backoff follows.
                 let at = now + self.shared.config.client.retry_backoff_max_ms as i64;
                 for lookup in asked {
                     state.positions.retry(&lookup.partition, lookup.version, at);
@@ -96,6 +105,7 @@ impl Driver {
         });
     }
 
+    /// Starts partitions at the offsets that ListOffsets has found, or schedules another look-up.
     pub(super) fn listed(
         &mut self,
         lookups: &[Lookup],
@@ -103,6 +113,7 @@ impl Driver {
         now: i64,
     ) {
         let retry_at = now + self.shared.config.client.retry_backoff_max_ms as i64;
+        // A failure of the whole call leaves all partitions without an outcome, so all are retried below.
         let outcomes = result.unwrap_or_else(|error| {
             match &error {
                 AdminError::Request(error) => self.shared.note_failure(error),
@@ -117,6 +128,7 @@ impl Driver {
             match outcomes.get(&lookup.partition) {
                 Some(Ok(listed)) => state.positions.found(lookup, listed),
                 Some(Err(refusal)) if fetch_failure(refusal.code) == FetchFailure::Fatal => {
+                    // The partition stays blocked until a seek. `report` takes the lock itself.
                     drop(state);
                     let partition = lookup.partition.clone();
                     let code = refusal.code;

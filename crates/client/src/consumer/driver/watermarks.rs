@@ -1,5 +1,8 @@
 //! Looks up the high watermarks of partitions that a dispatcher keeps from being fetched, so that
 //! their lag stays true.
+//!
+//! A dispatcher is the task that reads the consumer for partition streams, whose workers acknowledge records in any
+//! order. It stops the fetches of a partition whose workers are behind.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -22,12 +25,14 @@ impl Driver {
     /// Starts the look-ups that are due. Returns when the next are.
     pub(super) fn look_up_watermarks(&mut self, now: i64) -> Option<i64> {
         let state = self.shared.state.lock();
+        // A consumer without a dispatcher makes no look-ups.
         state.dispatch.as_ref()?;
         if now < self.watermarks.due_ms {
             return Some(self.watermarks.due_ms);
         }
 
-        // An idle partition is confirmed by a fetch in every half of the interval, and is left out.
+        // A partition that is fetched gets an answer in every half of the interval, even if it is idle. So only a
+        // watermark that is older than three quarters of the interval is looked up.
         let interval_ms = INTERVAL_MS_MIN.max(2 * i64::from(self.shared.config.fetch_max_wait_ms));
         self.watermarks.due_ms = now + interval_ms;
         let old = state
@@ -50,6 +55,7 @@ impl Driver {
             }
             let shared = Arc::clone(&self.shared);
             self.events.spawn(async move {
+                // The other level would give the last stable offset.
                 let level = IsolationLevel::ReadUncommitted;
                 let listed = ends::list(&shared, leader, &partitions, level).await;
                 let listed = listed.inspect_err(|error| tracing::debug!(%error, "ends not listed"));

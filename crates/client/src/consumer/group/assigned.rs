@@ -208,6 +208,7 @@ impl AssignedMembership {
             return;
         }
 
+        // The id is kept even with an error, so that a retry does not join as a second member.
         if let Some(member_id) = answer.member_id {
             self.identity.member_id = member_id;
         }
@@ -216,6 +217,7 @@ impl AssignedMembership {
         }
 
         self.identity.generation = answer.epoch;
+        // A change that came while this heartbeat was in flight is told at once.
         let has_news = !self.knows_topics || !self.knows_owned;
         self.due_ms = if has_news {
             now_ms
@@ -230,6 +232,7 @@ impl AssignedMembership {
 
     /// Gives up the partitions that the target lacks. When that is done, takes over the new ones.
     fn reconcile(&mut self) {
+        // `gave_up` calls this again, with the target that is then the latest.
         if !self.giving_up.is_empty() {
             return;
         }

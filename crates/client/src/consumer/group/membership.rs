@@ -458,7 +458,7 @@ impl Membership {
         let members: Vec<Member> = answer.members.into_iter().map(member).collect();
         if answer.skip_assignment && self.leads && !self.is_counting {
             // A returning leader finds the assignment made, and watches the topics from now on
-            // (KIP-814).
+            // (KIP-814). The caller compares later metadata with these counts, and reports `topics_changed`.
             self.is_counting = true;
             self.pending
                 .push(Action::CountPartitions(topics_of(&members)));
@@ -523,6 +523,7 @@ impl Membership {
     /// SyncGroup was answered.
     pub(crate) fn synced(&mut self, code: ErrorCode, assignment: &[u8], now_ms: i64) {
         self.is_request_sent = false;
+        // The answer is obsolete if the member has left or begun another join since it sent the request.
         if !matches!(self.phase, Phase::Syncing { request: None, .. }) {
             return;
         }
@@ -546,6 +547,7 @@ impl Membership {
             .cloned()
             .collect();
 
+        // The partitions that are taken away stay in `owned` until `gave_up`.
         self.owned.extend(added.iter().cloned());
         self.pending.push(Action::Assigned(added));
         // Partitions are only taken away here under cooperative assignors. Giving them up leads to

@@ -76,6 +76,7 @@ impl Positions {
         let end = &mut state.end;
         let offset = state.fetch_offset;
         end.is_due = false;
+        // There is nothing to tell before the fetches have reached the end, or if this end was told already.
         let Some(fetched) = end
             .fetched
             .filter(|fetched| offset >= fetched.offset && end.told != Some(offset))
@@ -83,11 +84,14 @@ impl Positions {
             return;
         };
 
+        // The confirmed end may be above the fetched one, and must be reached too.
         let least = match end.confirmed {
             Some(confirmed) if confirmed.leader_epoch == fetched.leader_epoch => confirmed.offset,
-            // A leader that has handed out a record of its own epoch need not confirm its end.
+            // A leader that has handed out a record of its own epoch need not confirm its end. `UNKNOWN` is below
+            // all offsets, so it sets no bound.
             _ if state.fetched_epoch >= fetched.leader_epoch => UNKNOWN,
             _ => {
+                // `take_end_checks` has the leader asked, and `end_checked` calls this again.
                 end.is_due = true;
                 return;
             }

@@ -38,14 +38,18 @@ impl Positions {
         let former = before.topic_id;
         let delivered_from = before.delivered_from();
 
+        // This is a seek: it drops the buffered records, and makes a new state with a new version.
         self.start(partition.clone(), StartAt::Earliest);
         let state = self.states.get_mut(partition)?;
         // The former topic's offsets must not be committed for this one.
         state.processed = UNKNOWN;
         state.committed = UNKNOWN;
+        // Offsets that the application commits itself are still in the topic of its last records. That is an even older
+        // one than `former` if nothing of `former` was delivered.
         state.former_topic_id = Some(delivered_from);
 
         let version = state.version;
+        // The partition delivers this error, and then waits for a seek.
         if self.limits.reset == AutoOffsetReset::None {
             self.failed(
                 partition,

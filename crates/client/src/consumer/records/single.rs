@@ -167,8 +167,10 @@ pub(crate) struct CopiedRecords {
 }
 
 impl Unread {
-    /// Checks all records of a batch, and finds the wanted ones.
+    /// Checks all records of a batch, and keeps the places of those from its `from_offset` on. A fetch returns whole
+    /// batches, so earlier records may come along.
     pub(crate) fn new(batch: Records) -> Result<Self, RecordError> {
+        // This fails for a batch that was too large to decompress, and so has no body.
         batch.decompressed_bytes()?;
         let body = batch.body();
         // The count comes from outside, so the body's size bounds what is allocated for it.
@@ -182,6 +184,8 @@ impl Unread {
             let Record {
                 offset, key, value, ..
             } = record?;
+            // The iterator does not say where a record ends, so its length prefix is read again. The iterator has
+            // checked that length, which does not count the prefix itself.
             let mut prefix = Reader::new(&body[start..]);
             let end = start
                 + prefix.varint().map_err(|_| RecordError::Ended)? as usize

@@ -128,6 +128,7 @@ impl Membership {
         }
     }
 
+    /// Sends one heartbeat, with the subscription if the coordinator may not know it.
     async fn heartbeat(&self) -> Result<ShareGroupHeartbeatResponse<'static>, RequestError> {
         let coordinator = self.cluster.group_coordinator(&self.group).await?;
         let connection = coordinator.connection().await?;
@@ -142,6 +143,7 @@ impl Membership {
                     .collect()
             };
             let names = (state.epoch != LEAVE && !state.is_told).then(names);
+            // This is set before the request, so that a subscription which changes meanwhile is sent with the next.
             state.is_told = true;
             ShareGroupHeartbeatRequest {
                 group_id: self.group.as_str().into(),
@@ -154,12 +156,14 @@ impl Membership {
 
         let answered = connection.call(&request).await;
         match &answered {
+            // The coordinator stays cached, unless the code says that it may have moved.
             Ok(response) => coordinator.answered(response.error_code),
             Err(_) => self.state.lock().is_told = false,
         }
         answered
     }
 
+    /// Takes in a heartbeat's response. Returns how long to wait for the next heartbeat.
     fn heard(&self, response: ShareGroupHeartbeatResponse<'_>, backoff: Duration) -> Duration {
         let mut state = self.state.lock();
         let pause = match response.error_code {
@@ -180,8 +184,10 @@ impl Membership {
                 state.heartbeat_interval
             }
             code => {
+                // A refused heartbeat may not have stored the subscription, and a join must name it.
                 state.is_told = false;
                 match code {
+                    // The group has removed this member, which joins again at once.
                     ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH => {
                         state.epoch = JOIN;
                         state.assigned.clear();

@@ -4,6 +4,10 @@
 //! [`membership`] keeps the member in its group; [`session`] builds the requests to each leader.
 //! Records are fetched only when the application asks for them, since they are this member's for a
 //! limited time.
+//!
+//! A session is busy while its one request is in flight. A lost session forgets its partitions and acknowledgements,
+//! and the leader gives its records back to the group. Its `unconfirmed` then names a partition whose acknowledgements
+//! may not have arrived.
 
 mod membership;
 mod records;
@@ -223,6 +227,7 @@ impl ShareConsumer {
         self.send_acknowledgements(node, request);
         self.wait_for_answer(node).await;
         let is_lost = !self.sessions.entry(node).or_default().has(partition_id);
+        // Only an error that came during the renewal is returned. Earlier ones stay queued for `next`.
         self.errors
             .remove(errors_before)
             .or(is_lost.then_some(lost))
@@ -248,6 +253,7 @@ impl ShareConsumer {
     /// `SHARE_SESSION_NOT_FOUND` they may be too, since the session ended before the leader
     /// confirmed their acknowledgements.
     pub async fn commit(&mut self) -> Result<(), ConsumeError> {
+        // Only the acknowledgements that are lost from here on fail this commit.
         for session in self.sessions.values_mut() {
             session.unconfirmed = None;
         }
@@ -274,10 +280,12 @@ impl ShareConsumer {
             }
             match self.answers.join_next().await {
                 Some(Ok((node, answer))) => self.take_in(node, answer),
+                // No request is left to wait for, or its task has panicked or was cancelled.
                 _ => break,
             }
         }
 
+        // The first error that came during this commit is returned. The others stay queued for `next`.
         let refused = self.errors.remove(errors_before);
         refused.or_else(|| self.unconfirmed()).map_or(Ok(()), Err)
     }
@@ -367,6 +375,7 @@ impl ShareConsumer {
         }
     }
 
+    /// Fetches metadata if an error has asked for that, if it is old, or if an assigned partition has no leader.
     async fn refresh(&mut self) {
         let metadata = self.cluster.metadata();
         let is_led = |partition_id: &TopicIdPartition| leader(&metadata, *partition_id).is_some();
@@ -412,11 +421,13 @@ impl ShareConsumer {
         }
     }
 
+    /// Puts off the next refresh and all fetches.
     fn try_later(&mut self) {
         self.retry_at =
             Instant::now() + Duration::from_millis(self.config.client.retry_backoff_max_ms);
     }
 
+    /// Starts a fetch from each leader that has no request in flight.
     fn fetch(&mut self) {
         let metadata = self.cluster.metadata();
         // A leader with a session and no assigned partition is asked too, so that it forgets its
@@ -437,6 +448,7 @@ impl ShareConsumer {
             if session.is_busy {
                 continue;
             }
+            // The session adds its changes and the waiting acknowledgements. It has no request without partitions.
             let Some(fetch) = session.fetch(&partition_ids) else {
                 continue;
             };
@@ -458,6 +470,7 @@ impl ShareConsumer {
                 let answer = async {
                     let connection = cluster.broker_for_fetches(node).await?;
                     let version = connection.version_of(ApiKey::ShareFetch)?;
+                    // The leader may hold the fetch for `wait_ms`, which does not count against the request's timeout.
                     let patience =
                         connection.timeout() + Duration::from_millis(wait_ms.max(0) as u64);
                     connection
@@ -492,6 +505,7 @@ impl ShareConsumer {
         });
     }
 
+    /// Handles a leader's response, and advances its session's epoch. Any error of the whole request loses the session.
     fn take_in(&mut self, node: i32, answer: Answer) {
         let code = match answer {
             Answer::Fetched(Ok(response)) => self.take_in_records(node, response),
@@ -506,7 +520,9 @@ impl ShareConsumer {
             Ok(code) => {
                 session.lost();
                 match fetch_failure(code) {
+                    // The next fetch opens a new session at once.
                     _ if is_session_error(code) => {}
+                    // The error is retriable, so the application does not hear of it.
                     FetchFailure::Later { .. } => self.try_later(),
                     _ => {
                         self.try_later();
@@ -560,6 +576,7 @@ impl ShareConsumer {
         Ok(decoded.error_code)
     }
 
+    /// Handles one partition of a fetch's response: first its error, and then the records that were acquired.
     fn take_in_partition(
         &mut self,
         node: i32,
@@ -594,7 +611,8 @@ impl ShareConsumer {
         }
         match ShareRecords::read(partition, frame, data) {
             Ok(records) if records.is_empty() => {
-                // The range holds only transaction markers and gaps from compaction.
+                // The range holds only transaction markers and gaps from compaction. It is acknowledged as gaps
+                // without the application, so that the group can pass it.
                 let session = self.sessions.entry(node).or_default();
                 session.add(partition_id, records.acknowledged(&BTreeMap::new()));
             }

@@ -29,6 +29,7 @@ pub struct ShareRecords {
 }
 
 impl ShareRecords {
+    /// Reads the acquired records of a partition. The leader sends whole batches, which may hold other records too.
     pub(super) fn read(
         partition: &TopicPartition,
         frame: &Arc<Vec<u8>>,
@@ -47,7 +48,7 @@ impl ShareRecords {
 
         let mut batches = Vec::new();
         let mut offsets = Vec::new();
-        // All batches are kept at once, so they share the limit of one.
+        // All batches are kept at once, so together they get the memory that one may take when it is decompressed.
         let mut room = klamm_records::DecompressLimits::default().batch_bytes_max;
         for batch in klamm_records::any_batches(bytes) {
             let batch = batch?;
@@ -56,14 +57,23 @@ impl ShareRecords {
             }
 
             let range = range_within(frame, batch.bytes());
-            let records = Records::read(partition.clone(), frame, range, 0, Some(room))?
-                .only(Arc::clone(&ranges));
+            // The acquired ranges select the records, so no first offset is needed.
+            let records = Records::read(
+                partition.clone(),
+                frame,
+                range,
+                /* from_offset */ 0,
+                Some(room),
+            )?
+            .only(Arc::clone(&ranges));
+            // This fails if the batch has exceeded `room`.
             let decompressed = records.decompressed_bytes()?;
 
             let before = offsets.len();
             for record in &records {
                 offsets.push(record?.offset);
             }
+            // A batch without an acquired record is dropped, and takes no room.
             if offsets.len() > before {
                 room = room.saturating_sub(decompressed);
                 batches.push(records);

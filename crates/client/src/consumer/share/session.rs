@@ -23,6 +23,7 @@ pub(super) struct Session {
     pub(super) is_busy: bool,
     /// The epoch of the next request; 0 opens a session.
     epoch: i32,
+    /// The partitions that the leader has in the session.
     known: BTreeSet<TopicIdPartition>,
     acknowledgements: BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>>,
     /// A partition whose acknowledgements are in the request in flight.
@@ -70,6 +71,7 @@ impl Session {
             .difference(wanted)
             .filter(|partition_id| !acknowledgements.contains_key(partition_id));
         let gone: Vec<TopicIdPartition> = gone.copied().collect();
+        // The request names only the partitions that are new to the session or have acknowledgements.
         let named = wanted
             .difference(&self.known)
             .chain(acknowledgements.keys());
@@ -88,6 +90,7 @@ impl Session {
                 acknowledgement_batches: batches,
                 ..Default::default()
             };
+            // The partitions are sorted, so those of one topic follow each other.
             match topics.last_mut().filter(|topic| topic.topic_id == topic_id) {
                 Some(topic) => topic.partitions.push(partition),
                 None => topics.push(FetchTopic {
@@ -102,6 +105,7 @@ impl Session {
             partitions: vec![index],
         });
         self.is_busy = true;
+        // The caller adds the group, the member and the limits.
         Some(ShareFetchRequest {
             share_session_epoch: self.epoch,
             topics,
@@ -116,12 +120,14 @@ impl Session {
         &mut self,
         is_last: bool,
     ) -> Option<ShareAcknowledgeRequest<'static>> {
+        // Only a fetch can open a session.
         if self.epoch == 0 || !(is_last || self.has_acknowledgements()) {
             return None;
         }
 
         let mut topics: Vec<AcknowledgeTopic> = Vec::new();
         for ((topic_id, partition_index), batches) in self.take_acknowledgements() {
+            // The two requests have types of their own for the same fields.
             let batches =
                 batches
                     .into_iter()

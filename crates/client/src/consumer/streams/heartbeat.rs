@@ -1,4 +1,9 @@
 //! The task that sends a streams member's heartbeats.
+//!
+//! The member's owner is the stream thread that polls it for news. The owner sets `leaving` to end the membership. A
+//! fenced member has lost its tasks. It first leaves the group (`must_leave`), which ends its epoch, and joins again
+//! when the owner has discarded its uncommitted work and cleared `is_fenced`. The membership builds each heartbeat from
+//! this state, also the one that leaves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,8 +57,10 @@ pub(super) async fn run(link: Arc<Link>) {
             }
         };
         link.news.notify_one();
+        // The owner cuts the pause short when it has something to tell.
         let _ = tokio::time::timeout(pause, link.wake.notified()).await;
     }
+    // One attempt is enough, since the coordinator removes a silent member when its session ends.
     heartbeats.leave().await;
 }
 
@@ -82,6 +89,7 @@ impl Heartbeats {
             });
         }
 
+        // The membership takes the epoch, and turns the answer's changes into news for the owner.
         let pause_ms = self.link.membership.lock().heard(&answer);
         if self.may_have_missed_tasks && answer.active_tasks.is_none() {
             self.look_up_tasks().await?;

@@ -1,4 +1,5 @@
-//! The state of a streams member: heartbeats out, answers in, news for the owner. No I/O.
+//! The state of a streams member: heartbeats out, answers in, news for the owner. No I/O. The owner is the stream
+//! thread that runs the member's tasks.
 //!
 //! Invariants:
 //! - A task is reported as owned from the answer that assigns it until the owner has given it up, so
@@ -171,6 +172,7 @@ impl Membership {
             member_id: profile.member_id.as_str().into(),
             member_epoch: self.epoch,
             instance_id: profile.instance_id.as_ref().map(Into::into),
+            // No group has the epoch −1, so the coordinator sends all endpoints to a member that joins.
             endpoint_information_epoch: if self.epoch == JOIN_EPOCH {
                 -1
             } else {
@@ -190,6 +192,7 @@ impl Membership {
         }
 
         if self.epoch == JOIN_EPOCH {
+            // This adds the topology, the rebalance timeout, the process id and the endpoint.
             profile.introduce(&mut request);
         }
         request.active_tasks = Some(task_ids(&self.owned.active));
@@ -221,7 +224,7 @@ impl Membership {
     /// Takes an answer without an error. Returns the pause before the next heartbeat in milliseconds.
     pub(super) fn heard(&mut self, answer: &StreamsGroupHeartbeatResponse<'_>) -> u64 {
         if self.must_leave {
-            // The owner has resigned while the heartbeat was under way.
+            // The owner has resigned while the heartbeat was under way. The one that leaves follows at once.
             return 0;
         }
         self.epoch = answer.member_epoch;
@@ -241,6 +244,7 @@ impl Membership {
             self.tell(StreamsNews::Status(status));
         }
 
+        // The three lists come together, and are null while the assignment is unchanged.
         if answer.active_tasks.is_some() {
             let lists = [
                 &answer.active_tasks,
@@ -253,6 +257,8 @@ impl Membership {
             }));
         }
 
+        // The pause grows by half with each answer, and `tell` resets it. It is computed before the endpoints are told,
+        // so that those do not speed up the heartbeats.
         let mut pause_ms = (self.pause_ms * 3 / 2).max(PAUSE_MS_MIN);
         if self
             .status

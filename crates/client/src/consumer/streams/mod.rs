@@ -212,6 +212,8 @@ impl Consumer {
                 let answers =
                     commit::attempt(cluster, group_id, &committer, Commit { offsets, read_from })
                         .await?;
+                // An attempt can succeed with refused partitions. Here the first refusal fails it, and a retriable
+                // one repeats the whole commit.
                 answers
                     .codes
                     .iter()

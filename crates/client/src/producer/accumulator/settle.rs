@@ -54,6 +54,7 @@ impl Accumulator {
         Settled::Acknowledged
     }
 
+    /// Retries, splits or gives up a batch that the broker has answered with an error.
     fn refused(
         &mut self,
         mut batch: Batch,
@@ -64,6 +65,8 @@ impl Accumulator {
         if let Some(sequence) = batch.sequence
             && self.is_not_in_log(&batch, code)
         {
+            // This leaves a hole, which marks the partition's sequences as broken. They start over in a new epoch, and
+            // the retry is numbered there.
             self.queues[batch.queue].sequences.given_up(sequence);
             batch.sequence = None;
             return self.retry_or_time_out(batch, code.to_string(), now_ms);
@@ -72,6 +75,7 @@ impl Accumulator {
         if code.is_retriable() || self.waits_for_earlier(&batch, code) {
             return self.retry_or_time_out(batch, code.to_string(), now_ms);
         }
+        // A batch of one record cannot be split, and is given up below.
         if code == ErrorCode::MESSAGE_TOO_LARGE
             && let Some(parts) = batch.split()
         {
