@@ -73,6 +73,7 @@ impl Node {
             node_id: node.node_id,
             roles: node.roles,
             rack: node.rack.clone(),
+            // A node dials controllers by the first name in `controller.listener.names`.
             controller_listener: node
                 .controller_listener_names
                 .first()

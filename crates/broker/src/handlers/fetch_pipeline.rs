@@ -2,6 +2,10 @@
 //!
 //! The request joins its connection's queue. In its turn it is served as any other Fetch, with the changes of all requests
 //! that have arrived by then.
+//!
+//! An answer goes on where the one before it has ended. The follower numbers each such series of answers for a
+//! partition, a *run*. A *stepwise* partition gets its next answer only after the last one is acknowledged. The
+//! *window* limits the bytes of records that are under way.
 
 use std::time::Duration;
 
@@ -38,12 +42,14 @@ pub(super) fn handle(
     let arrival = arrival(context, request, reader, &mut session);
     let queue = context.peer.fetch_queue.get_or_init(Default::default);
     let mut turn = queue.join(context.broker.replicas(), arrival);
+    // Replication does not count against `request_percentage`.
     context.is_exempt.set(true);
 
     let broker = context.broker.clone();
     let peer = context.peer.clone();
     let responder = context.responder();
     let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64);
+    // The request borrows from its frame, so only its limits are kept. The partitions come from the queue.
     let mut limits = FetchRequest {
         min_bytes: request.min_bytes,
         max_bytes: request.max_bytes,
@@ -63,6 +69,7 @@ pub(super) fn handle(
             ..responder
         };
         let now_ms = broker.environment().clock.now_ms();
+        // The client id stays empty, since no client quota applies to a follower.
         let context = RequestContext::resume(&broker, &peer, "", responder, now_ms);
         let outcome = fetch::serve(&context, &limits, begun.reader, session, Some(turn))?;
         outcome.response(ApiKey::Fetch, received_at).await
@@ -79,7 +86,7 @@ fn arrival(
     let is_first = !session.is_incremental();
     // A late request of a session that the follower has replaced says nothing of its present log.
     let replicas = context.broker.replicas();
-    let counts = is_first || replicas.fetch_sessions().contains(session.session_id);
+    let is_session_current = is_first || replicas.fetch_sessions().contains(session.session_id);
 
     let positions = std::mem::take(&mut session.partitions);
     let found = find_all(context.broker, context.peer, reader, &positions);
@@ -93,11 +100,14 @@ fn arrival(
                 run: on_wire.klamm_run,
                 is_stepwise: on_wire.klamm_is_stepwise,
             },
-            partition: found.ok().filter(|_| counts),
+            // The queue takes a position as an acknowledgement only if it gets the partition.
+            partition: found.ok().filter(|_| is_session_current),
         });
     }
 
-    // A fetch without a wait must not wait behind others. Nor must a heavy one, behind which the connection reads nothing.
+    // The queue lets only the latest `waiting_max` fetches wait for records, so 0 has all answered at once. A fetch
+    // without a wait needs that. So does one that has left its worker for the thread of heavy requests, since its
+    // connection handles no later request until it is answered.
     let pipeline = &request.klamm_pipeline;
     let holds_connection = !is_first && !context.is_on_worker();
     let may_wait = request.max_wait_ms > 0 && !holds_connection;

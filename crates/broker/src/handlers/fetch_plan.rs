@@ -104,6 +104,7 @@ pub(super) fn session_request(
         })
         .collect();
 
+    // An older request is served as one with id 0 and epoch −1, which asks for no session (KIP-227).
     let has_session = context.version >= SESSIONS_SINCE;
     SessionRequest {
         session_id: if has_session { request.session_id } else { 0 },
@@ -112,6 +113,7 @@ pub(super) fn session_request(
         } else {
             -1
         },
+        // Privileged sessions are evicted last. Any client can name a replica id, so the right is checked too.
         privileged: matches!(reader, Reader::Follower { .. })
             && context.broker.security().may_see(
                 context.peer,
@@ -175,6 +177,7 @@ pub(super) fn find_all(
         },
     };
 
+    // The authorizer is asked once for each topic, and not for each partition.
     let mut verdicts: HashMap<&TopicKey, Result<(), ErrorCode>> = HashMap::new();
     let mut found = Vec::with_capacity(planned.len());
     for (key, _) in planned {

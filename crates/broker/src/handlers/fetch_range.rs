@@ -28,15 +28,18 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let log = Arc::clone(&partition.log());
     let bytes_max = request.max_bytes.clamp(0, REPAIR_FETCH_BYTES) as usize;
 
+    // A repair does not count against `request_percentage`.
     context.is_exempt.set(true);
     context.respond_later(async move {
         let environment = replicas.node().environment();
+        // An offer has the batches that this log has of the range, and an epoch by which to compare the histories.
         let offered = environment
             .blocking(move || log.offer(offsets, bytes_max))
             .await;
         Ok(match offered {
             Ok(Ok(offer)) => response_of(offer),
             Ok(Err(ReadError::Storage(error))) => {
+                // The directory goes offline if its disk is broken.
                 replicas.log_dirs().note_error(&error);
                 refusal(ErrorCode::KAFKA_STORAGE_ERROR)
             }

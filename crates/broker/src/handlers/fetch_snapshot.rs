@@ -48,6 +48,7 @@ async fn run(
     listener: Arc<str>,
     wanted: SnapshotRequest,
 ) -> Result<Response, RequestError> {
+    // This node's replica of the metadata log decides whether the request is served, and names the quorum's leader.
     let asked = broker
         .controller()
         .ask_replica(|reply| ReplicaRequest::FetchSnapshot(wanted, reply))
@@ -75,6 +76,7 @@ async fn run(
             let position = wanted.position;
             let length = slice.length;
             let slices = Some(slice)
+                // The slice is empty if `max_bytes` allows no byte.
                 .filter(|slice| slice.length > 0)
                 .into_iter()
                 .collect();
@@ -126,10 +128,11 @@ async fn warm(broker: &Broker, cold: Vec<FileSlice>) -> Result<(), RequestError>
 fn find(log: &MetadataLog, wanted: &SnapshotRequest) -> Result<(i64, FileSlice), ErrorCode> {
     let opened = match wanted.id {
         SnapshotId::BOOTSTRAP => None,
-        // A download that fails begins again with the first piece.
+        // The checksums are verified only for the first piece, since a download that fails begins there again.
         id if wanted.position == 0
             && log.is_snapshot_intact(id).is_ok_and(|is_intact| !is_intact) =>
         {
+            // This has the metadata log's files checked. The damaged snapshot is answered as not found.
             log.doubt(Doubt::Snapshot);
             None
         }

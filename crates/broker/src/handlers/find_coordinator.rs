@@ -35,6 +35,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     // A client without rights must not cause the topic to be created.
     let topic = topic_of(request.key_type).filter(|_| may_find_any(context, &request));
     let missing = topic.filter(|name| context.broker.image().topics.by_name(name).is_none());
+    // A leader is lost if this broker's fetch connection to it has just ended. An answer that could name it waits for
+    // the election, since some clients pause for a second when they are sent to a dead broker again.
     let names_any =
         move |image: &MetadataImage, leaders: &BTreeSet<i32>| is_led_by(image, topic, leaders);
     let is_settled = !context.broker.replicas().names_lost_leader(names_any);
@@ -115,6 +117,8 @@ fn is_led_by(image: &MetadataImage, topic: Option<&str>, leaders: &BTreeSet<i32>
     })
 }
 
+/// Builds the response. `not_created` says why the coordinators' topic could not be created, and replaces the message
+/// of each error.
 fn answer(
     broker: &Broker,
     peer: &Peer,
@@ -170,10 +174,10 @@ fn coordinator(
                 .security()
                 .may(peer, ApiKey::FindCoordinator, operation, resource) =>
         {
-            let is_worded = version < KEYS_SINCE || key_type == SHARE;
+            let has_message = version < KEYS_SINCE || key_type == SHARE;
             Err((
                 resource.refusal(),
-                if is_worded {
+                if has_message {
                     access::reason(resource.refusal())
                 } else {
                     ""
@@ -248,6 +252,7 @@ fn leader(
         .broker(partition.leader)
         .filter(|leader| !leader.fenced)
         .ok_or(UNAVAILABLE)?;
+    // A broker that is cut off from its cluster never names itself, since it has probably been replaced.
     if broker.is_shunned(leader.id) {
         return Err((
             ErrorCode::COORDINATOR_NOT_AVAILABLE,

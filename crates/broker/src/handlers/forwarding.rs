@@ -61,9 +61,11 @@ pub(crate) fn forward(
                 answered => answered,
             },
         }?;
-        // The controller counts mutations, but the client's connection is here.
+        // The controller applies the mutation quota, but the client's connection is here. So this node reads the
+        // response's throttle time, and mutes the connection for that long.
         let (_, version) = forwarded.api()?;
-        let wait_ms = throttle_time::raise(&mut response, version, 0);
+        let wait_ms_min = 0;
+        let wait_ms = throttle_time::raise(&mut response, version, wait_ms_min);
         forwarded.peer.mute(wait_ms.unwrap_or(0).into());
         Ok(response)
     })
@@ -203,13 +205,14 @@ impl Forwarded {
 
         match answer.error_code {
             ErrorCode::NONE => self
-                .unwrap(answer.response_data.as_deref().unwrap_or_default())
+                .frame_of(answer.response_data.as_deref().unwrap_or_default())
                 .map(Some),
             ErrorCode::NOT_CONTROLLER => Ok(None),
             ErrorCode::UNSUPPORTED_VERSION => {
                 let (api, version) = self.api()?;
                 Err(RequestError::UnsupportedVersion { api, version })
             }
+            // The error is about this node's envelope, and would say nothing true about the client's request.
             error_code => {
                 tracing::warn!(
                     "controller {} refuses an envelope: {error_code}",
@@ -235,7 +238,7 @@ impl Forwarded {
 
     /// Makes a frame of the controller's response. It has header and body as this node would write
     /// them, and lacks only the length.
-    fn unwrap(&self, response: &[u8]) -> Result<Response, RequestError> {
+    fn frame_of(&self, response: &[u8]) -> Result<Response, RequestError> {
         let (api, _) = self.api()?;
         let size = i32::try_from(response.len()).unwrap_or(i32::MAX);
         let bytes = [&size.to_be_bytes(), response].concat();

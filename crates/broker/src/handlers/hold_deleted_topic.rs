@@ -45,6 +45,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
+/// Keeps the topic in the trash for `TRASH_HOLD_MS`, and returns its description with the state of its replicas on this
+/// broker, the `copies`. Waits for the disk.
 fn hold(
     replicas: &Replicas,
     topic_id: Uuid,
@@ -61,12 +63,14 @@ fn hold(
         .hold_deleted_topic(topic_id, now_ms + TRASH_HOLD_MS)
         .map_err(|error| unreadable(&error))?
         .ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+    // The deletion has stored the topic's description in the form of this response.
     let mut response =
         HoldDeletedTopicResponse::decode(&mut Reader::stored(&stored), DESCRIPTION_VERSION)
             .map_err(|error| unreadable(&error))?
             .into_static();
 
-    // A recovery depends on the settings: they tell what compaction or the tier took from what is missing.
+    // The logs are recovered as after a crash, under the topic's former settings. These tell whether absent offsets are
+    // lost, or were removed by compaction or tiered storage. An invalid setting keeps its default.
     let configs = response.configs.iter();
     let overrides: Values = configs
         .map(|config| (config.name.to_string(), config.value.to_string()))

@@ -47,6 +47,8 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
 
     let asked: Vec<_> = request.resources.iter().map(asked).collect();
     let order = Order::of(&asked);
+    // This node sets its log levels itself. It also refuses repeated or unauthorized resources, and invalid broker
+    // settings. `resources` keeps the others, for the controller.
     let verdicts = config_changes::judge(context, &asked, validate_only);
     let (resources, answered) = config_changes::part(request.resources, verdicts);
     let answered: Vec<_> = answered
@@ -59,17 +61,18 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
         validate_only,
     }
     .into_static();
-    let others = if left.resources.is_empty() {
+    let forwarded = if left.resources.is_empty() {
         None
     } else {
         Some(forwarding::forward_request(context, &left)?)
     };
 
     context.respond_after(async move {
-        let mut response = match others {
-            Some(others) => others.await?,
+        let mut response = match forwarded {
+            Some(forwarded) => forwarded.await?,
             None => IncrementalAlterConfigsResponse::default(),
         };
+        // The results of both nodes are returned in the request's order.
         response.responses.extend(answered);
         response
             .responses

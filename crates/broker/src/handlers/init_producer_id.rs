@@ -21,6 +21,7 @@ const FENCED_SINCE: i16 = 4;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: InitProducerIdRequest<'_> = context.decode(&mut body)?;
+    // A producer names both its former id and epoch, or neither.
     if (request.producer_id == -1) != (request.producer_epoch == -1) {
         return context.respond(&refusal(ErrorCode::INVALID_REQUEST));
     }
@@ -29,6 +30,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let version = context.version;
     let user = context.peer.session.client().principal.name.clone();
     let client_id = context.client_id;
+    // New ids are counted by user and client id. The names are kept for that, so their length is bounded.
     let taker = [shortened(&user).to_owned(), shortened(client_id).to_owned()];
     if request.transactional_id.is_some() {
         let request = request.into_static();
@@ -39,6 +41,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     if let Err(error_code) = count_id(&broker, &taker) {
         return context.respond(&refusal(error_code));
     }
+    // Ids come from this broker's block. The controller is asked only when that is used up.
     if let Some(producer_id) = broker.coordinators().producer_ids().take() {
         return context.respond(&granted(producer_id, 0));
     }
@@ -94,6 +97,8 @@ async fn transactional(
         .coordinators()
         .transaction_partition(transactional_id);
     let transactions = broker.coordinators().transactions();
+    // A new transactional id needs an unused producer id, and so does one whose epoch is exhausted. Getting it may wait
+    // for the controller, so it is taken before the coordinator is called.
     let unused_producer_id =
         if transactions.read(partition, |shard| shard.wants_producer_id(transactional_id)) {
             match new_id(broker, taker).await {
@@ -118,6 +123,7 @@ async fn transactional(
         shard.init_producer_id(context, &init)
     });
 
+    // This waits for the coordinator's reply, which is missing only if the broker stops.
     match markers::wait(reply).await.ok_or(RequestError::Stopping)? {
         TransactionResponse::Producer(Ok((producer_id, epoch))) => Ok(granted(producer_id, epoch)),
         other => {

@@ -138,6 +138,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 } else {
                     question.find_locally()?
                 };
+                // `search` overwrites the entries of these questions in the response.
                 if question.reads_log() || question.may_be_remote(context.broker.tier(), &found) {
                     questions.push(question);
                 }
@@ -162,7 +163,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         response,
         request.timeout_ms,
     );
-    // A search must not find the records that its connection produces after it.
+    // A search must not find the records that its connection produces after it. `respond_after` holds the connection's
+    // later requests back, and `respond_later` does not.
     if reads_logs {
         context.respond_after(answered)
     } else {
@@ -179,6 +181,7 @@ async fn search(
 ) -> Result<ListOffsetsResponse<'static>, RequestError> {
     let mut remote = Vec::new();
     for question in questions {
+        // `handle` has passed such a question on only because it needs tiered storage.
         if !question.reads_log() {
             remote.push(question);
             continue;
@@ -334,6 +337,7 @@ fn find(
             .offset_for_timestamp(asked.timestamp)
             .map_err(|error| partition.search_error(&error))?;
         let found = visible(&log, at_time, asker.view);
+        // The record may be committed, but above the high watermark that this new leader has so far.
         return if found.offset < 0 && !end_is_known {
             Err(not_available)
         } else {
@@ -341,6 +345,7 @@ fn find(
         };
     }
 
+    // The timestamp encodes an offset. The answer is the first committed batch that a consumer there has yet to read.
     if let Some(offset) = offset_in_question(asked.timestamp) {
         let (offset, timestamp) = partition.first_waiting_batch(offset).ok_or(not_available)?;
         return Ok(Found {

@@ -24,7 +24,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .transactional_id_pattern
         .as_deref()
         .filter(|pattern| !pattern.is_empty());
+    // A slow pattern would hold up the worker's other connections, so the request begins again on another thread.
     context.leave_worker_if(pattern.is_some())?;
+    // `TopicPattern` is the RE2 matcher of subscriptions, which serves for transactional ids too.
     let pattern = match pattern.map(TopicPattern::new).transpose() {
         Ok(pattern) => pattern,
         Err(_) => return context.respond(&refusal(ErrorCode::INVALID_REGULAR_EXPRESSION)),

@@ -2,6 +2,10 @@
 //!
 //! v0 cannot say "none": an empty list means all topics. From v10 on answers carry topic ids, from v12 on
 //! requests may.
+//!
+//! An answer may wait for an election, so that it does not name a leader that is gone. A leader is *lost* if this
+//! broker's fetch connection to it has just ended, and *doubted* if it may be cut off. A broker is *cut off* when it
+//! has lost contact with its cluster. It then *shuns* itself: its answers do not name it.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashSet};
@@ -37,12 +41,13 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
     keep_each_once(&mut request);
 
-    // franz-go acts on an answer for five seconds. Other clients ask again at once, and their Produce and Fetch
-    // requests would queue behind an answer that waits.
+    // Only franz-go waits for doubted leaders, since it acts on an answer for five seconds. Other clients ask again at
+    // once, and their Produce and Fetch requests would queue behind an answer that waits.
     let asks_for_brokers_only =
         context.version > 0 && request.topics.as_ref().is_some_and(Vec::is_empty);
     let needs_lasting_leaders = context.peer.is_franz_go() && !asks_for_brokers_only;
-    // The refusal ends after a while, since a client may know no other broker.
+    // The error closes the connection, so that franz-go asks a broker with newer metadata. It is given only for a
+    // while, since a client may know no other broker.
     if needs_lasting_leaders && context.broker.is_newly_cut_off() {
         return Err(RequestError::CutOff);
     }
@@ -175,7 +180,8 @@ fn topics_to_create(context: &RequestContext<'_>, request: &MetadataRequest<'_>)
     let creatable = missing.filter(|name| topic_name::reason_invalid(name).is_none());
 
     // A client over its mutation quota finds the topic missing, and asks again.
-    let mut mutations = context.mutations(0);
+    let strict_since_version = 0;
+    let mut mutations = context.mutations(strict_since_version);
     let partitions = context.broker.config().num_partitions.max(1);
     let mut within_quota = Vec::new();
     for name in creatable {
@@ -282,6 +288,7 @@ struct View<'v> {
     image: &'v MetadataImage,
     peer: &'v Peer,
     version: i16,
+    /// Whether the request asks for the client's authorized operations on each topic.
     operations: bool,
     /// Whether topics that do not exist were to be created.
     creates: bool,
@@ -314,8 +321,9 @@ impl View<'_> {
         let may_see = |name: &str| {
             let security = self.broker.security();
             let topic = Resource::Topic(name);
-            // Rights on subjects, connectors and masks are ACLs on names with a `/`, which no topic has. A server
-            // that asks for its caller's rights on them attempts nothing, and logs its own refusals.
+            // Rights on schema subjects, connectors and masks are topic ACLs on names that begin with `/`, as no topic
+            // does. Klamm's other servers look up their callers' rights this way, and log their own refusals. So the
+            // check is `may_see`, which unlike `may` writes nothing to the audit log.
             if self.operations && name.starts_with('/') {
                 security.may_see(self.peer, Operation::Describe, topic)
             } else {

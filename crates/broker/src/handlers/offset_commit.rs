@@ -31,6 +31,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
     let image = context.broker.image();
     let asked = std::mem::take(&mut request.topics);
+    // This collects all answers that are given here: for unknown, unauthorized and fenced topics.
     let mut unknown = Vec::new();
     let of_group = context.check(Operation::Read, Resource::Group(&request.group_id));
     for topic in asked {
@@ -65,7 +66,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     respond_with(context, reply, unknown)
 }
 
-/// Fences an exact mirror that missed a promotion: its offsets would set back the groups that failed over.
+/// Fences an exact mirror, which copies topics and their groups' offsets from another cluster. If it has missed the
+/// promotion of its copy, its offsets would set back the groups that failed over. A mirror encodes its epoch in
+/// `committed_leader_epoch`; other clients pass.
 fn check_mirror(
     image: &MetadataImage,
     topic: &mut OffsetCommitRequestTopic<'_>,

@@ -39,9 +39,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
     context.respond_later(async move {
         let mut response = OffsetDeleteResponse::default();
+        // The coordinator answers this request with no other variant.
         if let GroupResponse::OffsetDelete(deleted) = group_reply::wait(reply).await? {
             response = deleted;
         }
+        // An error of the whole group stands alone, without results for partitions.
         if response.error_code == ErrorCode::NONE {
             add(&mut response, unknown);
         }

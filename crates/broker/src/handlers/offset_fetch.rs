@@ -47,6 +47,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         vec![only_group(request)]
     };
 
+    // Each repeat of a group or a partition is answered again, so too many of them are refused.
     context.check_repeats(groups.iter().map(|group| &group.group_id))?;
     for group in &groups {
         let topics = group.topics.iter().flatten();
@@ -58,6 +59,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }))?;
     }
 
+    // The wait of the module's head returns from within the loop, so it can answer only a single group.
     let may_wait = groups.len() == 1 && context.peer.is_librdkafka();
     let mut replies = Vec::with_capacity(groups.len());
     let mut asked = Vec::new();
@@ -229,6 +231,7 @@ fn failed_topic(
 /// A topic and its partitions, as they were asked for.
 type Asked = (String, Vec<i32>);
 
+/// The coordinator's reply for a group, and the group's topics that were refused here.
 type Pending = (Reply, Vec<OffsetFetchResponseTopics<'static>>);
 
 /// Answers when all groups have. Before v2 a response has no place for the group's error, so each
@@ -310,6 +313,7 @@ fn put_together(
         };
     }
 
+    // A request before v8 has exactly one group, whose fields are those of the response itself.
     let group = groups.into_iter().next().unwrap_or_default();
     let error_code = group.error_code;
     let topics = if version < GROUP_ERROR_SINCE && error_code.is_error() {

@@ -16,6 +16,7 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: OffsetForLeaderEpochRequest<'_> = context.decode(&mut body)?;
+    // A broker may ask about any topic, and other clients need Describe on it. `may_see` logs no refusal.
     let is_broker = context.broker.security().may_see(
         context.peer,
         Operation::ClusterAction,

@@ -7,6 +7,10 @@
 //! Partitions are answered in the order in which they are asked for; one that fails does not keep the others
 //! from being appended. With acks=0 there is no answer, and a failure closes the connection, because nothing
 //! else can tell the client.
+//!
+//! A request begins on its connection's *worker* thread. To spare the worker's other connections, a request with much
+//! to compress or decompress moves to a *helper* thread, and from there to the single thread for *heavy* requests. A
+//! *hand-over* is a planned move of this broker's leaderships to followers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -229,6 +233,9 @@ impl Thread {
 /// All batches are checked before the first is appended. A check may send the request to another
 /// thread, or make it wait. It then starts from the beginning, so nothing
 /// may be in a log yet.
+///
+/// `right` is the outcome of `may_transact`. `verified` is what the transaction's coordinator has said of the
+/// partitions, and `answers` what the schema registry has said, if they were asked.
 pub(super) fn append(
     context: &RequestContext<'_>,
     request: &ProduceRequest<'_>,
@@ -278,6 +285,8 @@ pub(super) fn append(
         return Ok(Appending::Needs(Need::Schemas(produce.questions)));
     }
 
+    // The first append after a start or a truncation reads the log's indexes. A helper loads them beforehand, so that
+    // the worker does not wait for the disk.
     let unprepared: Vec<Arc<Log>> = checked
         .iter()
         .flatten()
@@ -303,6 +312,7 @@ pub(super) fn append(
         awaits_hand_over,
         ..
     } = produce;
+    // Dropping it starts the flushes that the appends have made due, all together.
     drop(due_flushes);
 
     let node_endpoints = leader_endpoints(
@@ -492,6 +502,8 @@ impl<'p> Produce<'p> {
                 Ok((partition, appended)) => {
                     let answer = success(partition_data.index, &appended);
                     let hand_over = self.context.broker.condition().hand_over();
+                    // `promise` notes that the records are acknowledged before a follower has them. It refuses during a
+                    // hand-over, since the next leader could lack them. The answer then waits for their commit.
                     let is_held =
                         self.acks == Ok(Acks::Leader) && !partition.promise(&appended, hand_over);
                     if is_held || !appended.is_settled() {
@@ -507,6 +519,8 @@ impl<'p> Produce<'p> {
                     answer
                 }
                 Err(refusal) => {
+                    // A log takes any sequence number from an unknown producer. So the connection remembers a refused
+                    // first batch, and `check_not_overtaking` keeps the second from passing it.
                     note_refused_first_batch(self.context, data, partition_data);
                     self.count_refused(data, partition_data);
                     self.refuse(data, partition_data.index, refusal)
@@ -599,7 +613,7 @@ impl<'p> Produce<'p> {
 
         let (mut rules, validating) = partition.rules_and_validation(self.context.now_ms);
         rules.zstd_allowed = self.context.version >= ZSTD_SINCE;
-        // Even a small record can take long to match with its schema.
+        // Even a small record can take long to match with its schema, so the request moves to the heavy thread.
         let validates_content = validating
             .as_ref()
             .is_some_and(|config| config.validates_content);
@@ -636,7 +650,8 @@ impl<'p> Produce<'p> {
 
         let batch = batch
             .map_err(Refusal::invalid)
-            .and_then(|batch| self.follow(verdict).map(|()| batch));
+            .and_then(|batch| self.apply_verdict(verdict).map(|()| batch));
+        // `by` adds the partition's log start offset to a refusal.
         Ok(batch
             .map(|batch| (partition, batch))
             .map_err(|refusal| refusal.by(partition)))
@@ -699,7 +714,7 @@ impl<'p> Produce<'p> {
 
     /// Turns the schema validation's verdict into a refusal, and collects the schemas that it
     /// lacked.
-    fn follow(&mut self, verdict: Verdict) -> Result<(), Refusal> {
+    fn apply_verdict(&mut self, verdict: Verdict) -> Result<(), Refusal> {
         match verdict {
             Verdict::Passed => Ok(()),
             Verdict::Refused(faults) => Err(Refusal::against_schemas(faults)),
@@ -774,6 +789,7 @@ impl<'p> Produce<'p> {
             self.context.now_ms,
             &mut self.due_flushes,
         );
+        // A broker with a full disk hands over to an in-sync follower, and `Produced::answer` waits for that.
         if matches!(&appended, Err(AppendError::Log(klamm_log::AppendError::Storage(error))) if error.is_full())
             && partition.leadership().has_followers()
         {
@@ -781,7 +797,8 @@ impl<'p> Produce<'p> {
         }
 
         let appended = appended.map_err(|error| match Refusal::not_appended(error) {
-            // Kafka refuses this batch during verification, before it reaches the log.
+            // Kafka refuses this batch during verification, before it reaches the log. So its refusal lacks the log
+            // start offset, which `by` adds to the others.
             fenced
                 if is_transactional && fenced.error_code == ErrorCode::INVALID_PRODUCER_EPOCH =>
             {
@@ -790,13 +807,15 @@ impl<'p> Produce<'p> {
             refusal => refusal.by(partition),
         })?;
 
-        let producer = self
+        // The bytes are counted by rack. A producer names none, so its address decides.
+        let named_rack = "";
+        let distance = self
             .context
             .broker
-            .distance_to_client(self.context.peer.address, "");
+            .distance_to_client(self.context.peer.address, named_rack);
         self.context.broker.metrics().produced(
             partition.traffic(),
-            producer,
+            distance,
             records.max(0) as u64,
             bytes as u64,
         );

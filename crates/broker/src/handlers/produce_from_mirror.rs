@@ -4,6 +4,9 @@
 //! and removes records, so it needs the rights to write to the topic and to delete from it.
 //!
 //! A request that inflates to much, or whose log needs its indexes from the disk, leaves the worker as a Produce does.
+//!
+//! An *exact mirror* copies a topic from another cluster with the same offsets, and the topic here is its *copy*. The
+//! topic's *mirror epoch* fences a mirror that has missed a change of the topic's role.
 
 use std::convert::identity;
 use std::sync::Arc;
@@ -32,6 +35,9 @@ use crate::requests::{RequestContext, request_quota};
 use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 use crate::security::client_quotas::Quota;
 use crate::security::peer::Peer;
+
+/// The log start offset of a write that deletes no records. It is below that of every log.
+const KEEP_LOG_START: i64 = -1;
 
 /// The part of a write that has to wait.
 enum Rest {
@@ -106,6 +112,8 @@ struct Moved {
 }
 
 impl Moved {
+    /// Loads the logs' indexes, and appends on a helper thread. Writes that are too much for a helper begin again on
+    /// the thread for heavy requests.
     async fn answer<M: Encode + 'static>(
         self,
         spell: fn(MirrorWriteResponse) -> M,
@@ -117,6 +125,7 @@ impl Moved {
                 let found = broker
                     .replicas()
                     .partition_by_id(topic.topic_id, data.index);
+                // `start` reports a partition that is not here.
                 if let Ok(partition) = found {
                     partition.prepare_appends().await;
                 }
@@ -134,7 +143,8 @@ impl Moved {
             return heavy::run(&broker, responder.api, responder.received_at, handle).await;
         };
 
-        // The copy of the request is freed before the wait, which many requests may be in at a time.
+        // The appends are done, so the connection may go on. The request's bytes are freed before the wait for the
+        // commit, which many requests may be in at a time.
         moved.peer.release_hold();
         drop(moved);
         responder.encode(&spell(started.end().await))
@@ -305,6 +315,7 @@ fn read<'r>(
         .as_ref()
         .and_then(|records| records.as_bytes())
         .unwrap_or_default();
+    // A probe only asks for the log end. It needs Describe, which `published_epoch` has checked.
     if !MirrorWrite::is_probe(bytes) {
         context.check_topic_id(Operation::Write, topic_id)?;
         context.check_topic_id(Operation::Delete, topic_id)?;
@@ -314,7 +325,8 @@ fn read<'r>(
         .bytes
         .min(room.inflated_max.saturating_sub(room.inflated));
     let Ok(write) = MirrorWrite::decode(bytes, bytes_max) else {
-        // It may only have been too large for this thread.
+        // The write may only have been too large for this thread. With the room used up, `start` moves the request to
+        // the next thread. Only on the last one, which has no such limit, does the client get the error.
         room.bytes = 0;
         room.inflated = usize::MAX;
         return Err(ErrorCode::INVALID_RECORD);
@@ -347,6 +359,8 @@ fn count_batches(mut bytes: &[u8]) -> usize {
         .count()
 }
 
+/// Does the part of a write that needs no wait, and returns the rest. `end_offset` is where the mirror expects the log
+/// to end.
 fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorWrite<'_>) -> Begun {
     let MirrorWrite {
         mirror_epoch,
@@ -355,7 +369,7 @@ fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorW
     let rest = match action {
         MirrorAction::Probe => Rest::Commit {
             end: partition.probe_for_mirror(mirror_epoch)?,
-            log_start_offset: -1,
+            log_start_offset: KEEP_LOG_START,
         },
         MirrorAction::Truncate { end_offset, offset } => Rest::Truncate {
             mirror_epoch,
@@ -372,10 +386,13 @@ fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorW
             let records = klamm_records::batches(&batches)
                 .flatten()
                 .map(|batch| batch.header().count.max(0) as u64);
-            let mirror = context.broker.distance_to_client(context.peer.address, "");
+            let named_rack = "";
+            let distance = context
+                .broker
+                .distance_to_client(context.peer.address, named_rack);
             context.broker.metrics().produced(
                 partition.traffic(),
-                mirror,
+                distance,
                 records.sum(),
                 batches.len() as u64,
             );
@@ -388,7 +405,8 @@ fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorW
     Ok((partition, rest))
 }
 
-/// Returns the log start offset and the log end offset.
+/// Carries out the rest of a write, and waits until the log's end is committed. Returns the log start offset and the
+/// log end offset.
 async fn finish(begun: Begun, deadline: Instant) -> Result<(i64, i64), ErrorCode> {
     let (partition, rest) = begun?;
     let (end, log_start_offset) = match rest {
@@ -404,7 +422,7 @@ async fn finish(begun: Begun, deadline: Instant) -> Result<(i64, i64), ErrorCode
             partition
                 .truncate_for_mirror(mirror_epoch, (offset, end_offset), deadline)
                 .await?,
-            -1,
+            KEEP_LOG_START,
         ),
     };
 
@@ -415,6 +433,7 @@ async fn finish(begun: Begun, deadline: Instant) -> Result<(i64, i64), ErrorCode
     .await;
     committed.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT))?;
 
+    // Only committed records can be deleted, so the log start moves last, and not beyond the committed end.
     if log_start_offset > partition.log_start_offset() {
         partition.delete_records(log_start_offset.min(end.end_offset))?;
     }

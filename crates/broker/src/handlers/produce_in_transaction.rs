@@ -71,7 +71,8 @@ fn is_checked(context: &RequestContext<'_>) -> bool {
             .transaction_partition_verification_enable
 }
 
-/// Returns the partitions that the coordinator has to be asked about.
+/// Returns the partitions that the coordinator has to be asked about. Unauthorized topics, unknown partitions and
+/// unreadable batches are skipped, since the append refuses them.
 pub(super) fn checks(context: &RequestContext<'_>, request: &ProduceRequest<'_>) -> Vec<Check> {
     if !is_checked(context) {
         return Vec::new();
@@ -105,6 +106,7 @@ pub(super) fn checks(context: &RequestContext<'_>, request: &ProduceRequest<'_>)
                 continue;
             }
 
+            // There is no guard if the producer's transaction is open on this partition already.
             let guard = partition
                 .log()
                 .start_verification(&header, adds, context.now_ms);
@@ -143,6 +145,7 @@ pub(super) fn handle(
     })))
 }
 
+/// Asks the coordinator whether the partitions belong to the transaction, or has it add them. `checks` is never empty.
 async fn ask(
     broker: &std::sync::Arc<crate::broker::Broker>,
     request: &ProduceRequest<'_>,
@@ -172,6 +175,7 @@ async fn ask(
             .collect(),
         adds: version >= ADDS_SINCE,
     };
+    // The coordinator's answer has one error code for each partition, in the order of `checks`.
     let errors = membership.confirm(broker.coordinators()).await;
 
     let outcomes = checks.into_iter().zip(errors).map(|(check, error)| {

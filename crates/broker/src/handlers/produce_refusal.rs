@@ -51,6 +51,7 @@ impl Refusal {
         }
     }
 
+    /// Returns the refusal of a batch that has failed its validation. If single records are at fault, it names them.
     pub(super) fn invalid(error: ProduceError) -> Self {
         let message = Some(error.to_string());
         let error_code = match &error {

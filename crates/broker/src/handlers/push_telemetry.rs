@@ -25,6 +25,7 @@ fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Res
         return Err(ErrorCode::INVALID_REQUEST);
     }
 
+    // The subscription is looked up for each push. Another id tells the client that it has to fetch it again.
     let subscription = clients.subscription(&context.pusher(), instance);
     if request.subscription_id != subscription.id() {
         return Err(ErrorCode::UNKNOWN_SUBSCRIPTION_ID);
@@ -40,6 +41,7 @@ fn push(context: &RequestContext<'_>, request: &PushTelemetryRequest<'_>) -> Res
     if request.metrics.len() > bytes_max {
         return Err(ErrorCode::TELEMETRY_TOO_LARGE);
     }
+    // A subscription without prefixes covers no metric, so nothing of the push would be kept.
     if request.metrics.is_empty() || subscription.prefixes.is_empty() {
         return Ok(());
     }

@@ -1,5 +1,8 @@
 //! RelayPointers v0, one of Klamm's extensions: a follower waits for this broker's next beats, and learns where in the
 //! store their records are.
+//!
+//! The *relay* replicates to other racks through an object store. At each *beat* the leader puts its new records into
+//! one object. A *pointer* names a follower's part of that object.
 
 use std::time::Duration;
 
@@ -27,6 +30,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         })
     };
     let replicas = context.broker.replicas().clone();
+    // A broker has a relay only if it has a rack and a store.
     let Some(relay) = replicas.relay().cloned() else {
         return refuse(ErrorCode::INVALID_CONFIG);
     };
@@ -34,6 +38,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return refuse(ErrorCode::BROKER_ID_NOT_REGISTERED);
     }
 
+    // Replication counts neither among the clients' traffic nor against `request_percentage`.
     context.peer.meter.note_follower();
     context.is_exempt.set(true);
     let wait = Duration::from_millis((max_wait_ms.max(0) as u64).min(RELAY_POINTERS_WAIT_MS));
@@ -42,6 +47,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let news = relay
             .news_for(&replicas, replica_id, after_beat, Instant::now() + wait)
             .await;
+        // Without a beat by the deadline, the answer changes nothing. The follower drops its pointers up to
+        // `direct_through_beat`, since those records come by Fetch; 0 is below every beat.
         let News {
             last_beat,
             direct_through_beat,

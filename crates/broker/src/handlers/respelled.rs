@@ -41,6 +41,7 @@ fn serve_as<R: Request + 'static, M: Encode + 'static>(
 ) -> HandlerResult {
     let api = R::KEY;
     let version = R::VERSIONS.max;
+    // Handlers take and return bytes, so the request is encoded here, and its response is decoded below.
     let mut body = Writer::new();
     request
         .encode(&mut body, version)
@@ -73,6 +74,7 @@ fn serve_as<R: Request + 'static, M: Encode + 'static>(
         ))
     };
 
+    // The connection's later requests wait for this one exactly if they would wait for Kafka's.
     if blocks_connection {
         context.respond_after(answer)
     } else {

@@ -26,6 +26,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         mechanisms,
     };
 
+    // A listener without mechanisms does not use SASL.
     if enabled.is_empty() {
         return context.respond(&answer(ErrorCode::ILLEGAL_SASL_STATE));
     }
@@ -35,11 +36,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .ok()
         .filter(|mechanism| enabled.contains(mechanism));
     let Some((mechanism, logins)) = wanted.zip(logins) else {
+        // The connection is closed after this answer.
         return context.respond_last(&answer(ErrorCode::UNSUPPORTED_SASL_MECHANISM));
     };
 
+    // This is the server's nonce for SCRAM.
     let nonce = format!("{:032x}", context.broker.random_u128());
     let is_raw = context.version < REQUESTS_SINCE;
+    // `choose` begins the login. It refuses while one is under way, or if the client may not log in again now.
     if context
         .peer
         .session

@@ -92,6 +92,7 @@ fn answer(
             };
             leaders.insert(leader_id);
         }
+        // `acknowledged` is sorted by topic, so only the last entry can be this topic's.
         match responses
             .last_mut()
             .filter(|topic| topic.topic_id == at.topic_id)
@@ -104,6 +105,7 @@ fn answer(
         }
     }
 
+    // The acknowledgements are applied already, so an error in the group's settings only leaves the timeout at 0.
     let settings = ShareSettings::of(&session.group_id, &image, &broker.config());
     ShareAcknowledgeResponse {
         acquisition_lock_timeout_ms: settings.map_or(0, |settings| {

@@ -200,6 +200,7 @@ fn acknowledge(
         return Ok(None);
     }
 
+    // The group's share partition exists here only once a member has fetched it. Until then no record is acquired.
     let shared = broker.shared_partitions().known(&session.group_id, at);
     let shared = shared.ok_or((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None))?;
     shared

@@ -87,6 +87,7 @@ struct ShareFetch {
 }
 
 impl ShareFetch {
+    /// Checks the request, updates its session and applies its acknowledgements. No record is acquired yet.
     fn begin(
         context: &RequestContext<'_>,
         request: &ShareFetchRequest<'_>,
@@ -137,6 +138,7 @@ impl ShareFetch {
             })
             .collect();
 
+        // This opens or updates the session, and returns all its partitions.
         let partitions = broker.shared_partitions().sessions().fetch(
             &session,
             request.share_session_epoch,
@@ -145,6 +147,8 @@ impl ShareFetch {
             acknowledgements.has_any(),
             context.peer.connection_id,
         )?;
+        // A client could grow its session without end by naming partitions that do not exist. Such a session is closed,
+        // and its records are released. The margin allows for metadata that lags here.
         if partitions.len()
             > broker.image().topics.partition_count() + SESSION_UNKNOWN_PARTITIONS_MAX
         {
@@ -315,6 +319,7 @@ impl ShareFetch {
             let wish = Wish {
                 acquisition,
                 bytes_max: self.max_bytes.saturating_sub(bytes),
+                // The response's first batch may exceed the limit, so that a large one cannot block the member.
                 min_one_batch: bytes == 0,
                 shares: self.broker.shared_partitions(),
                 woken,
@@ -350,6 +355,7 @@ impl ShareFetch {
             let has_records = taken.slice.is_some();
             let is_error = taken.error_code.is_error();
             let mut sessions = self.broker.shared_partitions().sessions();
+            // The session notes the answer, and says whether the response has to name the partition.
             let is_named = sessions.answered(&self.session, self.epoch, at, has_records, is_error);
             drop(sessions);
             let outcome = acknowledged.remove(&at);
@@ -378,6 +384,7 @@ impl ShareFetch {
             push(&mut responses, at.topic_id, data);
         }
 
+        // The remaining partitions have acknowledgements, but were not fetched.
         for (at, (error_code, message)) in acknowledged {
             let mut data = partition_data(at.partition, Taken::default(), &mut slices);
             data.acknowledge_error_code = error_code;

@@ -15,6 +15,7 @@ use crate::requests::RequestContext;
 use crate::response::{HandlerResult, RequestError};
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
+    // Share groups may be turned off.
     if let Some(reason) = GroupProtocol::Share.refusal(context.broker) {
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
         let error_message = Some(reason.into());
@@ -38,6 +39,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .environment()
         .spawn(TaskThread::Control, move || async move {
             if let Ok(GroupResponse::ShareGroupHeartbeat(beat)) = group_reply::wait(reply).await {
+                // `start` names the partitions whose share state has to be initialised.
                 let (response, start) = *beat;
                 let _ = sender.send(response);
                 if let Some(start) = start {

@@ -28,6 +28,7 @@ const MISSING_INTERNAL_TOPICS: i8 = 3;
 const REFUSAL_WAIT: Duration = Duration::from_millis(250);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
+    // Streams groups may be turned off.
     if let Some(reason) = GroupProtocol::Streams.refusal(context.broker) {
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
         let error_message = Some(reason.into());
@@ -47,6 +48,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         });
     }
 
+    // The member needs Describe on every topic of its topology.
     let named = request
         .topology
         .iter()
@@ -139,12 +141,13 @@ async fn create(
         ));
     }
 
-    let asked = broker.controller_client().clone();
+    // The creation has a task of its own, so that it goes on when the heartbeat stops waiting for it.
+    let controller = broker.controller_client().clone();
     let (sender, failures) = oneshot::channel();
     broker
         .environment()
         .spawn(TaskThread::Control, move || async move {
-            drop(sender.send(asked.create_topics(missing).await));
+            drop(sender.send(controller.create_topics(missing).await));
         });
 
     let Ok(Ok(failures)) = tokio::time::timeout(REFUSAL_WAIT, failures).await else {

@@ -40,6 +40,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let image = context.broker.image().clone();
     let by_id = context.version >= TOPIC_IDS_SINCE;
     let mut topics = Vec::new();
+    // This collects all answers that are given here: for unknown and for unauthorized topics.
     let mut unknown = Vec::new();
     let right = context
         .check(
@@ -68,6 +69,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return context.respond(&answer(refused, context.version));
     }
 
+    // The group's coordinator takes the offsets in the form of an OffsetCommit, with the producer beside it.
     let commit = OffsetCommitRequest {
         group_id: request.group_id.clone(),
         generation_id_or_member_epoch: request.generation_id_or_member_epoch,
@@ -82,6 +84,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let broker = context.broker.clone();
     let responder = context.responder();
     let client_id = context.client_id.to_owned();
+    // Kafka writes a client's host as Java prints an address, behind a slash.
     let client_host = format!("/{}", context.peer.address.ip());
 
     // The transaction's coordinator is asked before the append, and a later commit on this
@@ -158,6 +161,7 @@ async fn verify(
     else {
         return Err(ErrorCode::NOT_COORDINATOR);
     };
+    // The coordinator builds the batch only later, so this header stands in for it.
     let header = BatchHeader {
         producer_id: request.producer_id,
         producer_epoch: request.producer_epoch,
@@ -165,6 +169,8 @@ async fn verify(
         ..BatchHeader::default()
     };
     let now_ms = broker.environment().clock.now_ms();
+    // There is no guard if the transaction is open on this partition already. The append presents the guard, which no
+    // longer fits if a marker has ended the transaction in between.
     let Some(guard) = log.log().start_verification(&header, adds, now_ms) else {
         return Ok(Some(None));
     };
@@ -176,6 +182,7 @@ async fn verify(
         partitions: vec![(CONSUMER_OFFSETS.to_owned(), partition)],
         adds,
     };
+    // The answer has one error code for each partition, and so exactly one.
     match membership
         .confirm(broker.coordinators())
         .await

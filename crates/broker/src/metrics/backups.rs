@@ -1,6 +1,9 @@
 //! The state of the cluster's backups, shown by the leader of the topic that they report to.
 //!
 //! A broker shows it, and not the backup, because a backup that has died would show nothing.
+//!
+//! A backup is named by its *location*, which is the key of its reports. A restore point is *whole* if nothing is
+//! missing since the point before it.
 
 use std::collections::BTreeMap;
 
@@ -29,9 +32,10 @@ pub(super) struct Reports {
 pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let hosted = metrics.replicas().hosted();
     let mut reports = metrics.backup_reports.lock();
+    let any_epoch = -1;
     match hosted
         .partition(TOPIC, 0)
-        .filter(|partition| partition.check_leader(-1).is_ok())
+        .filter(|partition| partition.check_leader(any_epoch).is_ok())
     {
         Some(partition) => reports.catch_up(partition),
         None => *reports = Reports::default(),
@@ -53,6 +57,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let help = "The time of a backup's newest whole restore point, in seconds since 1970.";
     let mut family = page.family("klamm_backup_whole_point_seconds", Kind::Gauge, help);
     for (location, report) in &reports.by_location {
+        // A report of an earlier release lacks `whole_point_ms`. Its newest point is whole if it names no problem.
         let point_ms = report
             .whole_point_ms
             .or(report.point_ms.filter(|_| !report.has_problems));
@@ -63,7 +68,8 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
 }
 
 impl Reports {
-    /// A read that fails leaves the older reports, which become overdue by themselves.
+    /// Reads the committed reports that are new. A read that fails leaves the older reports, which become overdue by
+    /// themselves.
     fn catch_up(&mut self, partition: &Partition) {
         let log = (partition.topic_id(), partition.leadership().leader_epoch);
         if self.log != log || self.next_offset < partition.log_start_offset() {
@@ -90,6 +96,7 @@ impl Reports {
                     batch_bytes_max: METRICS_BACKUP_BATCH_BYTES_MAX,
                     ..DecompressLimits::default()
                 };
+                // A batch that cannot be read is skipped, so that it does not hide the later reports.
                 let Ok(mut records) = batch.records(limits) else {
                     continue;
                 };
@@ -97,6 +104,7 @@ impl Reports {
                     self.replay(record.key.unwrap_or_default(), record.value);
                 }
             }
+            // A read without a usable batch would be repeated for ever.
             if self.next_offset <= before {
                 return;
             }

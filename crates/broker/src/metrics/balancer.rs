@@ -1,4 +1,6 @@
 //! The balancer beside this broker, and the brokers that are being drained or are in maintenance.
+//!
+//! The balancer carries out the steps of its plan in groups, the *waves*.
 
 use klamm_metadata::broker_modes::{DRAINING, MAINTENANCE, brokers_in};
 use serde_json::{Value, json};
@@ -8,6 +10,7 @@ use crate::metrics::Metrics;
 
 pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let node = metrics.node();
+    // A node without a balancer shows zeros.
     let status = node.balancer().lock().clone().unwrap_or_default();
     page.gauge(
         "klamm_balancer_steps_left",

@@ -1,4 +1,7 @@
 //! The node's condition, its events and its certificates.
+//!
+//! A node is *sick* while it has found a trouble of its own, such as a bad disk. It is *cut off* when it has lost
+//! contact with its cluster.
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -40,6 +40,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
 }
 
 fn write_groups(page: &mut Page, metrics: &Metrics) {
+    // Groups are counted by protocol, and then by state. A shard that is still loading has an error, and counts none.
     let mut counts: BTreeMap<String, BTreeMap<String, usize>> = BTreeMap::new();
     let Ok(_) = metrics.coordinators.groups().read_all(|shard| {
         for group in shard
@@ -80,6 +81,7 @@ fn write_transactions(page: &mut Page, metrics: &Metrics) {
     let now_ms = metrics.node().environment().clock.now_ms();
     let mut age_ms_max = 0;
     let Ok(_) = metrics.coordinators.transactions().read_all(|shard| {
+        // A shard that is not active has an error, and counts none.
         for transaction in shard.list().into_iter().flatten() {
             *counts.entry(transaction.state).or_default() += 1;
             if matches!(transaction.state, Ongoing | PrepareCommit | PrepareAbort) {

@@ -1,6 +1,10 @@
 //! The suspect copies of a broker, their repairs and its scrubs: as metrics, and as a fact for `klamm` and the console.
 //!
 //! Both are read from the logs themselves, so they hold also while the repairs are busy with another partition.
+//!
+//! A *copy* is a replica's log, and a *flaw* is a range of offsets that it lacks or doubts. The copy is *suspect* while
+//! a flaw may still be repaired. A flaw becomes a *loss* when no replica has the records. A *scrub* reads all logs to
+//! find flaws.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

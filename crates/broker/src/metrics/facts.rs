@@ -88,6 +88,7 @@ fn clients(metrics: &Metrics) -> Value {
     counters(metrics, rows)
 }
 
+/// Returns the node's health: its troubles as sentences, its disks, its certificates, and what holds up its work.
 fn condition(metrics: &Metrics) -> Value {
     let node = metrics.node();
     let mut troubles = node.condition().troubles();
@@ -102,6 +103,8 @@ fn condition(metrics: &Metrics) -> Value {
         .directories()
         .iter()
         .filter(|directory| !directory.is_online());
+    // A row has a disk's path, state, space and growth. The growth is the room that it has lost, and in how many
+    // milliseconds. An offline disk has no figures.
     let offline = offline.map(|directory| (directory.path().to_owned(), "offline", None, (0, 0)));
     let online = node
         .condition()

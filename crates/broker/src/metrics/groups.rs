@@ -183,6 +183,7 @@ impl GroupSamples {
         value: fn(&OffsetSample) -> Option<i64>,
     ) {
         let mut family = page.family(name, Kind::Gauge, help);
+        // The offsets of one group in one topic are adjacent.
         let mut topics = self
             .shown
             .chunk_by(|one, next| (&one.group, &one.topic) == (&next.group, &next.topic));
@@ -192,6 +193,7 @@ impl GroupSamples {
         }
 
         for of_topic in topics {
+            // Clients may commit any offset, so the sum could overflow an `i64`.
             if let Some(sum) = of_topic
                 .iter()
                 .map(|sample| value(sample).map(i128::from))

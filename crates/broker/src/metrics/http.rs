@@ -122,6 +122,7 @@ fn parse(head: &[u8], guard: &Guard) -> Result<Request, Reply> {
         ));
     }
 
+    // The guard refuses a browser that uses an unknown host name, so that a foreign web page cannot read this port.
     let refuse = |foreign| {
         Reply::text(
             "403 Forbidden",

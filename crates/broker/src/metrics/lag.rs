@@ -52,6 +52,7 @@ pub(super) async fn look_up(replicas: &Arc<Replicas>, samples: Vec<&mut OffsetSa
     .await;
 }
 
+/// Asks one leader for the ends of its partitions, and then for the times at the offsets that are behind.
 async fn look_up_at(replicas: &Arc<Replicas>, leader_id: i32, mut samples: Vec<&mut OffsetSample>) {
     let deadline = Instant::now() + Duration::from_millis(METRICS_LAG_MS_MAX);
     let end = |sample: &OffsetSample| (sample.topic.clone(), sample.partition, LATEST);
@@ -72,6 +73,7 @@ async fn look_up_at(replicas: &Arc<Replicas>, leader_id: i32, mut samples: Vec<&
         (
             sample.topic.clone(),
             sample.partition,
+            // A negative offset could be taken for `LATEST`.
             sample.committed.max(0),
         )
     };
@@ -86,13 +88,17 @@ async fn look_up_at(replicas: &Arc<Replicas>, leader_id: i32, mut samples: Vec<&
     let now_ms = replicas.node().environment().clock.now_ms();
     for sample in samples {
         sample.lag_ms = match times.get(&time(sample)) {
+            // A negative offset says that the leader has found no records there, as when only markers follow.
             Some((..0, _)) => Some(0),
             Some(&(_, timestamp @ 0..)) => Some((now_ms - timestamp).max(0)),
+            // The leader has not answered, or the batch has no timestamp.
             _ => None,
         };
     }
 }
 
+/// Returns the answers that the leader gives by the deadline. A failure only leaves answers out, so that the scrape
+/// goes on.
 async fn ask(
     replicas: &Arc<Replicas>,
     leader_id: i32,
@@ -117,7 +123,8 @@ async fn ask(
         return answers;
     };
     while !questions.is_empty() {
-        // A request may name each partition only once.
+        // A request may name each partition only once. The map keeps one question for each, and the others stay for the
+        // next rounds.
         let round: BTreeMap<_, _> = questions
             .iter()
             .map(|(topic, index, time)| ((topic.clone(), *index), *time))

@@ -1,5 +1,8 @@
 //! The bytes between racks, and the relay's requests to the store: as metrics, and as the fact that
 //! `klamm cluster cost` reads. A broker without a rack has no such metrics.
+//!
+//! The *relay* replicates to other racks through an object store. A leader stores its new records at each *beat*. A
+//! *fact* is a JSON document that DescribeNode returns.
 
 use std::sync::Arc;
 
@@ -68,6 +71,7 @@ pub(super) fn fact(metrics: &Metrics) -> Value {
     let hosted = replicas.hosted();
     let (present, deleted) = replicas.topic_traffic().samples_and_deleted();
     let topics = present.into_iter().map(|(topic, sample)| {
+        // The relay is a setting of the topic, so any partition tells it.
         let some_partition = hosted
             .by_name(&topic)
             .and_then(|topic| topic.partitions().next());

@@ -76,6 +76,7 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples, shares: &Sha
     omitted.sample(&[("of", "topics")], topics_omitted);
     omitted.sample(
         &[("of", "partitions")],
+        // Both lists have the partitions that are led here, so a sum could count one twice.
         replicas.omitted().max(leaders_omitted),
     );
     omitted.sample(
@@ -87,6 +88,7 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples, shares: &Sha
         groups.unknown_lags() + shares.unknown_lags(),
     );
 
+    // These are the metrics that clients have pushed (KIP-714).
     metrics
         .clients()
         .write(page, metrics.node().environment().clock.monotonic_ms());

@@ -30,6 +30,7 @@ pub(super) fn write(page: &mut Page, audit: &AuditLog) {
     for (name, help, label, counts) in families {
         let mut family = page.family(name, Kind::Counter, help);
         for ((value, address), count) in counts {
+            // The number of series is bounded, and the addresses beyond it are counted together.
             let address = address.map_or_else(|| "other".to_owned(), |address| address.to_string());
             family.sample(&[(label, &value), ("address", &address)], count);
         }

@@ -118,6 +118,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
             Kind::Gauge
         };
         let mut family = page.family(name, kind, help);
+        // Each figure has a value for each topic, and the broker's sum under the key `None`.
         let mut topics = figures.0.remove(figure).unwrap_or_default();
         family.sample(&[], topics.remove(&None).unwrap_or(0));
         for (topic, value) in topics.iter().take(METRICS_TOPICS_MAX) {

@@ -172,6 +172,8 @@ pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
     all.len() - shown.len()
 }
 
+/// Writes the series of brokers and topics. Only the broker that shows them passes an `image`; the others write empty
+/// families.
 fn write_cluster(page: &mut Page, image: Option<&MetadataImage>, listener: &str) {
     let brokers = || {
         image
@@ -299,6 +301,7 @@ fn write_replication(page: &mut Page, replicas: &Replicas) {
         Kind::Gauge,
         help,
     );
+    // Kafka's metric has this label.
     family.sample(&[("clientId", "Replica")], lag.unwrap_or(0));
 
     let producers: usize = hosted

@@ -107,6 +107,7 @@ impl Dialer {
             }
         }
 
+        // A link is a connection without receive buffers. It takes them from this thread's pool.
         Ok(PeerConnection::resume(
             link?,
             worker_pool(),
@@ -159,15 +160,15 @@ impl Dialer {
         failure.last_at = now;
         failure.last_error = error.to_string();
 
-        let has_rested = |interval| failure.warned_at.is_none_or(|at| now - at >= interval);
+        let is_unwarned_for = |interval| failure.warned_at.is_none_or(|at| now - at >= interval);
         let lasted = now - failure.since;
         let warning = match error {
             // A refused login needs the operator, so it is logged at once.
             PeerError::Authentication { .. } | PeerError::NoCredentials { .. } => {
-                has_rested(Duration::from_millis(PEER_REFUSAL_LOG_INTERVAL_MS))
+                is_unwarned_for(Duration::from_millis(PEER_REFUSAL_LOG_INTERVAL_MS))
                     .then(|| error.to_string())
             }
-            _ => (lasted >= WARN_AFTER && has_rested(REPEAT_AFTER)).then(|| {
+            _ => (lasted >= WARN_AFTER && is_unwarned_for(REPEAT_AFTER)).then(|| {
                 format!(
                     "{error}; this node has tried for {} s, and goes on",
                     lasted.as_secs()

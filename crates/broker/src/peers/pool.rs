@@ -64,6 +64,7 @@ impl Peers {
             port,
         };
         let mut connection = match self.take(&address) {
+            // An idle link has no receive buffers. It takes them from this thread's pool.
             Some(link) => PeerConnection::resume(link, worker_pool(), PEER_FRAME_BYTES_MAX),
             None => {
                 self.dialer

@@ -109,19 +109,22 @@ impl MetadataPublisher {
         }
     }
 
-    /// Applies one image. The order of the steps is what the module's head promises.
+    /// Applies one image. The order of the steps is what the module's head promises. `is_first` marks an image that has
+    /// come without a delta, as after a start.
     async fn follow(
         &mut self,
         image: Arc<MetadataImage>,
         mut delta: MetadataDelta,
         is_first: bool,
     ) {
+        // Partitions that could not be created count as changed, so that they are tried again.
         delta.changed_partitions.extend(
             self.unopened
                 .keys()
                 .filter(|id| image.topics.partition(**id).is_some()),
         );
         let replicas = self.replicas.clone();
+        // Tasks that compare the folders with the published image wait until both agree again.
         let _following = replicas.hold_metadata().await;
 
         // Settings come first: a partition that is created or led below must start with the new
@@ -133,6 +136,8 @@ impl MetadataPublisher {
         let mut hosted = HostedTopics::clone(&self.replicas.hosted());
         let mut given_up = self.delete_topics(&mut hosted, &delta.deleted_topics);
         given_up.extend(self.leave_reassigned(&image, &delta.changed_partitions, &mut hosted));
+        // This only lists the folders that leave the broker. `carry_out` moves them to the trash, which keeps them for
+        // an undelete.
         let mut leaving = Leaving::of(&replicas, &*self.dependents, &image, given_up, is_first);
 
         // The folders of a topic that was created again must be out of the way before the new ones
@@ -153,6 +158,7 @@ impl MetadataPublisher {
             // `follow_leaders` has told the changed partitions already.
             let told = self.is_registered.then_some(&delta.changed_partitions);
             tell_of_brokers(&image, &hosted, told);
+            // The fetch sessions of these brokers read their idle partitions again, so that they can rejoin the ISRs.
             self.replicas.parking.brokers_changed(&delta.brokers);
         }
 
@@ -177,7 +183,9 @@ impl MetadataPublisher {
         }
 
         leaving.carry_out(&replicas).await;
+        // An undeleted topic appears as a created one, and the trash no longer needs its description.
         trash::forget_undeleted(&replicas, delta.created_topics.iter().copied()).await;
+        // The controller learns of replicas that are in other directories than the metadata says (KIP-858).
         directory_assignments::report(&self.replicas, &image, &delta.changed_partitions);
     }
 
@@ -213,6 +221,8 @@ impl MetadataPublisher {
         }
     }
 
+    /// Applies the dynamic broker settings. The layers hold the values by their source, and the `BrokerConfig` those in
+    /// force. An invalid value is left out; a conflict between values keeps the former `BrokerConfig`.
     fn follow_broker_config(&self, image: &MetadataImage) {
         let dynamic = |resource| {
             image
@@ -242,6 +252,7 @@ impl MetadataPublisher {
 
         self.replicas.node().set_layers(layers);
         self.dependents.settings_changed();
+        // `cordoned.log.dirs` may have changed.
         offline_directories::cordon(&self.replicas);
     }
 
@@ -352,7 +363,7 @@ impl MetadataPublisher {
         hosted: &mut HostedTopics,
     ) {
         let wanted = self.missing(image, changed, hosted);
-        let told = std::mem::take(&mut self.unopened);
+        let failed_before = std::mem::take(&mut self.unopened);
         if wanted.is_empty() {
             return;
         }
@@ -363,10 +374,11 @@ impl MetadataPublisher {
             .replicas
             .node()
             .environment()
-            .blocking(move || open_all(&dirs, wanted, &told, clock.now_ms()))
+            .blocking(move || open_all(&dirs, wanted, &failed_before, clock.now_ms()))
             .await;
 
         let mut by_topic: BTreeMap<(Arc<str>, Uuid), Vec<Arc<Partition>>> = BTreeMap::new();
+        // The helper thread gives no result only if the broker stops.
         let (opened, unopened) = opened.unwrap_or_default();
         self.unopened = unopened;
         for (wanted, replica) in opened {
@@ -402,6 +414,7 @@ impl MetadataPublisher {
         }
     }
 
+    /// Returns the changed partitions that are assigned to this broker and not hosted yet.
     fn missing(
         &self,
         image: &MetadataImage,
@@ -416,6 +429,7 @@ impl MetadataPublisher {
             let Some(partition) = topic.partition(id.partition) else {
                 continue;
             };
+            // The metadata has a directory entry only for a broker that has a replica.
             let Some(directory) = partition.directory(self.replicas.node().node_id()) else {
                 continue;
             };
@@ -467,6 +481,8 @@ impl MetadataPublisher {
             let has_lead = state.leader == self.replicas.node().node_id();
             if has_lead {
                 self.count_isr_change(id, state.isr.len());
+                // The published image is still the former one. The controller announces a planned election by raising
+                // nothing but the partition epoch.
                 let before = self.replicas.node().image();
                 if before
                     .topics
@@ -481,11 +497,13 @@ impl MetadataPublisher {
             if let Some(proposal) = followed.proposal {
                 self.replicas.isr_changes().propose(local.clone(), proposal);
             }
+            // This broker begins to lead without records that were committed.
             if let Some(loss) = &followed.loss {
                 repair::tell_of_loss(&self.replicas, local, loss);
             }
 
-            // The controller may need this log's end to choose a leader.
+            // The controller may need this log's end, or its flaws (missing or doubted offsets), to choose a leader.
+            // Heartbeats report the watched logs; for a replica outside the ISR the next one is sent at once.
             let is_leaderless = !state.has_leader() && state.replicas.len() > 1;
             if is_leaderless || !local.log().flaws().is_empty() {
                 self.replicas.repairs.watch(local);
@@ -500,6 +518,7 @@ impl MetadataPublisher {
                     .fetchers()
                     .follow(&self.replicas, image, local.clone(), state.leader);
             } else {
+                // Replicas in and outside the ISR have separate fetchers, so this one may have to change over.
                 self.replicas
                     .fetchers()
                     .follow_isr(&self.replicas, image, local);
@@ -516,8 +535,10 @@ impl MetadataPublisher {
             }
         }
 
+        // Until their elections these partitions acknowledge only committed records, which the next leader has too.
         catching_up::prepare_announced_hand_over(&self.replicas, announced);
         self.has_reports = has_reports;
+        // Followers are about to add partitions to their fetch sessions, which must not wait behind a long poll.
         if expects_followers {
             self.replicas
                 .parking
@@ -606,15 +627,16 @@ fn name_of(topic: &Arc<str>, partition: i32) -> TopicPartition {
 }
 
 /// Opens or creates each; what fails is logged and left out, so that requests for it are refused.
-/// Also returns the partitions that are worth another try. The errors of those in `told` are not logged again.
+/// Also returns the partitions that are worth another try. The errors of `failed_before` are not logged again.
 fn open_all(
     dirs: &LogDirs,
     wanted: Vec<Wanted>,
-    told: &Unopened,
+    failed_before: &Unopened,
     now_ms: i64,
 ) -> (Vec<(Wanted, Replica)>, Unopened) {
     let mut opened = Vec::with_capacity(wanted.len());
     let mut unopened = Unopened::new();
+    // Each directory can go offline only once, so all partitions share these attempts.
     let mut attempts_left = dirs.directories().len();
 
     for wanted in wanted {
@@ -638,7 +660,7 @@ fn open_all(
                 )
             }
             Err(CreateError::Storage(error)) if error.is_full() || error.is_shortage() => {
-                if !told.contains_key(&wanted.id) {
+                if !failed_before.contains_key(&wanted.id) {
                     let name = &wanted.name;
                     let index = wanted.id.partition;
                     tracing::error!(

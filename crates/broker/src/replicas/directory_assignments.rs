@@ -145,11 +145,13 @@ fn untold_directory(
     let topic = image.topics.by_id(id.topic_id)?;
     let state = topic.partition(id.partition)?;
     let known = state.directory(broker_id)?;
+    // A broker whose only directory is the known one need not look the replica up.
     if matches!(dirs.directories(), [only] if only.id() == Some(known)) {
         return None;
     }
 
     let replica = dirs.get(&TopicPartition::new(&*topic.name, id.partition))?;
+    // Folders are found by name, so this one may belong to another topic of the same name.
     let is_of_topic = replica
         .topic_id
         .is_none_or(|topic_id| topic_id == id.topic_id);

@@ -4,6 +4,9 @@
 //! Only the fetch whose turn it is reads logs and waits for records, and it does so as any other fetch of a session.
 //!
 //! Locks are taken in this order: the queue's, a partition's, a session's.
+//!
+//! An answer goes on where the one before it has ended, and such a series for a partition is a *run*. The follower's
+//! *window* limits the bytes of records in the answers that it has not taken yet.
 
 use std::fmt;
 use std::sync::Arc;
@@ -122,18 +125,22 @@ impl FetchQueue {
                 let sent_end = state.pipeline.sent_end_offset(&key, &named);
                 count(replicas, partition, arrival.reader, &named.wanted, sent_end);
             }
+            // `name` notes the position. It returns true if the fetch that waits does not serve this run, and so has to
+            // make way for the next one.
             is_outdated |= state.pipeline.name(key, named);
         }
 
         state.last_number += 1;
         state.last_heard = Some((arrival.reader, arrival.received_at));
         let number = state.last_number;
+        // All but the latest `waiting_max` fetches are answered without a wait.
         state.hurry_through(number.saturating_sub(arrival.waiting_max));
         if let Some((_, waiting)) = state.waiting.as_ref().filter(|_| is_outdated) {
             waiting.end_wait();
         }
         self.changed.notify_one();
 
+        // The turns form a chain: each waits until the one before it drops its sender.
         let (answered, last_answered) = oneshot::channel();
         Turn {
             queue: self.clone(),

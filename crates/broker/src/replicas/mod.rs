@@ -104,7 +104,9 @@ impl Replicas {
         let node = controller_client.node().clone();
         let config = node.config();
         let sessions_max = config.max_incremental_fetch_session_cache_slots.max(0) as usize;
+        // Until the cleaner has run, the metric of its idle time counts from the start.
         let cleaner_ran_ms = node.environment().clock.monotonic_ms().into();
+        // The relay replicates to other racks through the object store, so it needs both a store and a rack.
         let relay = store
             .filter(|_| node.rack().is_some())
             .map(|store| Arc::new(Relay::new(node.clone(), store)));

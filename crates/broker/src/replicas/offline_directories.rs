@@ -109,6 +109,7 @@ pub(crate) fn leave_replicas(
     for partition in &lost {
         hosted.remove_partition(partition.topic_id(), partition.index());
         apply_metadata::give_up(replicas, partition);
+        // A coordinator that runs on this partition unloads it.
         dependents.lost(partition.topic(), partition.index());
     }
 

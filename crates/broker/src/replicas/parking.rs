@@ -113,6 +113,8 @@ impl Parking {
             .get(&request.session_id)
             .filter(|_| request.is_incremental())
             .cloned();
+        // A full fetch has nothing parked. The session cache decides whether it gets a session; id 0 says that it has
+        // none.
         let Some(session) = known else {
             let plan = replicas.fetch_sessions().begin(request, new_id, began_ms)?;
             let session_id = plan.session_id();
@@ -125,6 +127,8 @@ impl Parking {
             return Ok((plan, Some(fetch)));
         };
 
+        // Before the plan is made, the partitions return that have changed, are due, or are named by the request. All
+        // are due on a broker that has lost its cluster, so that it can refuse them.
         let mut parked = session.parked.lock();
         let (woken, mut spots, must_return_all) = session.changes.lock().begin(reader);
         let due_ms = if must_return_all || replicas.node().is_cut_off() {
@@ -151,6 +155,7 @@ impl Parking {
         let plan = sessions.begin(request, new_id, began_ms)?;
         drop((sessions, parked));
 
+        // The cache has ended the session.
         if plan.session_id() == 0 {
             return Ok((plan, None));
         }
@@ -308,6 +313,7 @@ impl SessionFetch {
         replicas: &Replicas,
         idle: impl Iterator<Item = (&'p PartitionKey, &'p Wanted, &'p Partition)>,
     ) {
+        // A partition stays parked for one to two spans. Two eighths are the quarter that the module's head promises.
         let span_ms = match self.reader {
             Reader::Follower { .. } => replicas.node().config().replica_lag_time_max_ms.max(0) / 8,
             Reader::Consumer { .. } => CONSUMER_PARKING_MS,
@@ -329,6 +335,7 @@ impl SessionFetch {
             let spread_ms = parked.count.wrapping_mul(SPREAD) % (span_ms as u64 + 1);
             let spot = (self.began_ms + span_ms + spread_ms as i64, parked.count);
             let waker = Waker::from(Arc::new(Watch(self.session.changes.clone(), spot)));
+            // A partition that has changed since its answer was read is not idle, and stays unparked.
             if let Some(waiting) = partition.watch_if_idle(self.reader, wanted, waker) {
                 parked.by_spot.insert(spot, (key.clone(), waiting));
                 parked.spots.insert(key.clone(), spot);

@@ -105,7 +105,8 @@ async fn move_one(replicas: &Arc<Replicas>, partition: Arc<Partition>) {
                 return directory_assignments::report(replicas, &replicas.node().image(), [&id]);
             }
             Ok(Err(MoveError::Suspect)) => {
-                // Other replicas may move meanwhile.
+                // The log is damaged and has to be repaired first. Its move goes to the end of the queue, so that other
+                // replicas may move meanwhile.
                 tokio::time::sleep(Duration::from_millis(REPAIR_RETRY_MS)).await;
                 replicas.moves.add(partition);
                 return;
@@ -136,6 +137,7 @@ fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, Move
     let dirs = replicas.log_dirs();
     let now_ms = replicas.node().environment().clock.now_ms();
     let bound = &replicas.throttles().moves;
+    // A throttled step copies at most the bytes of one second.
     let allowed = bound.bytes_per_second().map_or(STEP_BYTES, |bytes| {
         bytes.clamp(1, STEP_BYTES as u64) as usize
     });
@@ -154,6 +156,7 @@ fn step(replicas: &Replicas, partition: &Partition) -> Result<Option<Uuid>, Move
     });
 
     let copied = copied.map_err(|error| {
+        // The original was deleted or set aside meanwhile, so the error says nothing about the disk.
         if moving.current().has_left() {
             return MoveError::NoReplica(partition.name());
         }

@@ -3,6 +3,9 @@
 //! A folder expires only with a [proof](crate::controller::Deletion). Any other becomes a stray. Every broker keeps
 //! the description of a deleted topic, also one without a replica: it may have coordinated groups that read the topic,
 //! and may have to remove its remote segments.
+//!
+//! The *proof* is the committed record that has deleted the topic or moved the replica away. A *stray* is set aside,
+//! and does not expire. A *description* has what an undelete needs: the settings, the replicas and the groups' offsets.
 
 use std::collections::BTreeMap;
 
@@ -52,11 +55,12 @@ impl Leaving {
         let node = replicas.node();
         let status = replicas.controller_client().handle().status();
         let deletions = status.deletions().take(node.node_id(), image);
+        // A controller without replicas takes the proofs too, so that they do not pile up.
         if !node.roles().broker {
             return Self::default();
         }
 
-        // The claim of a new replica decides about all folders with its name.
+        // If the image has a new replica of the same name here, opening that one decides about the old folders.
         given_up.retain(|name| !has_replica(image, node.node_id(), name));
         let mut leaving = Self {
             given_up,
@@ -85,6 +89,8 @@ impl Leaving {
         leaving
     }
 
+    /// Lists the folders that one proof removes. A deleted topic also gets a description, unless it has expired
+    /// already.
     fn add(&mut self, replicas: &Replicas, deletion: Deletion, deleted_ms: i64, now_ms: i64) {
         let (topic, settings) = match deletion.deleted {
             Deleted::Topic { topic, settings } => (topic, settings),
@@ -105,7 +111,8 @@ impl Leaving {
             .max(node.config().klamm_trash_retention_ms);
         let expires_ms = deleted_ms.saturating_add(delay_ms);
 
-        // A folder may be here although the replica was not, if the proof of its move was in a snapshot.
+        // All partitions are listed, and not only this broker's. The folder of a replica that has moved away may still
+        // be here, if the broker has learned of the move from a snapshot, which is no proof.
         let removals = topic.partitions().map(|(index, _)| Removal {
             partition: TopicPartition::new(&*topic.name, index),
             topic_id: topic.id,

@@ -43,6 +43,7 @@ enum Need {
     EachResource,
 }
 
+/// Returns the right for a request as a whole. `role` is that of the listener on which it has come.
 fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
     use ApiKey as A;
     use Operation::{
@@ -53,6 +54,7 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         A::GetTelemetrySubscriptions | A::PushTelemetry => Need::Nothing,
         A::DescribeCluster if role == ListenerRole::Controller => Need::Cluster(Alter),
         A::DescribeCluster => Need::Nothing,
+        // On a controller's listener, Fetch reads the metadata log.
         A::Fetch if role == ListenerRole::Controller => Need::Cluster(ClusterAction),
         A::Vote
         | A::BeginQuorumEpoch

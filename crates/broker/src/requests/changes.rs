@@ -23,7 +23,8 @@ pub(crate) fn audited(
     body: Reader<'_>,
     handler: fn(&RequestContext<'_>, Reader<'_>) -> HandlerResult,
 ) -> HandlerResult {
-    // The handler refuses a request that cannot be read.
+    // A request without subjects changes nothing that is audited. One that cannot be read has none either, and the
+    // handler refuses it.
     let subjects = subjects(context, &mut body.clone()).unwrap_or_default();
     if subjects.count == 0 {
         return handler(context, body);
@@ -32,6 +33,7 @@ pub(crate) fn audited(
 
     let security = context.broker.security().clone();
     let principal = context.peer.session.client().principal;
+    // A minor change is logged only at debug level, so that a node without security stays quiet.
     let is_minor = security.authorizer().is_none() && *principal == Principal::anonymous();
     let change = Change {
         principal,
@@ -54,6 +56,7 @@ pub(crate) fn audited(
             pending.answered(&response);
             Outcome::Respond(response)
         }
+        // Dropping `pending` records the change with an unknown result.
         other => other,
     })
 }
@@ -117,6 +120,7 @@ impl Drop for Pending {
 
 /// Returns what a request changes.
 fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subjects, RequestError> {
+    // This decodes the body as the given request, and collects the subjects that the expression yields.
     macro_rules! of {
         ($kind:ident $(<$lifetime:lifetime>)?, |$request:ident| $subjects:expr) => {{
             let $request: messages::$kind$(<$lifetime>)? = context.decode(body)?;
@@ -126,12 +130,12 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
     Ok(match context.responder().api {
         ApiKey::CreateTopics => {
             of!(CreateTopicsRequest<'_>, |request| {
-                real(request.validate_only, &request.topics).map(|topic| &topic.name)
+                unless_dry_run(request.validate_only, &request.topics).map(|topic| &topic.name)
             })
         }
         ApiKey::CreatePartitions => {
             of!(CreatePartitionsRequest<'_>, |request| {
-                real(request.validate_only, &request.topics).map(|topic| &topic.name)
+                unless_dry_run(request.validate_only, &request.topics).map(|topic| &topic.name)
             })
         }
         ApiKey::DeleteTopics => deleted_topics(context, context.decode(body)?),
@@ -143,6 +147,7 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
                 .filter(|topic| !topic.name.ends_with("-repartition"));
             topics.flat_map(|topic| {
                 topic.partitions.iter().map(move |partition| {
+                    // A valid topic name has at most 249 characters. It is cut for the reason given at `partitions`.
                     format!(
                         "{:.249}-{} before {}",
                         topic.name, partition.partition_index, partition.offset
@@ -189,7 +194,7 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
         }),
         ApiKey::AlterConfigs => {
             of!(AlterConfigsRequest<'_>, |request| {
-                real(request.validate_only, &request.resources).map(|resource| {
+                unless_dry_run(request.validate_only, &request.resources).map(|resource| {
                     let names = resource.configs.iter().map(|config| &config.name);
                     settings(resource.resource_type, &resource.resource_name, names)
                 })
@@ -197,7 +202,7 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
         }
         ApiKey::IncrementalAlterConfigs => {
             of!(IncrementalAlterConfigsRequest<'_>, |request| {
-                real(request.validate_only, &request.resources).map(|resource| {
+                unless_dry_run(request.validate_only, &request.resources).map(|resource| {
                     let names = resource.configs.iter().map(|config| &config.name);
                     settings(resource.resource_type, &resource.resource_name, names)
                 })
@@ -205,7 +210,7 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
         }
         ApiKey::AlterClientQuotas => {
             of!(AlterClientQuotasRequest<'_>, |request| {
-                real(request.validate_only, &request.entries).map(|entry| {
+                unless_dry_run(request.validate_only, &request.entries).map(|entry| {
                     list(entry.entity.iter().map(|entity| {
                         let name = entity.entity_name.as_deref().unwrap_or("<default>");
                         format!("{}={name}", entity.entity_type)
@@ -264,7 +269,7 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
             }
         }
         ApiKey::UpdateFeatures => of!(UpdateFeaturesRequest<'_>, |request| {
-            real(request.validate_only, &request.feature_updates)
+            unless_dry_run(request.validate_only, &request.feature_updates)
                 .map(|update| format!("{}={}", update.feature, update.max_version_level))
         }),
         ApiKey::UnregisterBroker => of!(UnregisterBrokerRequest, |request| once(request.broker_id)),
@@ -307,6 +312,7 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
             let request: extensions::AlterShareStateRequest<'_> = context.decode(body)?;
             // As with MirrorCommit, what a mirror repeats every second is no administrative change.
             let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+            // Only a mirror names a mirror epoch.
             let is_of_person = partitions.any(|partition| partition.mirror_epoch < 0);
             is_of_person
                 .then_some(&request.group_id)
@@ -326,7 +332,7 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
 }
 
 /// Returns the items of a request, unless it only validates them.
-fn real<T>(only_validates: bool, items: &[T]) -> impl Iterator<Item = &T> {
+fn unless_dry_run<T>(only_validates: bool, items: &[T]) -> impl Iterator<Item = &T> {
     items.iter().filter(move |_| !only_validates)
 }
 

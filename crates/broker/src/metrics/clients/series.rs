@@ -50,6 +50,7 @@ pub(super) fn decode(
             let Some(numbers) = metric.sum.as_ref().or(metric.gauge.as_ref()) else {
                 continue;
             };
+            // A Prometheus counter is a total that only rises. A sum of deltas is not, so it is shown as a gauge.
             let is_counter = numbers.is_monotonic && numbers.temporality == TEMPORALITY_CUMULATIVE;
             let kind = if is_counter {
                 Kind::Counter
@@ -74,6 +75,7 @@ pub(super) fn decode(
         }
     }
 
+    // Different names can be rewritten to the same one, and a page must not have a series twice.
     series.sort_by(|a, b| a.key().cmp(&b.key()));
     series.dedup_by(|a, b| a.key() == b.key());
     series.shrink_to_fit();

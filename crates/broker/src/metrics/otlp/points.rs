@@ -34,7 +34,8 @@ impl Points {
             description: help.to_owned(),
             ..Metric::default()
         };
-        // Only a unit that the name has already: a receiver for Prometheus would append another to the name.
+        // A metric gets only a unit that its name ends in. A receiver for Prometheus would append any other to the
+        // name.
         metric.unit = match name.trim_end_matches("_total").rsplit('_').next() {
             Some("bytes") => "By".to_owned(),
             Some("seconds") => "s".to_owned(),
@@ -61,7 +62,8 @@ impl Points {
         self.metrics.push(metric);
     }
 
-    /// Adds a sample to the last family.
+    /// Adds a sample to the last family. A histogram comes as its `_bucket` samples, its `_sum` and its `_count`, which
+    /// together make one point.
     pub(in crate::metrics) fn sample(&mut self, suffix: &str, labels: &[Label<'_>], value: f64) {
         let Self {
             start_ns, time_ns, ..

@@ -84,6 +84,7 @@ impl Spans {
         outcome
     }
 
+    /// Returns the request's spans, without their ends. `None` if it is not sampled or cannot be read.
     fn begin(
         &self,
         metrics: &Metrics,
@@ -101,6 +102,7 @@ impl Spans {
                 &ProduceRequest::decode(&mut body, header.request_api_version).ok()?,
             );
         }
+        // A request that joins no producer's trace may begin one of its own.
         if spans.is_empty() && self.samples_next() {
             spans.push(Span {
                 trace_id: metrics.node().random_u128().to_be_bytes().into(),
@@ -168,6 +170,7 @@ fn children(metrics: &Metrics, request: &ProduceRequest<'_>) -> Vec<Span> {
             .map(move |partition| (topic, partition))
     });
     for (topic, partition) in partitions.take(TRACES_PER_REQUEST_MAX) {
+        // Produce names topics by id from v13 on, and by name before.
         let name = hosted
             .by_id(topic.topic_id)
             .map_or(&*topic.name, |hosted| hosted.name());
@@ -175,6 +178,7 @@ fn children(metrics: &Metrics, request: &ProduceRequest<'_>) -> Vec<Span> {
             .records
             .as_ref()
             .and_then(|records| Batch::parse(records.as_bytes()?).ok());
+        // A batch that cannot be read within the limits is only not traced.
         let Some(Ok(mut records)) = batch.map(|batch| batch.records(limits)) else {
             continue;
         };

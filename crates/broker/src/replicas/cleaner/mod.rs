@@ -139,6 +139,7 @@ impl Cleaner {
             .collect();
         due.sort_by(|(one, _), (other, _)| other.total_cmp(one));
 
+        // The rest updates the metrics: the largest dirty share of both lanes, and the time of the latest look.
         let dirtiest_due = due.first().map_or(0.0, |(ratio, _)| *ratio);
         let dirty_percent = running.into_values().fold(dirtiest_due, f64::max) * 100.0;
         lane.dirty_percent_max.store(dirty_percent as u64, Relaxed);

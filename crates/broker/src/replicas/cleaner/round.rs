@@ -40,11 +40,13 @@ pub(super) fn due(replicas: &Replicas, partition: &Partition, now_ms: i64) -> Op
 pub(super) fn run(cleaner: &Cleaner, topics: Topics, partition: &Partition) {
     let replicas = &*cleaner.replicas;
     let now_ms = replicas.node().environment().clock.now_ms();
-    // The log is taken first. If a move replaces it before the look, it is closed and refuses the round.
+    // The log is taken before `due` reads it. If a move to another directory replaces it in between, this one is closed
+    // and refuses the round.
     let log = Arc::clone(&partition.log());
     let Some(cleanable) = due(replicas, partition, now_ms) else {
         return;
     };
+    // Tombstones and markers stay while a replica may not have fetched them.
     let cleanable = cleanable.replicated_below(replicated_offset(replicas, partition));
 
     // As in Kafka, the threads divide the memory, and a thread its buffer between reading and writing.
@@ -81,6 +83,7 @@ pub(super) fn run(cleaner: &Cleaner, topics: Topics, partition: &Partition) {
             "{topic}-{index} cannot be compacted, and is tried again later: {error}"
         ),
     }
+    // This asserts the log's invariants.
     partition.check_log();
 }
 

@@ -218,6 +218,8 @@ impl Partition {
         )
     }
 
+    /// Appends a batch as the leader, and says what its answer has to wait for. `how` gives the log's rules for a
+    /// leader epoch. A flush that becomes due starts when the caller drops `due_flushes`.
     fn append_as(
         self: &Arc<Self>,
         batch: AcceptedBatch<'_>,
@@ -236,6 +238,8 @@ impl Partition {
                 leader_epoch,
             });
         }
+        // A topic that a mirror or a restore writes takes no other appends. One that is fenced for a fail-over takes
+        // only markers.
         self.check_writable(batch.header().attributes.is_control())?;
 
         // Checked before the append, so that a producer which tries again leaves no duplicates. The
@@ -256,6 +260,7 @@ impl Partition {
         let may_be_unflushed =
             appended.is_duplicate || matches!(appended.flush_due, FlushDue::BeforeAnswer(_));
         let awaits = match acks {
+            // `own_offset` stays at the flushed offset while `flush.messages` demands a flush.
             Acks::Leader if may_be_unflushed && self.own_offset(&log) < end_offset => Awaits::Flush,
             Acks::All if high_watermark < end_offset => Awaits::Commit,
             _ => Awaits::Nothing,

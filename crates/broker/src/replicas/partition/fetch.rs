@@ -239,8 +239,8 @@ impl Partition {
         self.environment.helped(Help::Read, fetch).await
     }
 
-    /// Like [`Partition::fetch`], for a follower that gets the records from `offered_end` on
-    /// through the store.
+    /// Like [`Partition::fetch`], but a follower gets only the records below `offered_end`. The relay brings it the
+    /// later ones through an object store.
     pub(crate) fn fetch_below(
         &self,
         offered_end: Option<i64>,
@@ -268,6 +268,7 @@ impl Partition {
             log_start_offset: log.log_start_offset(),
             ..FetchedPartition::failed(ErrorCode::NONE)
         };
+        // These tell a follower which tombstones its own compaction may remove, and whether it has missed any.
         if matches!(reader, Reader::Follower { .. }) {
             fetched.replicated_offset = self.replicated_offset_to_tell();
             fetched.purged_offset = log.purged_offset().min(fetched.high_watermark);
@@ -308,7 +309,7 @@ impl Partition {
 
         // Most partitions of most fetches have nothing new.
         if wanted.fetch_offset == log.log_end_offset() {
-            let is_committed = matches!(
+            let is_read_committed = matches!(
                 reader,
                 Reader::Consumer {
                     isolation: Isolation::ReadCommitted,
@@ -316,7 +317,7 @@ impl Partition {
                 }
             );
             return FetchedPartition {
-                aborted_transactions: is_committed.then(Vec::new),
+                aborted_transactions: is_read_committed.then(Vec::new),
                 ..fetched
             };
         }
@@ -335,6 +336,7 @@ impl Partition {
 
         // Asked last, because a segment that is evicted during the read takes its aborted transactions along.
         if log.is_remote(wanted.fetch_offset) {
+            // The caller reads tiered storage for a consumer. A follower gets the error of KIP-405.
             let is_remote = matches!(reader, Reader::Consumer { .. });
             let error_code = if is_remote {
                 ErrorCode::NONE
@@ -369,6 +371,7 @@ impl Partition {
         fetched.traffic = Some(self.traffic.clone());
     }
 
+    /// Completes an answer with the slice that was read from `offset`.
     fn take_slice(
         &self,
         slice: Slice,
@@ -392,7 +395,8 @@ impl Partition {
             }
         }
 
-        // Asked after the read, which may have waited for the disk while the offsets that it passes were given up.
+        // A read passes over offsets that no replica has any more, so a follower is told of them. They are looked up
+        // after the read, since a repair may have given them up while it waited for the disk.
         if matches!(reader, Reader::Follower { .. }) && slice.data.is_some() {
             fetched.losses = self.losses_to_tell();
         }
@@ -466,7 +470,8 @@ impl Partition {
     }
 
     /// Tells the leader machine how far a follower's log goes, and puts the resulting high
-    /// watermark into the response. Returns the ISR change to propose, if any.
+    /// watermark into the response. Returns the ISR change to propose, if any. `offered_end_offset` is the
+    /// `offered_end` of `fetch_below`.
     pub(crate) fn count_follower(
         &self,
         replica_id: i32,
@@ -518,10 +523,11 @@ impl Partition {
         };
 
         // A fetch that ends where it begins checks the position, and touches no file.
+        let bytes_max = 0;
         let checked = self.fetch_below(
             Some(wanted.fetch_offset),
             wanted,
-            0,
+            bytes_max,
             /* min_one_batch */ false,
             reader,
         );

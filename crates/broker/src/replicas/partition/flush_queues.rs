@@ -1,5 +1,7 @@
 //! The partitions that wait for the journal of their log directory. One flush runs for each directory, with all
 //! partitions that have come since the last one. It begins when that has ended.
+//!
+//! A *journal* holds a copy of the latest appends of a directory's logs, so that one sync makes all of them durable.
 
 use std::sync::{Arc, Weak};
 
@@ -70,6 +72,7 @@ impl FlushQueues {
         }
         drop(queues);
 
+        // Only a new queue needs a thread. That of an existing queue takes the added partitions in its next round.
         for (journal, partition) in begun {
             let queues = self.clone();
             let journal = journal.clone();

@@ -2,6 +2,10 @@
 //!
 //! Each change names the position at which the leader was asked. It is made with the `leader` lock
 //! held, and only if the replica is still at that position, so a late response changes nothing.
+//!
+//! A *hole*, or *gap*, is a range of offsets that damage has taken from the middle of the log. The *gap policy* says
+//! whether the follower fetches from the hole or from its log end. The `hints` are cached file positions of recent
+//! reads, so each truncation clears them. `check_log` asserts the log's invariants.
 
 use std::sync::Arc;
 
@@ -41,7 +45,7 @@ pub(crate) enum FollowError {
 /// A truncation either drops committed records for good, or has them fetched again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CutRecords {
-    /// The leader does not have them, so a start must not miss them.
+    /// The leader does not have them, so a restart must not report them as missing.
     Dropped,
     /// The log is short without them. Until it has stored that flaw, only its checkpointed high watermark shows it.
     FetchedAgain,
@@ -89,6 +93,7 @@ impl Partition {
                     // A full segment is flushed in the background. Otherwise a power loss could
                     // take its end and leave the later segments.
                     FlushDue::UpTo(_) => self.start_flush(),
+                    // The fetcher does the flush that `flush.messages` demands, before its next fetch.
                     FlushDue::BeforeAnswer(_) | FlushDue::No => {}
                 },
                 // A batch that did not fit into the answer comes whole the next time.
@@ -141,6 +146,8 @@ impl Partition {
                 "{topic}-{index} starts at {found}, with the batch that holds {log_end_offset}"
             );
             self.hints.clear();
+            // The log starts and ends at `found`. Its recovery point is checkpointed before the new append, for the
+            // reason given at `finish_cut`.
             appended = log
                 .truncate_fully_and_start_at(found, found, now_ms)
                 .and_then(|()| self.log_dirs.checkpoint_cut(log))
@@ -148,6 +155,7 @@ impl Partition {
                 .and_then(|()| append());
         }
 
+        // This reports a storage error to the log directories.
         self.note_outcome(&appended);
         appended
     }
@@ -229,6 +237,7 @@ impl Partition {
         leader_start: i64,
         leader_end: i64,
     ) -> Result<(), FollowError> {
+        // A truncation may have to copy part of a segment. That is slow, so it is done before the lock is taken.
         let prepared_log = self.log.load_full();
         let _prepared = prepared_log.prepare_truncation(leader_end);
         let _leader = self.leader.lock();
@@ -246,6 +255,7 @@ impl Partition {
         };
 
         match out_of_range {
+            // The log ends within the leader's offsets by now.
             OutOfRange::GoOn => Ok(()),
             OutOfRange::Truncate { offset } => self.truncate_to(offset),
             OutOfRange::StartOver { offset } => {
@@ -318,6 +328,7 @@ impl Partition {
         self.cut_to(offset, CutRecords::Dropped)
     }
 
+    /// Removes the records from `offset` on. The caller holds the `leader` lock.
     fn cut_to(&self, offset: i64, records: CutRecords) -> Result<(), FollowError> {
         let log = self.log.load();
         let end = log.log_end_offset();
@@ -325,6 +336,8 @@ impl Partition {
         let topic = &self.topic;
         let index = self.index;
 
+        // A tiered log needs its start offset in the checkpoint. If a full disk refused that only after the cut, the
+        // log would have to be given up.
         if offset < end {
             self.log_dirs
                 .checkpoint_before_cut(&log)
@@ -339,6 +352,7 @@ impl Partition {
                 offset,
                 "a truncation has cut them below the high watermark",
             )?;
+            // The checkpoint is lowered first, or a start after a crash would take the cut records for lost ones.
             if records == CutRecords::Dropped {
                 self.log_dirs.lower_high_watermark(&log, offset);
             }

@@ -3,6 +3,8 @@
 //! The machine is behind a lock of its own, which a lone replica's appends and fetches do not take: the log
 //! itself commits what they append. Leadership changes under the lock, so a follower's fetch or a
 //! controller's answer counts only in the epoch that it was meant for.
+//!
+//! The *leader machine* tracks the followers, and decides the high watermark and the ISR changes to propose.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -134,8 +136,10 @@ impl Partition {
         let log = self.log.load();
         let mut loss = None;
         if is_here {
+            // A leader cannot truncate at a hole in its log and fetch again, so it keeps the records behind it.
             self.set_gap_policy(GapPolicy::Keep);
-            // A mirror goes on from the end of its copy, so it brings back what that end has lost.
+            // A short log ends before offsets that were committed. On a leader these are lost, which `settle_end`
+            // records. A mirrored topic is the exception, since its mirror copies them from the other cluster again.
             if self.mirror_role().is_some_and(MirrorRole::is_mirrored) {
                 log.forget_short();
             }
@@ -147,6 +151,7 @@ impl Partition {
         log.begin_epoch(state.leader_epoch, is_alone);
         if is_here && is_new_epoch {
             log.assign_epoch(state.leader_epoch);
+            // This drops the machine if a mirror has truncated the log, since its followers' offsets are outdated.
             self.begin_mirrored_epoch(&mut leader, old.leader_epoch);
         }
 
@@ -164,6 +169,8 @@ impl Partition {
             ..Leadership::NONE
         };
 
+        // A follower has no machine, and a leader that stays updates its own. A new machine is told of the log end at
+        // once, which may already raise the high watermark.
         let step = match &mut *leader {
             known if !is_here => {
                 *known = None;
@@ -184,6 +191,7 @@ impl Partition {
             }
         };
 
+        // `check_log` and `check_leader_machine` only assert invariants.
         self.check_log();
         if let Some(leader) = &*leader {
             self.check_leader_machine(leader);

@@ -1,5 +1,8 @@
 //! A partition that is the copy in an exact mirror, on its leader.
 //!
+//! An *exact mirror* copies a topic from another cluster with the same offsets. The topic's *role* says who may write,
+//! and its *mirror epoch* fences a mirror that has missed a change of the role.
+//!
 //! Batches keep everything but their leader epoch, which is this cluster's. Followers therefore replicate and
 //! truncate a copy like any other log.
 //!
@@ -85,10 +88,12 @@ impl Partition {
         batches: &[u8],
         now_ms: i64,
     ) -> Result<MirrorEnd, ErrorCode> {
+        // During a promotion the mirror still writes, to end the source's transactions and producers.
         let leadership = self.check_mirror(mirror_epoch, |role| {
             matches!(role, MirrorRole::Copy | MirrorRole::Promoting)
         })?;
         let leader_epoch = leadership.leader_epoch;
+        // After a truncation the mirror has to wait for the next leader epoch; the module's head says why.
         if self.truncated_in_epoch.load(Ordering::Acquire) == leader_epoch {
             return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
         }
@@ -96,6 +101,7 @@ impl Partition {
 
         let log = self.log();
         let appended = log.append_as_mirror(batches, end_offset, leader_epoch, now_ms);
+        // These assert the log's invariants, and report a storage error to the log directories.
         self.check_log();
         self.note_outcome(&appended);
         if appended.as_ref().is_ok_and(|appended| {
@@ -104,13 +110,14 @@ impl Partition {
             self.start_flush();
         }
 
-        // An error may have come after some of the batches.
+        // Waiting fetches are woken even after an error, which may have come after some of the batches.
         self.announce_append(&leadership, &log, log.log_end_offset());
         match appended {
             Ok(appended) => Ok(MirrorEnd {
                 end_offset: appended.last_offset + 1,
                 leader_epoch,
             }),
+            // A write has no batches if it only moves the log start.
             Err(klamm_log::AppendError::Empty) => Ok(MirrorEnd {
                 end_offset,
                 leader_epoch,
@@ -144,6 +151,7 @@ impl Partition {
             .await
             .map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)??;
 
+        // A follower has truncated once it fetches at exactly `offset`. A higher end is from before the truncation.
         let is_followed = |leader: &Leader| {
             leader
                 .followers()
@@ -159,6 +167,7 @@ impl Partition {
             tokio::time::sleep(FOLLOWERS_POLL).await;
         }
 
+        // The wait also ends when followers leave the ISR, so enough of them must be left.
         self.check_isr(&self.leadership())?;
         Ok(MirrorEnd {
             end_offset: offset,
@@ -166,7 +175,8 @@ impl Partition {
         })
     }
 
-    /// Waits for the disk. Returns the leader epoch.
+    /// Removes the records from `offset` on if the log ends at `end_offset`. Waits for the disk. Returns the leader
+    /// epoch.
     pub(super) fn truncate_as_leader(
         &self,
         mirror_epoch: i32,
@@ -175,7 +185,8 @@ impl Partition {
     ) -> Result<i32, ErrorCode> {
         self.check_mirror(mirror_epoch, |role| role == MirrorRole::Truncating)?;
 
-        // Followers' fetches and the metadata wait for the lock.
+        // The slow part of the truncation comes before the lock, for which followers' fetches and the metadata wait.
+        // The leadership or the role may change meanwhile, so both are checked again.
         let prepared_log = self.log.load_full();
         let _prepared = prepared_log.prepare_truncation(offset);
         let _leader = self.leader.lock();
@@ -189,6 +200,7 @@ impl Partition {
         if offset == end_offset {
             return Ok(leader_epoch);
         }
+        // The truncation reaches only the local log, and tiered storage may have the records too.
         if self.config().remote_storage_enable {
             return Err(ErrorCode::POLICY_VIOLATION);
         }
@@ -202,6 +214,7 @@ impl Partition {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
 
+        // The truncation may have removed the start of this epoch from the log's epochs.
         log.assign_epoch(leader_epoch);
         self.wake_all();
         Ok(leader_epoch)

@@ -83,7 +83,7 @@ pub(crate) struct Partition {
     load_failure: Mutex<Option<(i32, String)>>,
     /// The offsets at the start of each hole of which tiered storage has no usable copy.
     missing_in_tier: Mutex<Vec<Range<i64>>>,
-    /// The leader epoch in which an exact mirror last truncated the log.
+    /// The leader epoch in which an exact mirror last truncated the log, or `i32::MIN` if none has.
     truncated_in_epoch: AtomicI32,
     /// The bytes that mirrors have appended since the partition was opened.
     copied_bytes: AtomicU64,
@@ -157,7 +157,8 @@ impl Partition {
         environment: Environment,
     ) -> Self {
         log.set_config(settings.log.clone());
-        // A hole that is found later may be found while the replica is in the ISR.
+        // A replica that is opened with a hole in its log waits outside the ISR for the repair. A hole that is found
+        // later may be found while it is in the ISR, so it then keeps following at its log end.
         let gap_policy = match log.first_missing_offset() {
             Some(_) => GapPolicy::Wait,
             None => GapPolicy::Keep,
@@ -394,19 +395,18 @@ impl Partition {
         offset: i64,
         bytes_max: usize,
     ) -> Result<Vec<u8>, LogReadError> {
+        let no_hint = None;
+        let end_offset = i64::MAX;
         let read = || {
             let log = self.log.load();
-            // The broker decides from these records, so they are checked even if it has just written them.
-            if let Some(part) = log.bytes_to_read(offset, bytes_max, None)? {
+            // The broker acts on these records, so the read verifies their checksums even if the log trusts them, as it
+            // does those that it has just written.
+            if let Some(part) = log.bytes_to_read(offset, bytes_max, no_hint)? {
                 log.forget_checks(offset, &part);
             }
 
             let slice = log.read(
-                offset,
-                i64::MAX,
-                bytes_max,
-                /* min_one_batch */ true,
-                None,
+                offset, end_offset, bytes_max, /* min_one_batch */ true, no_hint,
             )?;
             let Some(data) = slice.data else {
                 return Ok(Vec::new());

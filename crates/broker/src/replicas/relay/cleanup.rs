@@ -3,6 +3,9 @@
 //! An object is `CLUSTER_ID/klamm-relay/DIRECTORY_ID/INCARNATION-SLOT/NUMBER`. The id of the writer's log directory
 //! proves that a folder is this cluster's, since clusters from one template share their own id. Removing an object
 //! too early costs only money, so nothing here has to wait for a follower.
+//!
+//! The *relay* replicates to other racks through an object store. A *slot* is the folder for the objects of one span of
+//! time. A *sweep* removes the folders that their writers have left behind.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -153,6 +156,8 @@ pub(crate) fn start_sweeps(replicas: &Arc<Replicas>) {
         .clone()
         .environment()
         .spawn(TaskThread::Control, move || async move {
+            // `known` has every log directory that this task has seen in the metadata, and `swept` the owners of the
+            // last sweep. The first sweep is due at once.
             let mut known = BTreeSet::new();
             let mut swept = BTreeSet::new();
             let mut due_ms = i64::MIN;
@@ -168,6 +173,8 @@ pub(crate) fn start_sweeps(replicas: &Arc<Replicas>) {
                 };
                 let serving: BTreeSet<_> = directories(false).collect();
                 known.extend(serving.iter().copied().chain(directories(true)));
+                // Each serving broker sweeps its own folders. Those of fenced brokers, and of directories that have
+                // left the metadata, are swept by all.
                 let owners: BTreeSet<_> = known
                     .difference(&serving)
                     .copied()
@@ -175,6 +182,7 @@ pub(crate) fn start_sweeps(replicas: &Arc<Replicas>) {
                     .collect();
                 drop(image);
 
+                // An owner that serves again is forgotten, so only a new owner causes a sweep before its time.
                 swept.retain(|owner| owners.contains(owner));
                 if owners != swept || relay.now_ms() >= due_ms {
                     match relay.sweep(&owners).await {

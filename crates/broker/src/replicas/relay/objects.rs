@@ -1,4 +1,7 @@
 //! Turns the new records of relayed partitions into objects. All of this waits for the disk.
+//!
+//! The *relay* replicates to other racks through an object store. At each *beat* a leader stores its new records in an
+//! object, with a *section* for each follower. A *loss* is a range of offsets that no replica has any more.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -80,6 +83,7 @@ pub(super) fn pieces(tail: &Tail, bytes_max: usize) -> Vec<Piece> {
         ..
     } = tail.span.clone();
 
+    let no_hint = None;
     let mut pieces = Vec::new();
     let mut start_offset = offsets.start;
     while start_offset < offsets.end {
@@ -88,7 +92,7 @@ pub(super) fn pieces(tail: &Tail, bytes_max: usize) -> Vec<Piece> {
             offsets.end,
             bytes_max,
             /* min_one_batch */ true,
-            None,
+            no_hint,
         ) else {
             break;
         };
@@ -103,6 +107,7 @@ pub(super) fn pieces(tail: &Tail, bytes_max: usize) -> Vec<Piece> {
             break;
         }
 
+        // The follower compares this with its own last epoch, to see that the piece continues its log.
         let previous_epoch = log.epoch_for_offset(start_offset - 1).unwrap_or(-1);
         pieces.push(Piece {
             partition: tail.partition.clone(),
@@ -140,6 +145,7 @@ pub(super) fn read(pieces: &[Piece], bytes_max: usize) -> io::Result<Vec<Object>
     pieces.chunk_by(fits).map(read_one).collect()
 }
 
+/// Reads pieces into one object. A follower's section has all its pieces in one range of bytes.
 fn read_one(pieces: &[Piece]) -> io::Result<Object> {
     let mut by_follower: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
     for (number, piece) in pieces.iter().enumerate() {

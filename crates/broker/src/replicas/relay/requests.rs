@@ -1,4 +1,7 @@
 //! The relay's requests to the store: their counts, and the failures that go on.
+//!
+//! The *relay* replicates to other racks through an object store. If that fails, the records go *directly*: in Fetch
+//! responses, at the price of traffic between racks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -150,6 +153,7 @@ impl Requests {
             text: None,
         });
 
+        // A pause restarts the time of a trouble that is not reported yet, so that rare failures never add up.
         if trouble.text.is_none() && now_ms - trouble.latest_ms > RELAY_TROUBLE_MS {
             trouble.since_ms = now_ms;
         }
@@ -171,6 +175,7 @@ impl Requests {
              for the store need a restart): {reason}"
         );
 
+        // Each failure updates the text, but only the first report is logged as an event.
         let is_new = trouble.text.replace(text.clone()).is_none();
         drop(troubles);
         if is_new {

@@ -1,4 +1,9 @@
 //! A leader's broker makes beats, for as long as followers ask for pointers.
+//!
+//! The *relay* replicates to other racks through an object store. At each *beat* the broker stores the new records of
+//! its partitions, their *tails*, in an object, and withholds them from Fetch responses. A *pointer* names a follower's
+//! *section* of the object, and the followers that ask for pointers are the *listeners*. Records that no object takes
+//! go *directly*, by Fetch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,6 +31,8 @@ struct Sender {
     relay: Arc<Relay>,
     replicas: Arc<Replicas>,
     store: Arc<dyn RemoteStore>,
+    /// Stops the use of a store that has failed, until a probe succeeds. Its permit is `Relied` if records may wait for
+    /// the store, and `Probe` if an object only tests it while the records go directly.
     breaker: Mutex<Breaker>,
     /// The size of the objects that are being stored.
     storing_bytes: Arc<AtomicUsize>,
@@ -60,8 +67,9 @@ impl Drop for Counted {
     }
 }
 
-/// Never returns.
+/// Makes a beat at each tick, and sleeps while no follower listens. Never returns.
 pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
+    // This is the store's client for requests that producers wait for.
     let store = relay.prompt_store().await;
     let breaker = Mutex::default();
     let sender = Arc::new(Sender {
@@ -81,12 +89,15 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
         .environment()
         .bounds()
         .relay_object_bytes_min;
+    // Two machines can pause the beats. The gate closes while too little is produced to fill objects. The backlog finds
+    // producers that the wait for the store throttles; it compares rates from half an object's size on.
     let mut gate = Gate::new(bytes_min as u64);
     let mut backlog = Backlog::new(bytes_min as u64 / 2, sender.relay.now_ms());
     let mut was_open = true;
     let mut counters = BTreeMap::new();
     loop {
         let began = ticks.tick().await;
+        // This also gives up the beats that are overdue.
         let listeners = sender.relay.beats.lock().tick(sender.relay.now_ms());
 
         let now_ms = sender.relay.now_ms();
@@ -113,6 +124,7 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
         };
         let bytes = sender.send(tails).await;
 
+        // A busy broker beats faster, since its further requests cost little beside what its bytes save.
         let is_busy = bytes as u64 * 1000 >= RELAY_BUSY_BYTES_PER_SECOND * beat_ms;
         beat_ms = if is_busy {
             RELAY_BUSY_BEAT_MS
@@ -172,12 +184,14 @@ impl Sender {
                 .partition(key)
                 .map_or(&[][..], |state| &state.isr);
             let followers = || isr.iter().copied().filter(|id| far_listeners.contains(id));
+            // A partition is relayed only while it is led here, and has an in-sync listener in another rack.
             if !partition.still_relays_in(leader_epoch) || followers().next().is_none() {
                 continue;
             }
 
             relayed.insert(key);
             let end_offset = partition.log().log_end_offset();
+            // A partition without a next offset joins the relay, with an empty span at its log end.
             let next_offset = self.relay.beats.lock().next_offset(key, leader_epoch);
             if next_offset != Some(end_offset) {
                 let span = Span {
@@ -203,6 +217,7 @@ impl Sender {
             return 0;
         }
 
+        // `rest` keeps the part of each tail that no object has taken so far.
         let mut rest: BTreeMap<_, _> = tails
             .iter()
             .map(|tail| (tail.span.key, tail.span.clone()))
@@ -215,6 +230,7 @@ impl Sender {
             .blocking(move || reading.read(&tails))
             .await
         else {
+            // The broker is stopping.
             return 0;
         };
 
@@ -250,6 +266,7 @@ impl Sender {
                 });
         }
 
+        // A beat that ends without pointers has its records sent directly.
         if !rest.is_empty() {
             let now_ms = self.relay.now_ms();
             self.relay.change_beats(|beats| {
@@ -263,6 +280,7 @@ impl Sender {
     /// Returns the objects to store; none if that would not pay, or if the store is failing. Waits for the disk.
     fn read(&self, tails: &[Tail]) -> (Permit, Vec<Object>) {
         let bounds = self.relay.node.environment().bounds();
+        // The records of a partition that is about to get another leader do not wait for the store.
         let hand_over = self.relay.node.condition().hand_over();
         let staying = tails
             .iter()
@@ -286,6 +304,7 @@ impl Sender {
         let objects =
             objects::read(pieces, bounds.relay_object_bytes_max).unwrap_or_else(|error| {
                 tracing::debug!("a beat of the relay goes directly: {error}");
+                // The breaker permits nothing more until it has the outcome of its probe.
                 if permit == Permit::Probe {
                     self.breaker.lock().ended(
                         permit,
@@ -343,6 +362,7 @@ impl Sender {
                 };
                 beats.stored(beat, sections.into_iter().map(point).collect());
             }
+            // The records of this beat and of all earlier ones go directly now.
             Err(_) => beats.failed(beat),
         });
     }

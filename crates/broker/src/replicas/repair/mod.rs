@@ -5,6 +5,9 @@
 //!
 //! Invariant: offsets are given up only when every other replica has answered that it lacks them, or a person has
 //! said so.
+//!
+//! A *copy* is a replica's log, and a *flaw* is a range of offsets that it lacks or doubts. The copy is *suspect* while
+//! a flaw may still be repaired. A *hole* is a missing range within the log.
 
 mod reports;
 pub(crate) mod scrub;
@@ -161,6 +164,7 @@ fn tell(replicas: &Replicas, partition: &Partition, is_warning: bool, text: &str
     replicas.node().tell(event.warning_if(is_warning));
 }
 
+/// Tries to repair each suspect copy, again and again while any is left. Returns when the broker stops.
 async fn run(replicas: Arc<Replicas>) {
     let repairs = &replicas.repairs;
     let mut told = BTreeMap::new();
@@ -174,6 +178,7 @@ async fn run(replicas: Arc<Replicas>) {
                 .watched
                 .lock()
                 .extend(flawed.map(|partition| (key_of(partition), partition.clone())));
+            // The heartbeat reports the suspect copies to the controller.
             replicas.node().heartbeat_soon();
         }
 
@@ -181,6 +186,7 @@ async fn run(replicas: Arc<Replicas>) {
         suspects.retain(|partition| partition.log().is_suspect() && !partition.is_retired());
         let mut awaited = BTreeMap::new();
         let mut repaired = Vec::new();
+        // Only the partitions that are still suspect keep the list of their events.
         let mut was_told = std::mem::take(&mut told);
         for partition in &suspects {
             let mut repair = Repair {
@@ -301,12 +307,14 @@ impl Repair<'_> {
         }
     }
 
-    /// Returns whether the hole has become smaller.
+    /// Fills the start of a hole from another replica, or gives it up if none has it. Returns whether the hole has
+    /// become smaller.
     async fn fill(&mut self, hole: &Hole) -> Result<bool, Stopping> {
         match sources::fetch(self, hole).await? {
             Outcome::Repaired { offsets, source } => {
                 let source = format!("broker {source}");
                 tell_of_repair(self.replicas, self.partition, &offsets, &source);
+                // Adjacent ranges are merged, so that their segments are joined only once.
                 match self.repaired.last_mut() {
                     Some(last) if last.end == offsets.start => last.end = offsets.end,
                     _ => self.repaired.push(offsets),
@@ -320,6 +328,7 @@ impl Repair<'_> {
                 for loss in losses.iter().flatten() {
                     tell_of_loss(self.replicas, self.partition, loss);
                 }
+                // Reads pass over the lost offsets now, so the requests that wait are woken.
                 self.partition.note_repair();
                 Ok(losses.is_some())
             }
@@ -329,6 +338,8 @@ impl Repair<'_> {
                     "the leader has nothing that fits its hole, or serves no repairs, so it fetches again"
                         .to_owned(),
                 );
+                // The fetcher truncates the log only after the controller has taken this replica out of the ISR, which
+                // the heartbeat asks for.
                 self.partition.set_gap_policy(GapPolicy::Refetch);
                 self.replicas.node().heartbeat_soon();
                 Ok(false)

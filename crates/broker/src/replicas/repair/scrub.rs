@@ -96,10 +96,14 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
         let interval_ms = replicas.node().config().klamm_scrub_interval_ms;
         let now_ms = environment.clock.now_ms();
         let requested_rate = scrubs.status.lock().requested_rate;
+        // With the absolute difference, a clock that was set far back does not put the next round off.
         let is_due = now_ms.abs_diff(schedule.began_ms) >= interval_ms as u64;
+        // `next` is the partition at which an unfinished round goes on. A requested round begins from the start, and is
+        // the only kind that runs with an interval of 0.
         let is_resumed = schedule.next.is_some() && requested_rate.is_none();
         if requested_rate.is_none() && (interval_ms == 0 || !is_due && !is_resumed) {
-            // A node that is restarted each day must still have its turn.
+            // The first schedule is stored before any round. Otherwise each restart would begin the interval again, and
+            // a node that is restarted each day would never scrub.
             is_stored = is_stored || store(&replicas, &schedule).await;
             continue;
         }
@@ -135,6 +139,7 @@ async fn round(
     let mut partitions: Vec<Arc<Partition>> = replicas.hosted().partitions().cloned().collect();
     partitions.retain(|partition| partition.log().size() > 0);
     partitions.sort_by_cached_key(|partition| partition.name());
+    // A resumed round skips the partitions before `next`. `None` is below every name, so a new round skips none.
     let passed = partitions.partition_point(|partition| Some(partition.name()) < schedule.next);
     let bytes_of = |partitions: &[Arc<Partition>]| {
         partitions
@@ -144,7 +149,7 @@ async fn round(
     };
 
     {
-        // A caller that has asked for a round never sees a moment without one.
+        // Both fields change under one lock, so the status always shows a requested round as requested or begun.
         let mut status = scrubs.status.lock();
         status.requested_rate = None;
         status.round = Some(ScrubRound {
@@ -158,6 +163,7 @@ async fn round(
 
     let mut stored_at = Instant::now();
     for partition in &partitions[passed..] {
+        // The place is stored only now and then, so a restart repeats a part of the round.
         if stored_at.elapsed() >= Duration::from_millis(SCRUB_LOOK_MS) {
             schedule.next = Some(partition.name());
             store(replicas, schedule).await;
@@ -190,6 +196,7 @@ fn finish(replicas: &Replicas, schedule: &ScrubSchedule) {
     node.tell(Event::new(EventKind::Repair, node.node_id(), &text));
 }
 
+/// Checks one log in steps, within the rate. Returns `None` if another round was asked for, or the broker stops.
 async fn scrub_log(
     replicas: &Replicas,
     partition: &Partition,
@@ -216,6 +223,7 @@ async fn scrub_log(
         next = step.next;
 
         let configured_rate = replicas.node().config().klamm_scrub_bytes_per_second as u64;
+        // The step lasts as long as its bytes take at the rate. A rate of 0 is no limit, and gives no wait.
         if let Some(micros) =
             (step.bytes * 1_000_000).checked_div(requested_rate.unwrap_or(configured_rate))
         {

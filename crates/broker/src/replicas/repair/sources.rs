@@ -1,4 +1,7 @@
 //! Asks the other replicas for the offsets of a hole, and judges their answers.
+//!
+//! A *hole* is a range of offsets that damage has taken from this log. A replica's *offer* has its batches of that
+//! range, or says up to which offset it lacks them too.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -45,6 +48,7 @@ pub(super) async fn fetch(repair: &mut Repair<'_>, hole: &Hole) -> Result<Outcom
         return Ok(Outcome::Waiting(Vec::new()));
     };
 
+    // Each replica that lacks the start of the hole lowers this to the end of what it lacks.
     let mut lacking_to = hole.offsets.end;
     let mut awaited = Vec::new();
     let mut is_refetch_due = false;
@@ -77,19 +81,23 @@ pub(super) async fn fetch(repair: &mut Repair<'_>, hole: &Hole) -> Result<Outcom
 
         match filled {
             Some(Filled::Repaired(offsets)) => return Ok(Outcome::Repaired { offsets, source }),
-            // A leader that ends before the hole has another history there, and the next fetch truncates this log.
+            // `i64::MAX` says that the replica's log ends before the hole. Such a leader has another history there, and
+            // the next fetch truncates this log.
             Some(Filled::Lacking(i64::MAX)) if is_leader => awaited.push(source),
             Some(Filled::Lacking(end_offset)) => {
                 lacking_to = lacking_to.min(end_offset);
-                // Fetching again would gain nothing, and new records need this replica.
+                // Fetching again from a leader that lacks the offsets would gain nothing, and new records need this
+                // replica. So it keeps its log, and follows at its end.
                 if is_leader {
                     partition.set_gap_policy(GapPolicy::Keep);
                 }
             }
+            // An unsafe offer could bring back a deleted key or an aborted record, or is not known to be committed.
             Some(Filled::Diverged | Filled::Unsafe) if is_leader => is_refetch_due = true,
             // Records of another history are not the missing ones.
             Some(Filled::Diverged) => {}
             Some(Filled::Unsafe) => awaited.push(source),
+            // The log has changed, or its disk has refused the write. The next attempt begins again.
             Some(Filled::Outdated) | None => return Ok(Outcome::Waiting(awaited)),
         }
     }
@@ -99,6 +107,7 @@ pub(super) async fn fetch(repair: &mut Repair<'_>, hole: &Hole) -> Result<Outcom
     }
     // Without a leader, this log's history may not be the one that stays.
     let is_decided = leadership.leader_id >= 0 && partition.leadership() == leadership;
+    // Offsets are lost only as far as tiered storage lacks them too. `None` says that it may still have them.
     match partition.missing_in_tier_until(hole.offsets.start) {
         Some(end_offset) if awaited.is_empty() && is_decided => Ok(Outcome::Lost(
             hole.offsets.start..lacking_to.min(end_offset),

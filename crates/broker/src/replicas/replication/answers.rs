@@ -1,5 +1,10 @@
 //! Handles a leader's Fetch response, or its section from the store. Records are appended straight from the received
 //! bytes. Truncations and flushes wait on the disk, so they go to helper threads, all partitions of a response together.
+//!
+//! A *section* has the records that a leader in another rack has sent through an object store. With several fetches in
+//! flight, each answer for a partition goes on where the one before it has ended. Such a series is a numbered *run*,
+//! and an answer that does not continue the present run is *void*. A *gap*, or *hole*, is a range of offsets that
+//! damage has taken from the middle of a log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -130,10 +135,11 @@ pub(super) fn take(
     }
 
     for (key, data) in partitions(response) {
+        // The partition may have left this fetcher while the request was in flight.
         let Some(known) = followed.get_mut(&key) else {
             continue;
         };
-        // The bytes of a void answer have used the line too.
+        // The bytes of a void answer have used the network too, so they count before it is dropped.
         if known.is_throttled(replicas) {
             let now_ms = replicas.node().environment().clock.monotonic_ms();
             let throttle = &replicas.throttles().follower;
@@ -146,10 +152,12 @@ pub(super) fn take(
             fetch_offset: run.fetch_offset,
             last_fetched_epoch: run.last_fetched_epoch,
         };
+        // `asked` is the position that the answer continues. A void answer has none.
         let Some(asked) = fetcher.asked(key, read_from) else {
             continue;
         };
 
+        // The log starts over behind the records in tiered storage. The partition backs off below, as after any error.
         if data.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
             && may_start_over(replicas, &known.partition)
             && let Some(start_from_tier) = &replicas.start_from_tier
@@ -160,6 +168,7 @@ pub(super) fn take(
         let log_start_offset = known.partition.log_start_offset();
         let taken = take_one(replicas, &known.partition, asked, data);
         if known.partition.log_start_offset() > log_start_offset {
+            // The new start offset has to reach a checkpoint.
             replicas.moved_log_starts.note(&known.partition);
         }
 
@@ -167,9 +176,11 @@ pub(super) fn take(
             Ok(None) => {
                 known.failures = 0;
                 note_progress(replicas, known, data);
+                // A leader that gets one fetch at a time names no run, which reads as 0.
                 let next_offset = (run.number != 0).then_some(run.next_offset);
                 match known.partition.position() {
                     Some(position) => fetcher.advance(key, position, next_offset),
+                    // This broker leads the partition now.
                     None => fetcher.leave(key),
                 }
             }
@@ -201,12 +212,13 @@ pub(super) async fn take_section(
             continue;
         };
         let partition = &known.partition;
+        // A resting follower is one whose disk has refused its latest append.
         if !head.continues(asked) || partition.has_gap() || partition.is_resting() {
             continue;
         }
 
         partition.prepare_appends().await;
-        // Only a Fetch response moves the high watermark and the log start.
+        // Only a Fetch response moves the high watermark and the log start. Both only rise, so 0 changes neither.
         let taken = partition.take_fetched(
             asked,
             FetchedRecords {
@@ -227,6 +239,7 @@ pub(super) async fn take_section(
 
         go_on(fetcher, head.key, partition);
 
+        // A large section must not keep the worker from its other connections.
         step_bytes += records.len();
         if step_bytes >= FOLLOWER_APPEND_STEP_BYTES {
             step_bytes = 0;
@@ -306,6 +319,7 @@ fn partitions<'r>(
     })
 }
 
+/// Appends one partition's answer, or returns the duty that has to come first. After an error the partition backs off.
 fn take_one(
     replicas: &Arc<Replicas>,
     partition: &Arc<Partition>,
@@ -343,6 +357,8 @@ fn take_one(
         high_watermark: data.high_watermark,
         log_start_offset: data.log_start_offset,
     };
+    // A leader that tells this offset keeps tombstones until all replicas have them. Under any other leader, offsets
+    // that compaction has taken from the answer may have been tombstones for records in this log.
     partition.note_replicated_offset(data.klamm_replicated_offset);
     if partition.may_have_missed_tombstones(fetched) {
         return Ok(Some(Duty::CopyAgain {
@@ -352,15 +368,17 @@ fn take_one(
 
     match partition.take_fetched(asked, fetched) {
         Ok(()) => {
+            // Offsets that the leader has lost for good are noted as lost in this log too.
             if partition.inherit_losses(asked.fetch_offset, &data.klamm_losses) {
                 replicas.repairs().watch(partition);
             }
-            // A log that was short has all that there is now.
+            // A log that had lost committed records at its end is complete again, since the leader has no more.
             if fetched.records.is_empty() && asked.fetch_offset >= data.high_watermark {
                 partition.log().forget_short();
             }
             Ok(None)
         }
+        // The replica has changed since the request. The caller takes its new position.
         Err(FollowError::Outdated) => Ok(None),
         // The log is about to be replaced, or to close.
         Err(FollowError::Append(klamm_log::AppendError::Closed))
@@ -373,6 +391,7 @@ fn take_one(
             Err(error.error_code())
         }
         Err(error) => {
+            // The batch may be damaged on the leader's disk, which the leader then repairs.
             repair::have_leader_check(replicas, partition, asked.fetch_offset);
             tracing::error!(
                 "{}-{}: cannot append the leader's records at offset {}: {error}",
@@ -509,6 +528,8 @@ pub(super) async fn carry_out(
         return Ok(());
     }
 
+    // A row is a list of jobs that one helper thread runs in order. A flush that suits the journal of its log directory
+    // goes there instead, where one sync covers many logs.
     let mut rows = BTreeMap::<usize, Vec<_>>::new();
     let mut journaled_keys = Vec::new();
     let mut journaled = Vec::new();
@@ -524,6 +545,7 @@ pub(super) async fn carry_out(
             duty,
             connection.as_deref_mut().filter(|_| connected.is_ok()),
         ) {
+            // The next fetch gets the same error, and so brings the duty back.
             (Duty::ComeIntoRange, None) => continue,
             (Duty::ComeIntoRange, Some(connection)) => {
                 match leader_range(replicas, connection, &known.partition, asked).await {
@@ -567,6 +589,7 @@ pub(super) async fn carry_out(
         .into_values()
         .map(|row| environment.blocking(move || Vec::from_iter(row.into_iter().map(|job| job()))));
     let in_journal = replicas.flush_queues.flush_followers(&journaled);
+    // The results of a row or a journal are missing only if the broker stops.
     let mut results = Vec::from_iter(join_all(rows).await.into_iter().flatten().flatten());
     for (key, outcome) in journaled_keys.into_iter().zip(in_journal) {
         if let Ok(outcome) = outcome.await {
@@ -579,7 +602,7 @@ pub(super) async fn carry_out(
             continue;
         };
         match result {
-            // The position stays, since the log may have grown during the flush.
+            // The position stays, since records that were appended during the flush must not be acknowledged yet.
             Ok(()) if duty == Duty::Flush => {}
             Ok(()) | Err(FollowError::Outdated) => {
                 known.failures = 0;
@@ -623,7 +646,8 @@ fn fulfil(
     }
 }
 
-/// Where the leader's log starts and ends.
+/// Asks where the leader's log starts and ends. That takes two requests, since one may name a partition only once. The
+/// outer error is the connection's, and the inner one the partition's.
 async fn leader_range(
     replicas: &Replicas,
     connection: &mut PeerConnection,

@@ -12,6 +12,10 @@
 //!
 //! The fetcher of relayed partitions waits for its inbox, and not at the leader. Its fetches acknowledge what the store
 //! has brought, and get what it has not.
+//!
+//! A *relayed* partition's records come from another rack through an object store, in numbered *beats*. The *slot*
+//! passes the partitions to follow or leave to the task. Its *lane* says which kind it gets: in sync, catching up, or
+//! relayed. `Fetcher` is the state of the fetch session, without I/O.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -115,6 +119,8 @@ fn move_to(thread: TaskThread, task: Task) {
         failures,
         has_moved,
     } = task;
+    // A connection's receive buffers belong to its thread. So the task is taken apart, and only the link, which has
+    // none, goes along.
     let link = connection.and_then(PeerConnection::rest);
 
     replicas
@@ -138,6 +144,7 @@ fn move_to(thread: TaskThread, task: Task) {
                 failures,
                 has_moved,
             };
+            // There was no connection, or it could not be moved. Its session and its pipeline end with it.
             if task.connection.is_none() {
                 task.hang_up();
             }
@@ -263,6 +270,7 @@ impl Task {
         match exchanged {
             Ok(Exchanged::Answered) => {
                 self.failures = 0;
+                // The leader no longer counts as lost.
                 self.replicas
                     .fetchers()
                     .lost_leaders()
@@ -271,6 +279,7 @@ impl Task {
             Ok(Exchanged::Interrupted) => self.hang_up(),
             Err(error) => {
                 let leader_id = self.slot.leader_id;
+                // Answers to clients that would name a lost leader wait for the election of its successor.
                 if error.is_loss() {
                     let now_ms = self.replicas.node().environment().clock.monotonic_ms();
                     self.replicas
@@ -297,6 +306,7 @@ impl Task {
             match change {
                 Change::Follow(partition) => {
                     let key = key_of(&partition);
+                    // The partition has no position if this broker has begun to lead it since.
                     let Some(position) = partition.position() else {
                         continue;
                     };
@@ -374,6 +384,8 @@ impl Task {
         self.fetcher.unanswered();
     }
 
+    /// Sends one fetch, appends its answer, and does the truncations that it calls for. `finished_beat` is the latest
+    /// beat that this follower is done with, or `NO_BEAT` if the leader is to withhold nothing.
     async fn exchange(
         &mut self,
         request: &FetcherRequest,
@@ -391,6 +403,7 @@ impl Task {
             },
         };
 
+        // Epoch 0 begins a session. Any number of fetches above 0 asks the leader for its offer.
         let asks_for_pipeline = request.session_epoch == 0 && self.slot.lane != Lane::Relayed;
         let pipeline = asks_for_pipeline.then(|| KlammPipeline {
             fetches: 1,
@@ -406,6 +419,8 @@ impl Task {
             request.max_wait_ms = 0;
         }
 
+        // A new partition cancels the fetch only if at least so many partitions have left this fetcher: none for a
+        // small session, and all for a large one.
         let left_min = if self.is_session_small() {
             0
         } else {
@@ -421,6 +436,7 @@ impl Task {
         let round_trip = sent_at.elapsed();
         let response = answer.decode::<FetchRequest<'_>>()?;
         let is_idle = response.responses.is_empty();
+        // A helper loads the logs' indexes first, so that the appends do not wait for the disk.
         answers::prepare(&self.followed, &response).await;
         let duties = answers::take(
             &self.replicas,
@@ -434,6 +450,7 @@ impl Task {
         if asks_for_pipeline {
             let offer = &response.klamm_offer;
             let is_offered = offer.fetches_max > 1 && self.fetcher.begin_pipeline();
+            // Partitions change their lane with the ISR only under a leader that pipelines.
             self.slot.is_plain.store(!is_offered, Relaxed);
             self.in_flight = is_offered
                 .then(|| InFlight::new(&self.replicas, self.slot.lane, offer, round_trip));
@@ -448,6 +465,8 @@ impl Task {
         )
         .await?;
 
+        // A new connection still has the thread's shared buffers, and an idle one frees its large buffer. One with
+        // bytes that no request has asked for is closed.
         self.connection = if is_new || is_idle {
             connection.rest().map(with_own_buffer)
         } else {
@@ -478,6 +497,8 @@ impl Task {
                 && let Some(followed) = self.followed.get(key)
             {
                 let window_bytes = pipeline.window_bytes as usize;
+                // Within a run the leader goes on where its last answer has ended; a new number takes it back to this
+                // position. For a stepwise partition it waits until each answer is acknowledged.
                 wanted.klamm_run = self.fetcher.run(*key).unwrap_or_default();
                 wanted.klamm_is_stepwise = followed.is_stepwise(&self.replicas, window_bytes);
             }

@@ -56,6 +56,8 @@ pub(crate) async fn send_all(replicas: Arc<Replicas>) {
 }
 
 async fn send(replicas: &Arc<Replicas>, proposals: Proposals) {
+    // A proposal may complete a reassignment that takes this leader's replica away. The followers first get time to
+    // fetch the records that were acknowledged with `acks=1`.
     prepare_completion(
         replicas,
         proposals
@@ -110,6 +112,7 @@ fn request(replicas: &Replicas, proposals: &Proposals) -> AlterPartitionRequest 
             partition_epoch: proposal.partition_epoch,
             ..PartitionData::default()
         };
+        // The proposals are sorted by topic, so only the last entry can be this topic's.
         match topics
             .last_mut()
             .filter(|topic| topic.topic_id == id.topic_id)
@@ -132,14 +135,14 @@ fn request(replicas: &Replicas, proposals: &Proposals) -> AlterPartitionRequest 
 /// Gives each answer to its leader machine. A proposal without a definite answer is sent again,
 /// since the controller may have applied it.
 fn take_answers(replicas: &Replicas, proposals: &Proposals, response: &AlterPartitionResponse) {
-    let mut left: BTreeMap<_, _> = proposals.iter().collect();
+    let mut unanswered: BTreeMap<_, _> = proposals.iter().collect();
     for topic in &response.topics {
         for answer in &topic.partitions {
             let id = TopicIdPartition {
                 topic_id: topic.topic_id,
                 partition: answer.partition_index,
             };
-            let Some((partition, proposal)) = left.remove(&id) else {
+            let Some((partition, proposal)) = unanswered.remove(&id) else {
                 continue;
             };
 
@@ -159,7 +162,7 @@ fn take_answers(replicas: &Replicas, proposals: &Proposals, response: &AlterPart
         }
     }
 
-    for (partition, _) in left.into_values() {
+    for (partition, _) in unanswered.into_values() {
         if let Some(proposal) = partition.pending_proposal() {
             replicas.isr_changes().propose(partition.clone(), proposal);
         }

@@ -4,6 +4,9 @@
 //!
 //! A login, a question to the leader and a move to another worker need an idle connection. The fetcher then *drains* it: it
 //! sends a fetch without a wait, which ends the waits of all earlier ones, and takes their answers.
+//!
+//! The *window* limits the fetches and the bytes in flight. A *run* is a series of answers for a partition, each of
+//! which goes on where the last has ended. A *duty* is work that an answer calls for, such as a truncation.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -143,15 +146,18 @@ impl Task {
         let timeout = socket_timeout(&self.replicas);
         connection.log_in_if_due(timeout).await?;
 
-        // The leader has ended the runs of these partitions, so no answer changes them while they wait.
+        // These are the duties that have to ask the leader for its offsets. It has ended the runs of their partitions,
+        // so no answer changes them while they wait.
         let mut questions = Vec::new();
         let mut drain = Drain::NotDue;
         let now_ms = loop {
             let has_added = self.take_changes();
+            // The session has ended, by an unusable answer or because its last partition has left.
             if !self.fetcher.is_pipelined() {
                 return Ok(Exchanged::Interrupted);
             }
-            // The leader answers the oldest fetch at once when it hears of a new partition.
+            // The leader answers the oldest fetch at once when it hears of a new partition. If it stays silent, the
+            // connection may be dead, and a small session costs little to begin again on a new one.
             if has_added && !in_flight.fetches.is_empty() && self.is_session_small() {
                 let give_up_at = Instant::now() + Duration::from_millis(FETCHER_PROBE_MS);
                 in_flight.give_up_at.get_or_insert(give_up_at);
@@ -172,6 +178,7 @@ impl Task {
                 break now_ms;
             };
 
+            // A partition that backs off needs a fetch when its delay ends.
             let due_at = self
                 .fetcher
                 .next_due_ms(now_ms)
@@ -182,10 +189,12 @@ impl Task {
                 .into_iter()
                 .flatten()
                 .min();
+            // The leader answers in turn, so a fetch's timeout does not begin before the previous answer.
             let since = oldest.at.max(in_flight.answered_at);
             let answer = tokio::select! {
                 biased;
                 answer = connection.receive(oldest.asked, since, timeout) => answer?,
+                // There are partitions to follow or to leave.
                 () = self.slot.woken.notified() => continue,
                 () = sleep_until_some(wake_at) => {
                     if wake_at == in_flight.give_up_at {
@@ -199,6 +208,7 @@ impl Task {
             if duties.is_empty() {
                 duties = self.take_arrived(&mut connection, &mut in_flight).await?;
             }
+            // An idle connection frees its large receive buffer.
             if in_flight.is_idle {
                 let buffers = BufferPool::new(FETCHER_BUFFER_BYTES_MAX);
                 connection.use_buffers(buffers, PEER_FRAME_BYTES_MAX);
@@ -219,6 +229,7 @@ impl Task {
         self.connection = Some(connection);
         self.in_flight = Some(in_flight);
 
+        // Without a drain, the loop has ended because no partition is due. This waits for one.
         if drain == Drain::NotDue {
             self.rest(now_ms).await;
         }
@@ -238,6 +249,7 @@ impl Task {
             return Ok(Drain::Begun);
         }
 
+        // A fetch acknowledges records, so those that owe a flush get it first. The window allows for that time.
         let began_at = Instant::now();
         if self.prepare_request(now_ms).await {
             let flush_us = began_at.elapsed().as_micros() as u64;
@@ -246,6 +258,7 @@ impl Task {
 
         let bounds = self.replicas.node().environment().bounds();
         loop {
+            // A fetch with news may exceed the window's number of fetches, up to the leader's limit.
             let has_news = is_last || in_flight.untold_bytes > 0 || self.fetcher.has_news(now_ms);
             if !in_flight.window.has_room(in_flight.fetches.len(), has_news) {
                 return Ok(drain);
