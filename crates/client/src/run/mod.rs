@@ -180,6 +180,7 @@ impl Run {
     ///
     /// The run stops in the same way after the first two, and no commit passes a failed record.
     pub async fn until(self, stop: impl Future) -> Result<(), Error> {
+        // Only the first error that ends the run is kept.
         let (failed, mut failures) = mpsc::channel(1);
         let worker = Arc::new(Worker {
             handler: self.handler,
@@ -197,6 +198,7 @@ impl Run {
             .options
             .ordered(self.order)
             .in_flight_max(self.concurrency);
+        // The run takes its part of the memory that all runs of this process share.
         let allowance = PROCESS_BUDGET.join(self.memory_bytes);
         let mut partitions = self.consumer.into_partitions_with(options, Some(allowance));
 
@@ -208,6 +210,8 @@ impl Run {
             error = serve(&mut partitions, &worker, &mut tasks) => Some(error),
         };
 
+        // This waits for the running handlers, commits and leaves the group. A handler that is still running
+        // afterwards is cancelled when `tasks` is dropped.
         let closed = partitions.close_within(self.stop_timeout).await;
         // A record may also fail for good while the run stops.
         let Some(error) = error.or_else(|| failures.try_recv().ok()) else {

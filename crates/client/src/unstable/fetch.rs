@@ -117,8 +117,9 @@ impl<'a> Fetch<'a> {
         buffer: Vec<u8>,
     ) -> Result<Fetched, RequestError> {
         let request = self.request();
+        let no_external_batches = Vec::new();
         let frame = leader
-            .send_with(&request, Vec::new(), buffer)
+            .send_with(&request, no_external_batches, buffer)
             .await?
             .response()
             .await?;
@@ -148,6 +149,7 @@ impl<'a> Fetch<'a> {
 
         let error_code = response.error_code;
         let session_id = response.session_id;
+        // The response borrows the frame, which moves into the result.
         drop(response);
         Ok(Fetched {
             frame: frame.into_bytes(),
@@ -158,6 +160,7 @@ impl<'a> Fetch<'a> {
     }
 
     fn request(&self) -> FetchRequest<'static> {
+        // Only neighbours are grouped by topic, which keeps the caller's order of the partitions.
         let topics = self
             .partitions
             .chunk_by(|one, next| one.name.topic == next.name.topic)

@@ -65,6 +65,7 @@ pub async fn produce(
         .responses
         .first()
         .and_then(|topic| topic.partition_responses.first());
+    // A response without the partition has not acknowledged the batch.
     Ok(answer
         .map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |answer| answer.error_code)
         .check())
@@ -82,6 +83,7 @@ pub async fn send_mirror_writes(
         timeout_ms,
         topics: Vec::new(),
     };
+    // The request has only the size of a large write. The connection sends its bytes from this list, in order.
     let mut external = Vec::new();
     for Write {
         topic_id,
@@ -100,6 +102,7 @@ pub async fn send_mirror_writes(
             index: partition,
             write: Some(write),
         };
+        // Only neighbours are grouped by topic, because outcomes are matched to writes by their order.
         match request.topics.last_mut() {
             Some(topic) if topic.topic_id == topic_id => topic.partitions.push(write),
             _ => request.topics.push(TopicWrites {
@@ -109,13 +112,17 @@ pub async fn send_mirror_writes(
         }
     }
 
+    // An older Klamm broker lacks this API, and takes the writes as a Produce request with a special `acks`.
     let is_old_spelling = !offers(leader, ApiKey::MirrorWrite);
+    let response_buffer = Vec::new();
     let request = if is_old_spelling {
         leader
-            .send_with(&mirror_write::request(request), external, Vec::new())
+            .send_with(&mirror_write::request(request), external, response_buffer)
             .await?
     } else {
-        leader.send_with(&request, external, Vec::new()).await?
+        leader
+            .send_with(&request, external, response_buffer)
+            .await?
     };
     Ok(SentWrites {
         request,
