@@ -107,6 +107,8 @@ pub fn hash(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, step).max(1)
 }
 
+/// Appends the text that `signature` hashes: `TYPE[NAME],SCALE,PRECISION(PARTS)`. Plain integers of all widths get
+/// one text, because a sink widens them in place. A named one, such as a date, keeps its type.
 fn describe(schema: &Schema, text: &mut String) {
     let kind = schema.kind();
     let is_integer = matches!(kind, Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64);
@@ -130,6 +132,7 @@ fn describe(schema: &Schema, text: &mut String) {
         text.extend([field.name.as_str(), ":"]);
         describe(&field.schema, text);
     }
+    // These are the keys and values of a map, or the items of an array.
     for part in [schema.key_schema(), schema.value_schema()]
         .into_iter()
         .flatten()

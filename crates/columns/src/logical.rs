@@ -91,9 +91,11 @@ pub fn read(field: Typed<'_>) -> Result<Option<Logical>, Error> {
     Ok(Some(Logical { kind, form, value }))
 }
 
+/// Returns the `value` of a `Logical`; `None` if the field does not have this form or is out of range.
 fn convert(Typed { schema, value }: Typed<'_>, kind: Kind, form: Form) -> Option<Value> {
     Some(match form {
         Form::Millis => match value.as_i64()? {
+            // Infinity has the same number in milliseconds and in microseconds.
             ms if ms.unsigned_abs() >= INFINITE_MS => ms.into(),
             ms => ms.checked_mul(1000)?.into(),
         },
@@ -124,6 +126,7 @@ fn convert(Typed { schema, value }: Typed<'_>, kind: Kind, form: Form) -> Option
                 .rev()
                 .map(|byte| format!("{byte:08b}"))
                 .collect();
+            // Whole bytes bring zeros of their own, so those are dropped before padding to the declared length.
             let bits = bits.trim_start_matches('0');
             ("0".repeat(width.saturating_sub(bits.len())) + bits).into()
         }

@@ -16,6 +16,7 @@ pub const ENABLED: &str = "table.merge.enabled";
 
 /// The tables that a task's topics go to.
 pub struct Merges {
+    /// Whether the settings ask for merges, so that none gets a warning.
     is_meant: bool,
     /// By the names of the topics before any transform.
     routes: HashMap<Arc<str>, Route>,
@@ -62,6 +63,9 @@ impl Merges {
         if !self.needs(record) {
             return;
         }
+
+        // Topics that a transform has given one name are merged on purpose, unless their original names are equal
+        // after the last dot, as `eu.orders` and `us.orders` are.
         let own = &record.original_topic;
         let is_accidental = |original: &str, route: &Route| {
             route.table == table
@@ -73,6 +77,7 @@ impl Merges {
             .map(|(original, _)| Arc::clone(original));
 
         // After a restart the other topic may be quiet, and its rows are overwritten all the same.
+        // Its table can only be predicted from its name, so this is skipped once a transform renames the record.
         if other.is_none() && record.topic == *own {
             let mut assigned = context
                 .assignment()
