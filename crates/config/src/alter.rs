@@ -207,6 +207,7 @@ pub fn replace(
         let value = value.ok_or_else(|| AlterError::Null {
             name: (*name).to_owned(),
         })?;
+        // A broker's setting is written even if it is unchanged, so that brokers reload the files that it names.
         if current.get(*name).map(String::as_str) != Some(value)
             || resource.scope() == Scope::Broker
         {
@@ -299,6 +300,7 @@ impl Resource<'_> {
             return Ok(Some(value.to_owned()));
         }
 
+        // Append and subtract start from the resource's own value, or else from the built-in default.
         let list = self
             .setting(change.name)?
             .filter(|setting| setting.kind == Kind::List);

@@ -147,12 +147,15 @@ fn first_if_single(setting: &Setting, value: Value) -> Value {
     }
 }
 
+/// Describes one setting of a broker. `text` is its value in force, if it is set. `wanted` selects the sources
+/// whose values are listed as synonyms.
 fn broker_entry(
     layers: &Layers,
     name: &str,
     text: Option<&str>,
     wanted: impl Fn(Source) -> bool,
 ) -> Entry {
+    // This also resolves `listener.name.NAME.SETTING`. An unknown name may hold a password, so its value is hidden.
     let setting = names::setting_of(name);
     let sensitive = setting.is_none_or(Setting::is_sensitive);
     let mut synonyms = synonyms(layers, name, sensitive);
@@ -168,6 +171,8 @@ fn broker_entry(
     Entry {
         name: name.to_owned(),
         value,
+        // The table is searched for the exact name here. It has no row for each `klamm.topic.rule.RULE.CLAUSE`,
+        // though these change at run time.
         read_only: !table::find(Scope::Broker, name).is_some_and(Setting::is_dynamic)
             && !topic_rules::is_clause(name),
         source: synonyms

@@ -88,6 +88,7 @@ pub fn load_with(options: &Options, others: &mut OtherProviders<'_>) -> Result<L
         .iter()
         .map(|(name, (value, _))| (name.clone(), value.clone()))
         .collect();
+    // Each value was checked above, with its origin. This second check knows no origins.
     let layers = Layers::new(values).map_err(|error| Problem::Value {
         origin: Origin::BuiltIn,
         error,
@@ -101,6 +102,7 @@ pub fn load_with(options: &Options, others: &mut OtherProviders<'_>) -> Result<L
 
     draft.check_listener_names(&node);
     Ok(Loaded {
+        // The variables are kept so that a renewed key or password can be read later.
         layers: layers.with_variables(draft.variables),
         node,
         broker,
@@ -126,6 +128,7 @@ impl Draft {
         let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
         for property in properties::parse(&bytes).map_err(|error| failed(error.to_string()))? {
             let origin = Origin::File(path.to_owned(), property.line);
+            // As in Kafka, the file is read as ISO 8859-1, which turns `ü` in UTF-8 into `Ã¼`.
             if encoding::is_misread_utf_8(&property.value) {
                 let origin = origin.clone();
                 let name = property.key.clone();
@@ -186,6 +189,7 @@ impl Draft {
                     let written = std::mem::replace(value, resolved);
                     self.variables.insert(name.clone(), written);
                 }
+                // The value has no variable.
                 Ok(None) => {}
                 Err(error) if names::setting_of(name).is_some() => {
                     problems.push(Problem::Unresolved {
@@ -255,6 +259,8 @@ impl Draft {
         self.complete_listeners(listen)
     }
 
+    /// Adds a single node's default `listeners`, and makes the node the only voter unless the settings name the
+    /// controllers. `listen` is the value of `--listen`.
     fn complete_listeners(&mut self, listen: Option<&str>) -> Result<(), Problem> {
         let text = listen.unwrap_or(DEFAULT_LISTEN);
         let failed = |reason: String| Problem::Listen {
@@ -304,6 +310,7 @@ impl Draft {
             .or_insert_with(|| (value.to_owned(), Origin::BuiltIn));
     }
 
+    /// Checks each setting by itself. Collects the warnings, and fails with all errors at once.
     fn check_names_and_values(&mut self) -> Result<(), LoadError> {
         let mut problems = Vec::new();
         for (name, (value, origin)) in &self.entries {
@@ -313,6 +320,8 @@ impl Draft {
                     .is_some_and(|(_, origin)| *origin != Origin::BuiltIn)
             };
             match check(name, value, origin) {
+                // A misspelling is fatal if the intended setting stays unset, and its default could grant access or
+                // put data elsewhere.
                 Ok(Some(Note::Near(nearest))) if names::is_unsafe_to_miss(nearest, is_set) => {
                     let origin = origin.clone();
                     let name = name.clone();
@@ -322,6 +331,7 @@ impl Draft {
                         nearest: Some(nearest),
                     });
                 }
+                // The user is not warned of defaults that this module has added.
                 Ok(Some(note)) if *origin != Origin::BuiltIn => {
                     self.warnings.push(Warning {
                         origin: origin.clone(),
@@ -371,8 +381,10 @@ fn controller_port(client: u16) -> u16 {
     }
 }
 
+/// Checks one setting. Returns the reason for a warning, if it is accepted with one.
 fn check(name: &str, value: &str, origin: &Origin) -> Result<Option<Note>, Problem> {
     match names::classify(name) {
+        // `klamm.topic.rule.*` can only be set at run time, for the whole cluster.
         Name::Known(_) if topic_rules::is_clause(name) => Err(Problem::Value {
             origin: origin.clone(),
             error: InvalidValue::new(name, value, topic_rules::ONLY_FOR_THE_CLUSTER),
@@ -387,10 +399,12 @@ fn check(name: &str, value: &str, origin: &Origin) -> Result<Option<Note>, Probl
                 origin: origin.clone(),
                 error,
             })?;
+            // `Note::of` says why Klamm ignores a setting, if it does. An ignored default needs no warning.
             Ok(Note::of(setting).filter(|_| parsed != setting.default_value()))
         }
         Name::OfListener(setting) => {
             setting.parse(value).map_err(|mut error| {
+                // The error shows the name as it was written, with its listener's prefix.
                 error.name = name.to_owned();
                 Problem::Value {
                     origin: origin.clone(),
@@ -403,6 +417,7 @@ fn check(name: &str, value: &str, origin: &Origin) -> Result<Option<Note>, Probl
         }
         // These configure the resolution of variables, which has already read them.
         Name::OfPlugin if name.starts_with("config.providers.") => Ok(None),
+        // The authorizer reads these itself; the table of settings does not have them.
         Name::OfAuthorizer => Ok(None),
         Name::OfPlugin => Ok(Some(Note::OfPlugin)),
         Name::Removed => Ok(Some(Note::Removed)),

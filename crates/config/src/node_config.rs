@@ -161,6 +161,7 @@ pub(crate) fn shown(layers: &Layers, name: &str) -> Option<String> {
 impl NodeConfig {
     /// Builds a node's settings. Fails if they do not describe a valid node.
     pub fn new(layers: &Layers) -> Result<Self, Conflict> {
+        // The layers hold only valid values: there is at least one log directory, and no negative count of threads.
         let raw = Raw::read(|setting| layers.value(setting));
         let roles = roles(&raw)?;
         let protocols = Protocols::new(layers, &raw)?;

@@ -50,8 +50,10 @@ fn write_line(page: &mut String, line: std::fmt::Arguments<'_>) {
     writeln!(page, "{line}").expect("a string takes all that is written");
 }
 
+/// Appends a section's table. One column depends on the scope: it says when a broker's setting can change, or which
+/// of the broker's settings applies to a resource without its own value.
 fn write_section(page: &mut String, section: &Section) {
-    let last = if section.scope == Scope::Broker {
+    let scope_heading = if section.scope == Scope::Broker {
         "Changes"
     } else {
         "Without it"
@@ -59,7 +61,7 @@ fn write_section(page: &mut String, section: &Section) {
     write_line(
         page,
         format_args!(
-            "\n| Setting | Type | Default | Valid | {last} | Klamm | |\n|---|---|---|---|---|---|---|"
+            "\n| Setting | Type | Default | Valid | {scope_heading} | Klamm | |\n|---|---|---|---|---|---|---|"
         ),
     );
 

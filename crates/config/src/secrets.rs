@@ -29,11 +29,13 @@ impl Layers {
     pub fn with_current_secrets(&self, listener: &str) -> Result<Self, SecretError> {
         let mut current = self.clone();
         let listener = listener.to_lowercase();
+        // `TEXT_NAMES` has the TLS and SASL settings. They apply with this listener's prefix, or without any.
         let setting = |name: &str| {
             let is_own = names::listener_of(name).is_none_or(|named| named == listener);
             names::setting_of(name).filter(|setting| is_own && TEXT_NAMES.contains(&setting.name))
         };
 
+        // `variables` has the file's values as they were written. The file's own providers resolve them again.
         let in_file = |name: &str| self.file.get(name).map(String::as_str);
         let of_file = Providers::new(in_file);
         for (name, text) in self.variables.iter() {
@@ -53,6 +55,7 @@ impl Layers {
                 "config.providers" => self.text(name),
                 _ => in_file(name).or(self.text(name)),
             });
+            // These two layers are the stored settings: those for all brokers, and those for this one.
             for (name, text) in current.cluster.iter_mut().chain(&mut current.broker) {
                 if let Some(setting) = setting(name).filter(|setting| setting.is_sensitive()) {
                     *text = resolve(&providers, setting, text)?;

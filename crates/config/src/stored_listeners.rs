@@ -17,7 +17,8 @@ pub fn exist(layers: &Layers) -> bool {
 
 /// Returns the node with the listeners in force. Fails if they conflict with its file.
 pub fn node(layers: &Layers) -> Result<NodeConfig, Conflict> {
-    let (only_file, _) = layers.with_dynamic(&Values::new(), &Values::new());
+    // Without dynamic values for the cluster and for the broker, only the file's settings remain.
+    let (only_file, _ignored) = layers.with_dynamic(&Values::new(), &Values::new());
     let file = NodeConfig::new(&only_file)?;
     let stored = NodeConfig::new(layers)?;
 

@@ -30,6 +30,8 @@ pub(super) enum Bound {
 pub(super) struct NamePattern(Pattern);
 
 impl Bound {
+    /// Parses the values that a rule for topics allows for `setting`: the entries of a list, a range of numbers
+    /// such as `1..12`, or single values between commas.
     pub(super) fn parse(setting: &Setting, text: &str) -> Result<Self, Conflict> {
         require(!text.is_empty(), || "it has no value".to_owned())?;
         if setting.kind == Kind::List
@@ -188,6 +190,8 @@ pub(super) fn shown(value: &Value) -> String {
     }
 }
 
+/// Parses one allowed value. A negative retention becomes `UNLIMITED`, so that it compares as the largest. A value
+/// that refers to another setting, such as `local.retention.ms=-2`, is refused.
 fn parse_value(setting: &Setting, text: &str) -> Result<Value, Conflict> {
     let value = setting.parse(text).map_err(|error| {
         let hint = if is_number(setting) {

@@ -1,4 +1,6 @@
 //! One rule, read from its clauses. A clause that could not work as it was meant is a fault.
+//!
+//! A rule restricts the topics that it covers. Each clause is one setting, `klamm.topic.rule.RULE.CLAUSE`.
 
 use std::collections::BTreeMap;
 
@@ -75,6 +77,7 @@ impl Rule {
                 .is_some_and(|except| except.matches(topic))
     }
 
+    /// Returns a rule that knows its name and its topics, and allows everything. `add` then adds the restrictions.
     fn without_demands(name: &str, clauses: &Values) -> Result<Self, Conflict> {
         let is_word = name
             .chars()
