@@ -133,6 +133,7 @@ pub(crate) fn review(defined: &ConfigDef, rules: &[NameRule], settings: &Setting
             .iter()
             .find(|setting| setting.former_name == Some(name.as_str()));
         let (harm, message) = match rule_for(name) {
+            // A setting's former name is obeyed, unless its present name is given with another value.
             _ if renamed.is_some_and(|setting| setting.given(settings) == Some(value)) => {
                 return None;
             }

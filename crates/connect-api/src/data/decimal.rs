@@ -173,6 +173,7 @@ fn parse(text: &str) -> Option<Decimal> {
         return None;
     }
 
+    // Up to 19 digits always fit into a `u64`, which avoids a copy and the parser for big integers.
     let unscaled: BigInt = if count <= u64::MAX.ilog10().into() {
         digits()
             .fold(0, |number: u64, digit| {

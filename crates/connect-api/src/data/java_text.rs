@@ -92,6 +92,7 @@ impl fmt::Display for Value {
             }
             Self::Struct(value) => {
                 let fields = value.schema().fields().iter().zip(value.values());
+                // Kafka's `Struct.toString` leaves null fields out.
                 let set = fields.filter(|(_, value)| !value.is_null());
                 f.write_str("Struct{")?;
                 separated(f, ",", set, |f, (field, value)| {
@@ -161,6 +162,7 @@ fn number_text(scientific: &str) -> String {
     let (sign, scientific) = scientific
         .strip_prefix('-')
         .map_or(("", scientific), |rest| ("-", rest));
+    // Rust's `{:e}` always writes an exponent, so the two fallbacks are never used.
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
     let digits = mantissa.replace('.', "");
@@ -168,6 +170,7 @@ fn number_text(scientific: &str) -> String {
         return format!("{sign}0.0");
     }
 
+    // Java writes at least one digit after the point.
     let or_zero = |text: &str| {
         if text.is_empty() {
             "0".to_owned()

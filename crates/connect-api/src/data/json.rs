@@ -36,6 +36,7 @@ pub fn from_slice(bytes: &[u8]) -> Result<Value, Error> {
 
 /// Returns JSON text with quotes around each number that a parser would change, so that its digits survive.
 pub fn with_long_numbers_quoted(json: &[u8]) -> Cow<'_, [u8]> {
+    // `quoted` is the output for `json[..copied]`. Nothing is copied until a number needs quotes.
     let mut quoted = Vec::new();
     let mut copied = 0;
     let mut at = 0;
@@ -43,6 +44,7 @@ pub fn with_long_numbers_quoted(json: &[u8]) -> Cow<'_, [u8]> {
         let start = at;
         at += 1;
         if byte == b'"' {
+            // A string is skipped whole, with its escapes, since digits in it are no number.
             while json.get(at).is_some_and(|byte| *byte != b'"') {
                 at += if json[at] == b'\\' { 2 } else { 1 };
             }
@@ -52,7 +54,7 @@ pub fn with_long_numbers_quoted(json: &[u8]) -> Cow<'_, [u8]> {
                 .iter()
                 .take_while(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'))
                 .count();
-            // In quotes, a number would be a valid name of a member.
+            // A number before a colon is invalid JSON. Quotes would turn it into a valid name of a member.
             if is_long(&json[start..at]) && !json[at..].trim_ascii_start().starts_with(b":") {
                 quoted.extend([&json[copied..start], b"\"", &json[start..at], b"\""].concat());
                 copied = at;

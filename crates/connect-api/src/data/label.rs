@@ -39,22 +39,18 @@ pub(crate) fn find_escaped(text: &str) -> Option<usize> {
         table
     };
 
-    // Without an early exit, the bytes of a chunk are tested at once.
+    // Whole chunks of plain text are skipped first. The fold has no early exit, so the compiler can test all 16
+    // bytes with vector instructions.
     let is_plain = |chunk: &&[u8; 16]| {
         chunk
             .iter()
             .fold(0, |found, byte| found | u8::from(is_escaped(*byte)))
             == 0
     };
-    let start = 16
-        * text
-            .as_bytes()
-            .as_chunks()
-            .0
-            .iter()
-            .take_while(is_plain)
-            .count();
+    let (chunks, _rest) = text.as_bytes().as_chunks::<16>();
+    let start = 16 * chunks.iter().take_while(is_plain).count();
 
+    // The rest begins with a chunk that has an escape, or is shorter than a chunk. It is searched byte by byte.
     text.as_bytes()[start..]
         .iter()
         .position(|byte| TABLE[usize::from(*byte)])

@@ -12,6 +12,7 @@ pub fn validate(field: Option<&str>, schema: &Schema, value: &Value) -> Result<(
     })
 }
 
+/// `place` describes where the value is. It is a function, so that its text is built only for an error.
 fn validate_at(schema: &Schema, value: &Value, place: &dyn Fn() -> String) -> Result<(), Error> {
     if value.is_null() {
         if schema.is_optional() {
@@ -39,6 +40,7 @@ fn validate_at(schema: &Schema, value: &Value, place: &dyn Fn() -> String) -> Re
     }
 
     match value {
+        // A struct carries its own schema. That must be the expected one, and its fields are checked against it.
         Value::Struct(value) if !schema.describes(value) => {
             Err(Error::data("Struct schemas do not match."))
         }

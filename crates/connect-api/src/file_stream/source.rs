@@ -20,6 +20,7 @@ use crate::{
 /// The pause at the end of the file, and while there is no file.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// Lines, each with the position after it.
 type Chunk = io::Result<Vec<(String, i64)>>;
 
 pub(super) struct FileStreamSource(Config);
@@ -114,18 +115,21 @@ impl SourceTask for Task {
             .unwrap_or_default()
             .get("position")
         {
+            // A new file has no offset, and standard input stores a null position.
             None | Some(Value::Null) => 0,
             Some(position) => position
                 .as_i64()
                 .ok_or_else(|| Error::new("Offset position is the incorrect type"))?,
         };
 
+        // The small channel keeps the thread from reading far ahead of the task.
         let (sender, chunks) = mpsc::channel(2);
         let name = file.clone();
         std::thread::Builder::new()
             .name("file-stream".to_owned())
             .spawn(move || {
                 if let Err(error) = follow(name.as_deref(), start, &sender) {
+                    // This fails only if the task is gone.
                     let _ = sender.blocking_send(Err(error));
                 }
             })?;

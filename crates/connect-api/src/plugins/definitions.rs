@@ -1,4 +1,7 @@
 //! The settings that Connect defines for every connector, as tools are shown them.
+//!
+//! `shown` places a setting in a tool's form. It takes the group, the position in it, the field's width and its
+//! label. `check_whole` adds a check that words the whole error message itself.
 
 #![allow(missing_docs)]
 

@@ -32,6 +32,7 @@ impl VersionRange {
         let interval = |part: &str| {
             let part = part.trim_start_matches([',', ' ']);
             let inner = part.strip_prefix(['[', '('])?.strip_suffix([']', ')'])?;
+            // Without a comma, as in `[1.2]`, the one version is both ends.
             let (low, high) = inner.split_once(',').unwrap_or((inner, inner));
             Some((
                 bound(low, part.starts_with('[')),

@@ -148,6 +148,7 @@ impl<W: Writer> SinkTask for WriterTask<W> {
             return Err(error.clone());
         }
 
+        // A retry brings the same records again. `origin` is the partition that a record was consumed from.
         records.retain(|record| {
             self.written
                 .get(&record.origin())
@@ -163,6 +164,7 @@ impl<W: Writer> SinkTask for WriterTask<W> {
             );
 
             let error = self.count_retry(error);
+            // A final error is put off until the next `put` only if there is progress to commit first.
             if error.is_retriable() || self.written.is_empty() {
                 return Err(error);
             }
@@ -219,6 +221,7 @@ impl<W: Writer> WriterTask<W> {
         Ok(())
     }
 
+    /// Tells the worker how long to pause before a retry. After `max.retries` it makes the error final instead.
     fn count_retry(&mut self, error: Error) -> Error {
         if !error.is_retriable() {
             return error;

@@ -175,6 +175,7 @@ pub struct ReaderTask<R> {
 impl<R: Reader> SourceTask for ReaderTask<R> {
     async fn start(config: Config, context: SourceTaskContext) -> Result<Self, Error> {
         let (sender, batches) = mpsc::channel(BATCHES_AHEAD);
+        // Both count records: those that the worker has acknowledged, and those whose source offsets it has stored.
         let delivered = watch::Sender::new(0);
         let stored = watch::Sender::new(0);
         let awaited = Arc::default();
@@ -193,6 +194,7 @@ impl<R: Reader> SourceTask for ReaderTask<R> {
             gauges: context.gauges().clone(),
         });
 
+        // Collecting the future into the set spawns it.
         let running = JoinSet::from_iter([R::new(&config)?.run(context, outbox)]);
         Ok(Self {
             batches,

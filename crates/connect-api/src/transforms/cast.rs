@@ -11,6 +11,7 @@ use crate::data::java_text::{class_name, number_format};
 use crate::data::{Field, Schema, SchemaAndValue, SchemaCache, Type, Value, literal, numbers};
 use crate::wording::INVALID_VALUE;
 
+/// Names this transform in the error for a value that is no map or no struct.
 const PURPOSE: &str = "cast types";
 const TARGETS: &str = "INT8, INT16, INT32, INT64, FLOAT32, FLOAT64, BOOLEAN, STRING";
 
@@ -49,6 +50,7 @@ impl PartTransform for Cast {
             return Ok(part);
         }
 
+        // The new schema is built once for each old one, and then comes from the cache.
         let old = part.schema.as_ref();
         let schema = old
             .map(|old| self.schemas.get(old, || self.schema(old)))
@@ -58,6 +60,7 @@ impl PartTransform for Cast {
                 schema,
                 value: cast(old, part.value, *target)?,
             }),
+            // Without a schema the value is a map. A field that it lacks is added as null.
             (Spec::Fields(targets), None) => edit_map(part.value, PURPOSE, |map| {
                 for (name, target) in targets {
                     update(map, name, |value| cast(None, value, *target))?;
@@ -65,6 +68,8 @@ impl PartTransform for Cast {
                 Ok(())
             }),
             (Spec::Fields(targets), Some(schema)) => {
+                // `rebuild` applies `replace.null.with.default` to each field, and then this. `Some` keeps the
+                // field.
                 let change = |field: &Field, value| match targets.get(&field.name) {
                     Some(target) => cast(Some(&field.schema), value, *target).map(Some),
                     None => Ok(Some(value)),
@@ -161,6 +166,7 @@ fn cast(schema: Option<&Schema>, mut value: Value, target: Type) -> Result<Value
     if target == Type::String {
         return Ok(literal::print(&value).into());
     }
+    // A date or a time is cast from the integer that stores it: days for a date, and otherwise milliseconds.
     if let (Some(logical), Some(ms)) = (schema.and_then(Schema::name), value.as_ms()) {
         value = numbers::physical_time(logical, ms)?.into();
     }
@@ -173,6 +179,7 @@ fn cast(schema: Option<&Schema>, mut value: Value, target: Type) -> Result<Value
         }
         (Value::Boolean(_), Type::Boolean) => return Ok(value),
         (Value::Boolean(truth), _) => numbers::convert(&Value::Int8((*truth).into()), target),
+        // The fraction is cut off first, so 0.5 is false.
         (_, Type::Boolean) => {
             numbers::convert(&value, Type::Int64).map(|whole| (whole != Value::Int64(0)).into())
         }

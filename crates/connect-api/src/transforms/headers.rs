@@ -65,6 +65,7 @@ pub(super) struct HeaderFrom {
     fields: Vec<String>,
     headers: Vec<String>,
     is_move: bool,
+    /// Reads a struct's fields as `replace.null.with.default` says.
     nulls: Nulls,
     schemas: SchemaCache,
 }
@@ -109,7 +110,9 @@ impl PartTransform for HeaderFrom {
         })
     }
 
+    /// `part` is the key or the value, and `rest` has the record that it was taken out of.
     fn apply(&self, part: SchemaAndValue, rest: Rest<'_>) -> Result<SchemaAndValue, Error> {
+        // The error for a part that is no map or no struct quotes this.
         let purpose = if self.is_move {
             "header move"
         } else {

@@ -1,4 +1,8 @@
 //! Transforms of names: `ReplaceField` filters and renames fields, `SetSchemaMetadata` renames the schema.
+//!
+//! Both build each new schema once, and keep it in a `SchemaCache` under the old one. `Nulls::rebuild` moves a
+//! struct's fields to the new schema. It applies `replace.null.with.default`, and drops the fields for which its
+//! closure returns `None`.
 
 use std::collections::BTreeMap;
 
@@ -64,6 +68,8 @@ impl PartTransform for ReplaceField {
                     pairs.push((name.into(), value));
                 }
             }
+            // Of two fields with one new name, the last value wins. The order is that of a Java `HashMap` with this
+            // capacity, so that converters write the same bytes as in Kafka.
             return Ok(SchemaAndValue::schemaless(
                 Map::merged(pairs).in_hash_order(capacity),
             ));
@@ -155,6 +161,7 @@ impl PartTransform for SetSchemaMetadata {
         };
 
         let schema = self.schemas.get(old, || {
+            // This only refuses a schema that is no struct's.
             fields_of(old)?;
             let mut new = old.clone();
             if let Some(name) = &self.name {
@@ -167,6 +174,7 @@ impl PartTransform for SetSchemaMetadata {
             })
         })?;
 
+        // A struct carries its own schema, so it has to be built again.
         match part.value {
             Value::Struct(old) => Ok(self
                 .nulls

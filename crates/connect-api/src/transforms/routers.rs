@@ -109,6 +109,7 @@ impl Transform for TimestampRouter {
     }
 }
 
+/// Returns Kafka's error, which quotes the record as Java's `toString` does. Only a sink's record has an `offset`.
 fn no_timestamp(
     Record {
         topic,
@@ -120,6 +121,7 @@ fn no_timestamp(
     }: &Record,
     offset: Option<i64>,
 ) -> Error {
+    // As a `Value`, a missing partition prints as `null`.
     let partition = Value::from(*partition);
     let origin = match offset {
         Some(offset) => format!(

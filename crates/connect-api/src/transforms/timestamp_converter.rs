@@ -66,6 +66,7 @@ impl PartTransform for TimestampConverter {
             "unix" => Schema::int64(),
             "Date" => Schema::date(),
             "Time" => Schema::time(),
+            // Of the values that `config` allows, only `Timestamp` is left.
             _ => Schema::timestamp(),
         };
 
@@ -78,6 +79,7 @@ impl PartTransform for TimestampConverter {
         })?;
 
         let precision: String = config.get("unix.precision")?;
+        // Each finer precision adds a factor of 1000, so a millisecond has 1000 × 1000 nanoseconds.
         let unit_ns = PRECISIONS
             .iter()
             .take_while(|finer| **finer != precision)

@@ -77,6 +77,7 @@ impl JsonConverter {
 
 impl ConverterPlugin for JsonConverter {
     fn config() -> ConfigDef {
+        // These place a setting in a group of a tool's form. `order` is its position in that group.
         let schemas = |setting: Setting, order, label| {
             setting
                 .importance(Importance::High)
@@ -144,6 +145,7 @@ impl ConverterPlugin for JsonConverter {
 
 impl Converter for JsonConverter {
     fn encode(&self, _: &str, data: &SchemaAndValue) -> Result<Option<Vec<u8>>, Error> {
+        // A tombstone stays a tombstone, and gets no envelope.
         if data.schema.is_none() && data.value.is_null() {
             return Ok(None);
         }

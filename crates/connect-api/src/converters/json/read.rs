@@ -98,12 +98,14 @@ impl Rules {
         Ok(schema)
     }
 
+    /// Converts JSON to a value of the schema. The name of a logical type takes precedence over the physical type.
     pub(super) fn value(self, schema: Option<&Schema>, node: Node<'_>) -> Result<Value, Error> {
         let Some(schema) = schema else {
             return self.schemaless(node);
         };
         match (schema.name(), schema.kind(), node) {
             (_, kind, Node::Null) => match schema.default_value() {
+                // `keeps_nulls` stands for `replace.null.with.default=false`.
                 Some(default) if !self.keeps_nulls => Ok(default.clone()),
                 _ if schema.is_optional() => Ok(Value::Null),
                 _ => Err(Error::data(format!(
@@ -124,6 +126,7 @@ impl Rules {
                 .map(Value::Bytes)
                 .map_err(|error| Error::data("Invalid bytes field").caused_by(error)),
             (_, Type::String | Type::Bytes, _) => Ok(Value::Null),
+            // Only the numeric types are left.
             (_, kind, Node::Number(digits)) => number(digits, kind),
             // Kafka writes these three as strings too, but reads them back as 0.
             (_, kind @ (Type::Float32 | Type::Float64), Node::String(text))
@@ -283,6 +286,8 @@ pub(super) fn scale(schema: &Schema) -> Result<i32, Error> {
         .ok_or_else(|| Error::data("Invalid Decimal schema: scale parameter not found."))
 }
 
+/// Reads a `DATE` in days since 1970, a `TIME` in milliseconds since midnight, or else a `TIMESTAMP` in
+/// milliseconds since 1970. The values of all three hold milliseconds.
 fn temporal(logical: &str, node: &Node<'_>) -> Result<Value, Error> {
     let digits = if let Node::Number(digits) = node {
         Some(*digits)
@@ -314,6 +319,7 @@ fn temporal(logical: &str, node: &Node<'_>) -> Result<Value, Error> {
             let digits = digits
                 .filter(|digits| is_integral(digits))
                 .ok_or_else(|| wrong("Timestamp", "integral"))?;
+            // An integer beyond 64 bits wraps, so `as_i64` always finds a number.
             Ok(number(digits, Type::Int64)?
                 .as_i64()
                 .map(Value::Timestamp)

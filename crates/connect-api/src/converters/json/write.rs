@@ -97,12 +97,15 @@ impl Writer {
         Ok(())
     }
 
+    /// Writes a value that is not null. Fails if it does not fit the schema.
     fn any_value(&mut self, schema: Option<&Schema>, value: &Value) -> Result<(), Error> {
         if let Some(schema) = schema
             && let Some(name @ (DATE | TIME | TIMESTAMP | DECIMAL)) = schema.name()
         {
             return self.logical(name, schema, value);
         }
+
+        // A decimal, date or time has no `kind`, and can only be written with its logical schema.
         if value
             .kind()
             .is_none_or(|found| schema.is_some_and(|schema| schema.kind() != found))
@@ -120,11 +123,13 @@ impl Writer {
             })?,
             Value::Map(map) => self.map(schema, map)?,
             Value::Struct(value) => self.structure(schema, value)?,
+            // Only numbers are left. JSON has none for NaN and the infinities, so those become strings.
             _ if value.as_f64().is_some_and(|number| !number.is_finite()) => {
                 self.string(&value.to_string())
             }
             _ => match value.as_i64() {
                 Some(number) => tokens::integer(&mut self.out, number),
+                // A float's `Display` gives Java's text, such as `1.0E10`.
                 None => self.plain(value),
             },
         }
