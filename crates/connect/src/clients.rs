@@ -88,11 +88,13 @@ impl Clients<'_> {
         client_id: &str,
         transactional_id: Option<String>,
     ) -> Result<OwnedProducer, Error> {
+        // These are defaults, which settings override. The timeouts are endless in practice, to outlast an outage.
         let mut config = ProducerConfig {
             max_block_ms: i32::MAX as u64,
             delivery_timeout_ms: i32::MAX.into(),
             ..ProducerConfig::default()
         };
+        // A connector's producer is tuned for throughput, and the worker's own for latency.
         if self.connector.is_some() {
             config.batch_size = 128 << 10;
         } else {
@@ -101,6 +103,7 @@ impl Clients<'_> {
         self.configure("producer", client_id, &mut |name, value| {
             config.set(name, value)
         })?;
+        // Settings can neither choose the transactional id nor turn off the idempotence that it needs.
         if transactional_id.is_some() {
             config.enable_idempotence = Some(true);
         }
@@ -117,6 +120,8 @@ impl Clients<'_> {
         Ok(producer)
     }
 
+    /// Passes each setting of a client to `set`. `kind` is `producer`, `consumer` or `admin`. Fails if
+    /// `connector.client.config.override.policy` forbids one of the connector's overrides.
     fn configure(
         self,
         kind: &str,
@@ -160,6 +165,7 @@ impl Clients<'_> {
 /// broker.
 pub async fn ensure_topic(admin: &Admin, mut topic: NewTopic) -> Result<(), Error> {
     let failed = format!("Unable to create topic(s) '{}'", topic.name);
+    // Looking first lets a user without the right to create topics use one that exists.
     let described = admin
         .describe_topics([topic.name.clone()])
         .await
@@ -169,8 +175,9 @@ pub async fn ensure_topic(admin: &Admin, mut topic: NewTopic) -> Result<(), Erro
     }
 
     if topic.replication_factor.is_none() {
+        let include_fenced = false;
         let brokers = admin
-            .describe_cluster(false)
+            .describe_cluster(include_fenced)
             .await
             .context(&failed)?
             .brokers
@@ -178,12 +185,14 @@ pub async fn ensure_topic(admin: &Admin, mut topic: NewTopic) -> Result<(), Erro
         topic.replication_factor = Some(brokers.clamp(1, 3) as i16);
     }
 
+    let validate_only = false;
     match admin
-        .create_topics(&[topic], false)
+        .create_topics(&[topic], validate_only)
         .await
         .context(&failed)?
         .pop()
     {
+        // Another task may have created the topic meanwhile.
         Some((_, Err(refusal))) if refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
             let message = refusal.message.unwrap_or_else(|| refusal.code.to_string());
             Err(Error::new(format!("{failed}: {message}"))

@@ -26,6 +26,7 @@ impl NewConnector {
     pub fn read(path: &Path) -> Result<Self, Error> {
         let failed = || format!("Cannot read {}", path.display());
         let bytes = fs::read(path).context(failed())?;
+        // The reader obeys a byte order mark. Its error counts only for JSON, since properties may be ISO 8859-1.
         let text = std::io::read_to_string(encoding::TextReader::new(&bytes[..]));
         let is_json = path
             .extension()
@@ -90,10 +91,12 @@ fn from_properties(bytes: &[u8]) -> Result<Settings, Error> {
         .collect())
 }
 
+/// Returns the settings, and the initial state if the file names one.
 fn from_json(text: &str) -> Result<(Settings, Option<TargetState>), Error> {
     let mut members: Map<String, Value> =
         serde_json::from_str(text).context("it is not a JSON object")?;
     let mut initial_state = None;
+    // The body of `POST /connectors` has its settings under `config`, and its outer `name` overrides an inner one.
     if let Some(Value::Object(mut config)) = members.get("config").cloned() {
         if let Some(state) = members
             .get("initial_state")

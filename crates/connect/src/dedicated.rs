@@ -54,7 +54,9 @@ impl DedicatedNode {
         plugins: &Plugins,
         listener: Option<DedicatedListener>,
     ) -> Result<Self, Error> {
+        let is_standalone = false;
         let state = Arc::<NodeState>::default();
+        // Nothing is ever sent. Dropping the sender stops the workers and the listener.
         let stopping = watch::Sender::new(());
 
         let mut url = None;
@@ -65,13 +67,15 @@ impl DedicatedNode {
             serves_peers,
         }) = listener
         {
-            let config = WorkerSettings::new(&settings, false, plugins)?.config;
+            // The listener's settings are read as a worker's, which adds the defaults and resolves variables.
+            let config = WorkerSettings::new(&settings, is_standalone, plugins)?.config;
             let listeners = Listeners::bind(&config).await?;
             url = listeners.admin_url();
             advertised = serves_peers.then(|| listeners.address());
             servers = listeners.serve_node(&config, &state, &stopping)?;
         }
 
+        // All workers are checked before the first one starts.
         let mut starts = Vec::new();
         for DedicatedWorker {
             flow,
@@ -80,8 +84,9 @@ impl DedicatedNode {
         } in workers
         {
             let settings =
-                WorkerSettings::new(&settings, false, plugins).context(flow.join("->"))?;
+                WorkerSettings::new(&settings, is_standalone, plugins).context(flow.join("->"))?;
             runner::check_worker_converters(plugins, &settings.config)?;
+            // `None` makes `/health` list the flow as waiting, until its worker has joined its group.
             state.herders.lock().insert(flow.clone(), None);
             let address = address(advertised.as_ref(), &flow);
             starts.push(Start {

@@ -88,6 +88,7 @@ impl JavaWorker {
             .header("content-type", "application/json")
             .header(RELAY_HEADER, "true");
         let sent = request.body(body).send().await;
+        // The URL may hold a password, so errors leave it out.
         let response = sent.map_err(reqwest::Error::without_url).context(&silent)?;
         let status = response.status();
         let bytes = response.bytes().await;

@@ -61,6 +61,7 @@ pub(crate) struct Logger {
 
 pub(crate) struct Loggers {
     pub(crate) by_name: BTreeMap<String, Logger>,
+    /// Applies the levels to the process's log. Without it they are only recorded.
     pub(crate) set_filter: Option<SetFilter>,
     /// Cluster-wide levels before this offset are applied, or older than the worker.
     config_offset: i64,
@@ -103,12 +104,15 @@ impl Loggers {
 
     /// Sets the level of a logger and all below it. Returns the names of those that changed.
     pub(crate) fn set(&mut self, name: &str, level: &'static str) -> Vec<String> {
+        // The root stands for all loggers, and every name starts with the empty prefix.
         let prefix = if name.eq_ignore_ascii_case(ROOT) {
             ""
         } else {
             name
         };
         if !prefix.is_empty() && self.by_name.len() < LOGGERS_MAX {
+            // A new logger starts with its nearest ancestor's level, so it counts as changed only if `level`
+            // differs from that. Among the prefixes of a name, the longest sorts last.
             let parent = self
                 .by_name
                 .iter()

@@ -48,6 +48,7 @@ pub(crate) struct Counters {
     values: [AtomicUsize; COUNTERS.len()],
     /// The metrics that the task keeps itself.
     pub(crate) own: Mutex<Option<Arc<dyn MetricSource>>>,
+    /// The figures that a source task may report: its lag behind its database, and its gaps.
     pub(crate) source: SourceGauges,
     /// `None` for a task that reports no tables.
     waiting_tables: Mutex<Option<usize>>,
@@ -81,6 +82,7 @@ impl Counters {
         }
     }
 
+    /// Adds a task's samples. The gauges that only some connectors report are left out for the others.
     pub(crate) fn collect(&self, labels: &[(&str, &str)], samples: &mut Samples) {
         for (counter, kind, name, help) in COUNTERS {
             samples
@@ -110,6 +112,7 @@ impl Counters {
             );
         }
 
+        // The task's own metrics bring their own labels.
         if let Some(source) = &*self.own.lock() {
             source.collect(samples);
         }

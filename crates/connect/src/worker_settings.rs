@@ -66,6 +66,7 @@ fn definition() -> ConfigDef {
         text("response.http.headers.config", ""),
         text("rest.extension.classes", ""),
         text("klamm.rest.allowed.hosts", ""),
+        // The URL of the Java worker may hold a password.
         Setting::password(JAVA_WORKER).default(""),
         text(AUTHORIZATION, "none").one_of(&["none", "acls"]),
         text(NAME_CLAIM, "sub"),
@@ -119,6 +120,7 @@ pub(crate) struct WorkerSettings {
     /// The override policy's name and the client settings that it allows; `None` allows all.
     overrides: Option<(&'static str, Vec<String>)>,
     providers: Providers,
+    /// Whether a variable's value may give a connector more access than its written settings show.
     trusts_variables: bool,
     /// Tells the class of a connector whose variables are checked.
     plugins: Plugins,
@@ -144,6 +146,7 @@ impl WorkerSettings {
             is_standalone,
             group: config.get("group.id")?,
             exactly_once: exactly_once(&config, is_standalone)?,
+            // The setting allows 0, with which an idle task would commit without any pause.
             flush_interval: config
                 .get::<Duration>("offset.flush.interval.ms")?
                 .max(Duration::from_millis(1)),

@@ -107,6 +107,7 @@ pub(crate) fn reach(
             })
         }
         _ if SQL.contains(&class) => reach_of_sql(text(URL), settings, is_set),
+        // Any other URL may name a folder of the machine.
         "object-sink" if !text("store.url").starts_with("s3://") => Some(Reach {
             setting: "store.url",
             reason: "it names no bucket",

@@ -5,6 +5,8 @@
 //! - Connectors and tasks are balanced separately, until the members' counts differ by at most one.
 //! - The jobs of a lost worker wait for `scheduled.rebalance.max.delay.ms`, so that a restart moves nothing.
 //!   Unlike in Kafka, the wait ends as soon as a worker arrives to take them.
+//!
+//! A job is a connector or one of its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +19,7 @@ pub(super) struct Assignor {
     /// The URL of each job's worker.
     pub(super) owners: BTreeMap<Job, String>,
     workers: BTreeSet<String>,
+    /// The jobs of workers that have left. They stay unassigned until `lost_until_ms`.
     lost: Jobs,
     lost_until_ms: i64,
 }
@@ -30,6 +33,7 @@ impl Assignor {
         delay_ms: i64,
         now_ms: i64,
     ) -> Vec<Assignment> {
+        // `wanted` gets each member's jobs after this round. `free` keeps the jobs that no member runs.
         let mut free = configured.clone();
         let mut wanted: Vec<Jobs> = Vec::new();
         for member in members {
@@ -46,6 +50,8 @@ impl Assignor {
 
         for kind in ["connector", "task"] {
             let count = |jobs: &Jobs| jobs.iter().filter(|job| job.kind() == kind).count();
+            // An entry is a member's count of jobs and its index, so the first is the idlest member. The set is
+            // empty only without members.
             let mut loads: BTreeSet<(usize, usize)> = wanted.iter().map(count).zip(0..).collect();
             for job in free.difference(&self.lost).filter(|job| job.kind() == kind) {
                 let Some((load, member)) = loads.pop_first() else {
@@ -54,12 +60,14 @@ impl Assignor {
                 loads.insert((load + 1, member));
                 wanted[member].insert(job.clone());
             }
+            // Nothing moves while a lost worker may still return.
             if self.lost.is_empty() {
                 revoke_surplus(&mut wanted, loads, kind);
             }
         }
 
         self.owners.clear();
+        // The members join again after this delay, so that the lost jobs get assigned. With 0 they do not.
         let delay_ms = if self.lost.is_empty() {
             0
         } else {

@@ -162,16 +162,20 @@ impl Membership {
     /// Returns each member's assignment if this worker is the leader.
     async fn assign(&mut self, generation: &Generation) -> Result<Vec<(String, Vec<u8>)>, Error> {
         if generation.leader != generation.member_id {
+            // The memory of earlier rounds would be stale if this worker led again. A follower syncs no
+            // assignments.
             self.assignor = Assignor::default();
             return Ok(Vec::new());
         }
 
+        // A member whose metadata cannot be decoded gets no assignment.
         let (ids, members): (Vec<_>, Vec<_>) = generation
             .members
             .iter()
             .filter_map(|(id, bytes)| Some((id.clone(), Metadata::decode(bytes)?)))
             .unzip();
 
+        // The leader must have read the config topic as far as any member, or it would assign outdated jobs.
         let newest = members
             .iter()
             .map(|member| member.config_offset)
@@ -182,6 +186,7 @@ impl Membership {
         }
 
         let state = self.herder.configs.state();
+        // The coordinator chooses a protocol that every member has offered, so the fallback is not expected.
         let version = PROTOCOLS
             .iter()
             .find(|(name, _)| *name == generation.protocol)
@@ -192,6 +197,7 @@ impl Membership {
             Assignment {
                 leader,
                 leader_url,
+                // A member joins again when the jobs change after this offset.
                 config_offset: state.offset.max(newest),
                 ..change
             }

@@ -51,9 +51,12 @@ impl Herder {
             )
         };
 
-        let mut findings = validation::validate(&self.settings, &self.plugins, submitted, &[])
-            .await
-            .map_err(refusal)?;
+        // An error here means that the settings cannot be examined at all. Rights are the caller's to check.
+        let missing_rights = &[];
+        let mut findings =
+            validation::validate(&self.settings, &self.plugins, submitted, missing_rights)
+                .await
+                .map_err(refusal)?;
         filter(&mut findings);
         let errors = findings.errors();
         if errors.is_empty() {

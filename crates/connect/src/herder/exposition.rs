@@ -9,6 +9,7 @@ use crate::metrics::Counters;
 impl Herder {
     /// Adds a worker's metrics. `labels` tell it from other workers of the process.
     pub(crate) fn collect_metrics(&self, labels: &[(&str, &str)], samples: &mut Samples) {
+        // A job is a connector or a task that runs on this worker. Only a task has a number.
         let (tasks, connectors): (Vec<_>, Vec<_>) = self
             .metrics
             .jobs()
@@ -62,6 +63,7 @@ impl Herder {
                 .sample(labels, &value);
         }
 
+        // The families of counters and of statuses are declared even if no job adds a sample to them.
         Counters::declare(samples);
         for (name, jobs) in [
             ("kafka_connect_connector_status", connectors),
@@ -83,7 +85,8 @@ impl Herder {
                     labels.push(("task", task));
                     counters.collect(&labels, samples);
                 } else if counters.source.gaps().is_some_and(|gaps| gaps > 0) {
-                    // A connector without tasks shows the stored gaps instead.
+                    // A gap is a place where a source's topics lack changes of its database. Tasks report their
+                    // gaps, and a connector does so only while it has no tasks.
                     counters.collect_gaps(&labels, samples);
                 }
                 if let Some(state) = &state {

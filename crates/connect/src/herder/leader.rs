@@ -47,9 +47,12 @@ impl Herder {
             }
         };
 
+        // A new producer fences the last one. A failed write may mean that another leader has fenced this worker,
+        // so it may create one only if a rebalance since its last attempt has confirmed it as the leader.
         let is_proven = std::mem::replace(&mut writer.rebalance, rebalance) < rebalance;
         if self.settings.exactly_once != ExactlyOnce::Disabled && writer.producer.is_none() {
             if !is_proven {
+                // This asks for such a rebalance. Until then the leader is unknown, which `Forward(None)` says.
                 if !self.role.borrow().is_rebalancing {
                     self.rejoin.notify_one();
                 }
@@ -57,7 +60,9 @@ impl Herder {
             }
 
             let id = format!("connect-cluster-{}", self.settings.group);
-            let producer = Box::pin(self.clients(None).producer(&id, Some(id.clone()))).await;
+            // `None` selects the worker's own clients. The box keeps the futures of all callers small.
+            let transactional_id = Some(id.clone());
+            let producer = Box::pin(self.clients(None).producer(&id, transactional_id)).await;
             writer.producer = Some(producer.inspect_err(|error| {
                 tracing::error!("the leader cannot write configs: {error}")
             })?);
@@ -146,10 +151,12 @@ impl Lead<'_> {
                 format!("Connector {name} is not a source connector"),
             ));
         }
+        // New task configs set this flag, and the task count that is written below clears it.
         if !connector.needs_fencing {
             return Ok(());
         }
 
+        // This is the count from the last fencing. Without one, no task has had a transactional producer.
         let earlier = herder
             .configs
             .state()
@@ -160,6 +167,7 @@ impl Lead<'_> {
         // A single task fences its single predecessor when it starts.
         if (earlier, connector.tasks.len()) != (1, 1) {
             for task in 0..earlier {
+                // Creating a producer with the task's transactional id fences the old one. It is dropped unused.
                 let id = herder.transactional_id(&Job::task(name, task as i32));
                 herder
                     .clients(Some(&config))

@@ -129,9 +129,10 @@ impl Herder {
             worker: &settings,
             connector: None,
         };
+        let include_fenced = false;
         let cluster = clients
             .admin(&settings.group)?
-            .describe_cluster(false)
+            .describe_cluster(include_fenced)
             .await;
         let cluster_id = cluster
             .context("Cannot reach the cluster; start a broker or check bootstrap.servers")?
@@ -143,6 +144,8 @@ impl Herder {
             OffsetStore::open(clients)
         )?;
         let is_leader = settings.is_standalone;
+        // Only cluster-wide log levels after this offset apply, so a new worker ignores those from before its
+        // start.
         let loggers = Mutex::new(Loggers::new(&plugins, configs.state().offset));
 
         Ok(Arc::new(Self {

@@ -81,12 +81,15 @@ impl Herder {
         query: &str,
         body: Option<Value>,
     ) -> Result<(), Error> {
+        // A dedicated MirrorMaker node advertises this if it takes no requests from other nodes.
         if url.starts_with(NO_URL) {
             return Err(Error::config(
                 "exactly-once on several nodes needs dedicated.mode.enable.internal.rest=true on all of them",
             ));
         }
 
+        // The workers of such a node share a listener, so their paths begin with `SOURCE/TARGET`. Other workers
+        // have an empty namespace.
         let path: Vec<_> = self
             .namespace
             .iter()
@@ -100,6 +103,7 @@ impl Herder {
             .settings
             .config
             .get("inter.worker.signature.algorithm")?;
+        // Without a session key, as with `connect.protocol=compatible`, the request goes unsigned.
         if let Some(key) = self.signing_key(&algorithm) {
             let signature = hmac::sign(
                 &key,
@@ -117,8 +121,8 @@ impl Herder {
 
     /// Checks an internal request's algorithm and signature.
     pub(crate) fn verify(&self, signed: Option<(&str, &str)>, body: &[u8]) -> Result<(), Refusal> {
-        // If the worker checks rights, only the signature protects a connector's tasks from
-        // strangers.
+        // Only the `sessioned` protocol demands signatures. A worker that checks its callers' ACLs always does,
+        // because internal requests need no login and nothing else protects a connector's tasks.
         if !self.role.borrow().is_sessioned && !self.settings.checks_rights {
             return Ok(());
         }
@@ -143,6 +147,7 @@ impl Herder {
         let key = self
             .signing_key(algorithm)
             .ok_or_else(|| Refusal::new(503, starting))?;
+        // Invalid Base64 becomes an empty signature, which never matches.
         hmac::verify(
             &key,
             body,

@@ -2,6 +2,8 @@
 //!
 //! A job's old run has ended, or was cancelled after `task.shutdown.graceful.timeout.ms`, before its next one
 //! starts.
+//!
+//! A job is a connector or one of its tasks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -92,8 +94,11 @@ impl Herder {
             };
             let stored = self.statuses.state().jobs.get(job).cloned();
             let is_due = match stored {
+                // The job has not reported its first state yet.
                 _ if own.state == JobState::Unassigned => false,
+                // Another worker's status of this generation or a later one may be that of the job's new owner.
                 Some(stored) if stored.worker_id != self.id => stored.generation < generation,
+                // A status that differs only in its generation is still right.
                 Some(stored)
                     if (Status {
                         generation,
@@ -146,8 +151,9 @@ impl Herder {
         outdated
     }
 
+    /// Stops jobs, waits for them, and writes their last statuses.
     async fn end(&self, running: &mut RunningJobs, endings: Vec<Ending>) {
-        // All jobs get their order before any is awaited, so they share one deadline.
+        // The order `None` tells a job to end. All get it before any is awaited, so they share one deadline.
         for (job, _) in &endings {
             if let Some(runner) = running.runners.get(job) {
                 runner.order(None);
@@ -156,9 +162,11 @@ impl Herder {
 
         let deadline = Instant::now() + self.settings.shutdown_timeout;
         for (job, state) in endings {
+            // A restart may name a job that has not been started here.
             let Some(runner) = running.runners.remove(&job) else {
                 continue;
             };
+            // The timeout drops the runner, which cancels its job.
             if timeout_at(deadline, runner.ended()).await.is_err() {
                 tracing::warn!(
                     "{} {job} did not stop within task.shutdown.graceful.timeout.ms and is cancelled",
@@ -167,6 +175,7 @@ impl Herder {
             }
 
             self.metrics.remove(&job);
+            // The job may run on another worker already, whose status must not be overwritten.
             let is_elsewhere = self
                 .statuses
                 .state()

@@ -182,6 +182,7 @@ impl<'a> Node<'a> {
         ))
     }
 
+    /// Rewords a syntax error in this node's text as Jackson would report it.
     fn malformed(&self, error: &serde_json::Error) -> Refusal {
         if error.is_eof() {
             let problem = "Unexpected end-of-input: expected close marker for Object";
@@ -191,6 +192,8 @@ impl<'a> Node<'a> {
             );
         }
 
+        // The error's line and column count from 1, and from this node's start. The column is in bytes, so it may
+        // point into a character.
         let line_start: usize = self
             .raw
             .split_inclusive('\n')
@@ -203,6 +206,7 @@ impl<'a> Node<'a> {
         let character = self.body[at..].chars().next().unwrap_or(' ');
         let shown = format!("'{character}' (code {})", u32::from(character));
 
+        // `serde_json` tells the kind of a syntax error only in its text, before the position.
         let text = error.to_string();
         let expectation = match text.split(" at line ").next().unwrap_or_default() {
             "invalid escape" => {

@@ -1,4 +1,8 @@
 //! Routes that create, show, change and delete connectors.
+//!
+//! A `Sight` says which parts of a connector the caller's ACLs show: its state, settings, messages and secrets. A
+//! caller without the last sees placeholders, and keeps a stored secret by sending its placeholder back. `Java` is
+//! an optional worker of Apache Kafka behind these routes, which runs the classes that Klamm lacks.
 
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
@@ -26,10 +30,12 @@ pub(super) async fn list(request: &Request) -> Answer {
         Some(java) => java.connectors(&asked).await?,
         None => Map::new(),
     };
+    // If both workers have a name, only this worker's connector is listed.
     of_java.retain(|name, _| !names.contains(name));
     names.extend(of_java.keys().cloned());
     names.sort();
 
+    // A request has no `rights` if the worker checks none, and then the caller sees everything.
     let sights = match &request.rights {
         Some(rights) => Some(rights.sights(&names).await?),
         None => None,
@@ -41,6 +47,7 @@ pub(super) async fn list(request: &Request) -> Answer {
         return reply(200, json!(names));
     }
 
+    // A connector is left out if it has no status yet, or was deleted meanwhile.
     let expand = |name: String| {
         let sight = sight_of(&name);
         if let Some(mut parts) = of_java.remove(&name) {
@@ -57,6 +64,7 @@ pub(super) async fn list(request: &Request) -> Answer {
                     &name,
                     &as_shown(herder, herder.connector(&name).ok()?, sight),
                 ),
+                // Unknown parts are ignored, like those that the caller may not see.
                 _ => continue,
             };
             parts.insert(part.clone(), value);
@@ -288,6 +296,7 @@ fn initial_state(node: &Node<'_>) -> Result<Option<TargetState>, Refusal> {
         .ok_or_else(refusal)
 }
 
+/// Creates a connector, or replaces its settings if `may_replace`.
 async fn store(
     request: &Request,
     name: &str,
@@ -295,6 +304,7 @@ async fn store(
     initial: Option<TargetState>,
     may_replace: bool,
 ) -> Answer {
+    // A `name` that is missing or null is filled in.
     let own = submitted
         .entry("name".to_owned())
         .or_default()
@@ -309,6 +319,7 @@ async fn store(
     let herder = &request.herder;
     let sight = request.sight(name).await?;
     let written = validation::without_nulls(&submitted);
+    // Only an existing connector has secrets for the placeholders. A new one would store them as its passwords.
     if !sight.has_secrets && has_placeholder(&written) {
         if may_replace && current(request).await.is_ok() {
             return edit(request, |_| written.clone()).await;
@@ -317,6 +328,8 @@ async fn store(
     }
 
     check_rights(request, name, &submitted).await?;
+    // `There` has the Java worker's answer to the settings. `Here` keeps other requests from creating the name in
+    // the Java worker, until this function returns.
     let placement = match Java::of(request)? {
         Some(java) => java.place(name, &submitted, initial, may_replace).await?,
         None => Placement::Here { _claim: None },

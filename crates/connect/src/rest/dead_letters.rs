@@ -1,7 +1,7 @@
 //! Tells a caller the sources of the dead-letter topics that the caller can see.
 //!
-//! A console gives dead letters the masks of their sources. It learns those from the connectors' settings, and a
-//! visitor who may read a topic of dead letters need not have any right on its connector.
+//! Klamm's web console masks sensitive fields by topic, and applies a topic's masks to its dead letters too. So it
+//! needs the sinks' `topics`, even for a user who may read the dead letters but has no right on the connector.
 
 use axum::http::StatusCode;
 use klamm_client::AclOperation;
@@ -23,10 +23,12 @@ struct Feed {
 
 /// Answers with `sinks`, which has the two settings of each, and `complete`, which says whether none is left out.
 pub(super) async fn list(request: &Request) -> Answer {
+    // A worker that checks no rights shows all settings anyway, so it does not have this route.
     let Some(rights) = &request.rights else {
         return Ok(routes::http_error(StatusCode::NOT_FOUND));
     };
 
+    // This reads the config topic to its end, since another worker may just have stored a connector.
     catch_up(&request.herder).await;
     let feed = |settings: &Settings| {
         let target = settings
@@ -46,6 +48,7 @@ pub(super) async fn list(request: &Request) -> Answer {
         .values()
         .filter_map(|connector| feed(&connector.settings))
         .collect();
+    // The sinks of the attached Java worker count too, if there is one.
     if let Some(java) = Java::of(request)? {
         all.extend(java.all_settings().await?.iter().filter_map(feed));
     }
@@ -58,6 +61,7 @@ pub(super) async fn list(request: &Request) -> Answer {
         .partition(|feed| allowed.on_topic(AclOperation::Describe, &feed.target));
 
     // A source may hold dead letters itself, and then their sources count too.
+    // `shown` grows during the loop, which thus follows chains of any length.
     let mut next = 0;
     while let Some(sources) = shown.get(next).map(|feed| feed.sources.clone()) {
         shown.extend(hidden.extract_if(.., |feed| {

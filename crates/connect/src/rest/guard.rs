@@ -61,6 +61,8 @@ impl Guard {
             return Some(error(403, &format!("{foreign}; see {setting}")));
         }
 
+        // The `?` lets the request pass if it needs no credentials. A signature is checked by the route's handler,
+        // and browsers send `OPTIONS` without credentials.
         let known = self
             .credentials
             .as_ref()
@@ -73,6 +75,7 @@ impl Guard {
             let user = String::from_utf8_lossy(
                 given.split(|byte| *byte == b':').next().unwrap_or_default(),
             );
+            // The login is valid. The request passes unless its user has too many others under way.
             return charge_connection(&head.extensions, Some(&user))
                 .err()
                 .map(|spent| error(429, &spent.to_string()));

@@ -5,6 +5,9 @@
 //!
 //! The Java worker enforces no topic scope, and Klamm cannot know what its classes do with their settings. So where
 //! rights are checked, only an administrator of the cluster may give settings to the Java worker.
+//!
+//! The caller's `Sight` decides on that filtering. Without `has_secrets`, most values of settings are hidden.
+//! Without `has_messages`, errors and a source's offsets are withheld, since they can quote records.
 
 use std::sync::Arc;
 
@@ -56,6 +59,7 @@ impl<'r> Java<'r> {
     /// Answers a request about the connector that the path names. `None` if this worker has to answer it.
     pub(super) async fn answer_for_connector(&self) -> Result<Option<Response>, Refusal> {
         let request = self.request;
+        // These are the segments after `/connectors/NAME`.
         let rest = Vec::from_iter(request.path[2..].iter().map(String::as_str));
         let method = &request.head.method;
         // New settings may create a connector in either worker, so `place` decides on them.
@@ -82,11 +86,13 @@ impl<'r> Java<'r> {
 
         let guards_offsets = method.is_safe() && !sight.has_messages;
         match rest[..] {
+            // Such an error can quote the settings.
             ["offsets"] if guards_offsets && status.is_server_error() => {
                 return Err(Refusal::new(status.as_u16(), withheld::note(name)));
             }
             _ if !status.is_success() => {}
             [] => filter_settings(sight, body.get_mut("config")),
+            // The author of a patch may see the secrets, as was checked above.
             ["config"] if !is_patch => filter_settings(sight, Some(&mut body)),
             ["tasks"] => {
                 for task in body.as_array_mut().into_iter().flatten() {
@@ -120,6 +126,8 @@ impl<'r> Java<'r> {
         let taken =
             |owner: &str| Refusal::new(409, format!("Connector {name} already exists in {owner}"));
 
+        // The claim reserves the name, and is `None` if another request has it. It is taken before the look-ups, so
+        // that they stay true. A connector that is here already can be replaced without it.
         let claim = self.worker.claim(name);
         if is_own(herder, name).await {
             return if is_foreign {
@@ -167,6 +175,7 @@ impl<'r> Java<'r> {
 
         // The body is serialized again, so that both workers read the same name and settings from it.
         let body = match initial {
+            // `PUT /connectors/NAME/config` takes the bare settings, and `POST /connectors` wraps them.
             _ if may_replace => json!(submitted),
             None | Some(TargetState::Started) => json!({ "name": name, "config": submitted }),
             Some(state) => {

@@ -37,6 +37,7 @@ struct Listener {
 impl Listeners {
     pub(crate) async fn bind(config: &Config) -> Result<Self, Error> {
         let regular = bind_all(config, "listeners").await?;
+        // An empty `admin.listeners` turns `/admin` off, so it differs from a missing one.
         let has_admin = config.settings().contains_key("admin.listeners");
         let admin = if has_admin {
             Some(bind_all(config, "admin.listeners").await?)
@@ -59,6 +60,7 @@ impl Listeners {
 
         let advertised_host = match config.get("rest.advertised.host.name")? {
             Some(host) => host,
+            // Other workers cannot connect to 0.0.0.0, so the machine's name is advertised.
             None if advertised.address.ip().is_unspecified() => rustix::system::uname()
                 .nodename()
                 .to_string_lossy()
@@ -95,11 +97,14 @@ impl Listeners {
             .map(|listener| format!("{}://{}", listener.scheme, listener.address))
     }
 
+    /// Serves the REST API on all sockets, until the herder is cancelled or the returned tasks are dropped.
     pub(crate) fn serve(self, herder: &Arc<Herder>) -> Result<Vec<Background>, Error> {
         let config = &herder.settings.config;
         let regular_count = self.regular.len();
         let is_combined = self.admin.is_none();
 
+        // A worker that checks ACLs keeps a client of the cluster for each caller, and this task closes the idle
+        // ones. Other workers have no `logins`.
         let logins = Logins::of(herder)?;
         let mut servers = Vec::from_iter(logins.clone().map(|logins| {
             Background::spawn(Box::pin(async move {
@@ -124,6 +129,7 @@ impl Listeners {
                 serves_connectors: is_regular,
                 serves_admin: is_combined || !is_regular,
                 guard: listener.guard(config, &self.advertised_host)?,
+                // `response.http.headers.config` does not apply to the admin listeners.
                 headers: if is_regular {
                     ResponseHeaders::new(config)?
                 } else {
@@ -131,6 +137,7 @@ impl Listeners {
                 },
             });
 
+            // This name is the prefix of the listener's TLS settings.
             let setting = if is_regular {
                 "listeners"
             } else {

@@ -169,8 +169,8 @@ impl Request {
         path: Vec<String>,
         body: Body,
     ) -> Response {
-        // The turn to read a body ends here, because a request may be forwarded to a worker of the
-        // same process.
+        // `BODIES` limits how many large bodies are read at once, and `_turn` is the permit. It is released right
+        // away, because the request may be forwarded to a worker of the same process, which needs a permit too.
         let body = match BODIES.read(body, BODY_BYTES_MAX).await {
             Ok((body, _turn)) => body.into(),
             Err(StatusCode::REQUEST_TIMEOUT) => {
@@ -194,6 +194,7 @@ impl Request {
             body,
         };
         let answer = match routes::dispatch(&request).await {
+            // Only the worker at this URL can answer: the leader, or the one that runs the connector or task.
             Err(Refusal::Forward(Some(url))) => request.forward(&url).await,
             answer => answer,
         };
@@ -207,7 +208,8 @@ impl Request {
             return;
         };
 
-        // Only the body and the answer name a new connector.
+        // The path of `POST /connectors` lacks the new connector's name, so the answer's `Location` is logged
+        // instead.
         let created = answer
             .as_ref()
             .ok()
@@ -218,6 +220,7 @@ impl Request {
             .path_and_query()
             .map_or("", |target| target.as_str());
         let deed = Deed {
+            // `None` would mean a port without logins, so a caller whose name is unknown gets an empty one.
             user: Some(caller.name.as_deref().unwrap_or_default()),
             host: host_of(&self.head),
             method: self.head.method.as_str(),
@@ -230,6 +233,7 @@ impl Request {
         let audit = logins.callers.audit();
         match answer {
             Err(Refusal::Status(403, message)) => audit.refused(&deed, message),
+            // Reads are not logged. Neither is a validation, which is a `PUT` that changes nothing.
             _ if self.head.method.is_safe()
                 || self
                     .path
@@ -237,6 +241,7 @@ impl Request {
                     .is_some_and(|first| first == "connector-plugins") => {}
             Ok(response) => audit.change(&deed, response.status().as_u16()),
             Err(Refusal::Status(status, _)) => audit.change(&deed, *status),
+            // No worker was known to forward it to, so the request was not carried out.
             Err(Refusal::Forward(_)) => {}
         }
     }
@@ -289,6 +294,7 @@ impl Request {
     }
 
     /// A request makes at most two hops: to the leader, and from there to a job's worker.
+    /// The parameter `forward` counts them: a client sends none, the first hop has `true`, and the second `false`.
     async fn forward(&self, worker: &str) -> Answer {
         if self.flag("forward") == Some(false) {
             return Err(Refusal::new(
@@ -314,6 +320,7 @@ impl Request {
             .http()?
             .request(self.head.method.clone(), url)
             .body(self.body.clone());
+        // The other worker checks the login or the signature itself.
         for name in [
             "content-type",
             "authorization",

@@ -1,5 +1,7 @@
 //! The routes of a dedicated node: `/metrics`, `/health`, and its workers' internal requests below
 //! `/SOURCE/TARGET`.
+//!
+//! A dedicated node is a MirrorMaker process, with one worker for each pair of a source and a target cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,9 +61,12 @@ impl NodeApi {
             Err(problem) => return path::bad_request(&head.method, problem),
         };
 
+        // A worker is found only if the path has `SOURCE/TARGET`, so `path[2..]` exists. Of its routes, only those
+        // that workers call on each other are served.
         let herder = self
             .herder(&path)
             .filter(|_| routes::is_internal(&head.method, &path[2..]));
+        // With the `sessioned` protocol the route's handler checks a signature, so the guard asks for no password.
         let is_signed = herder
             .as_ref()
             .is_some_and(|herder| herder.role.borrow().is_sessioned);
@@ -71,9 +76,11 @@ impl NodeApi {
 
         match herder {
             Some(herder) => {
+                let caller_rights = None;
+                // `finish` completes the request in a task of its own, even if the client hangs up.
                 finish(Box::pin(Request::answer(
                     herder,
-                    None,
+                    caller_rights,
                     head,
                     path[2..].to_vec(),
                     body,

@@ -24,7 +24,8 @@ pub(super) async fn list(request: &Request) -> Answer {
     let herder = &*request.herder;
     let name = request.name();
     let sight = request.sight(name).await?;
-    // An error can quote the settings.
+    // An error can quote the settings, so its text is replaced unless the caller's ACLs show the connector's
+    // messages.
     let shown = |refusal| match refusal {
         Refusal::Status(status, _) if !sight.has_messages => {
             Refusal::new(status, withheld::note(name))
@@ -36,6 +37,7 @@ pub(super) async fn list(request: &Request) -> Answer {
     let (plugin, config) = herder
         .configure(&stored)
         .map_err(|error| shown(Refusal::from(error)))?;
+    // A source's offsets can quote records. A sink's are only positions in partitions.
     if !sight.has_messages && !matches!(plugin.kind(), PluginKind::Sink(_)) {
         return Err(withheld::offsets(name));
     }
@@ -85,10 +87,13 @@ fn object(node: &Node<'_>) -> Result<Value, Refusal> {
         .and_then(|_| node.parse())
 }
 
-/// `None` resets all partitions. The lead is held to the end, so the connector cannot be resumed meanwhile.
+/// Alters offsets; `None` resets all partitions. `lead` takes the leader's lock on the config topic, and has the
+/// request forwarded on other workers. The lock is held during the change, so the connector cannot be resumed.
 async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
     let herder = &*request.herder;
     let name = request.name();
+    // This first check avoids waiting for the tasks of a running connector. The lock is not held during the wait,
+    // so the check is repeated after it.
     herder
         .lead()
         .await
@@ -105,6 +110,7 @@ async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
     check_stopped(herder, name)?;
     let (plugin, config) = herder.configure(&herder.connector(name)?.settings)?;
     if herder.is_exactly_once() && matches!(plugin.kind(), PluginKind::Source(_)) {
+        // A zombie task could otherwise commit offsets after the change.
         lead.fence(name).await?;
     }
 
@@ -124,6 +130,7 @@ async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
             .collect(),
     };
 
+    // A connector confirms the change if it has handled it itself. That only selects the answer's wording.
     let is_confirmed = match plugin.kind() {
         PluginKind::Source(factory) => connector.modify_source(&**factory, changes).await?,
         PluginKind::Sink(factory) => {
@@ -131,6 +138,7 @@ async fn modify(request: &Request, changes: Option<Listed>) -> Answer {
                 .modify_sink(&**factory, &changes, is_reset)
                 .await?
         }
+        // `configure` returns only sources and sinks.
         _ => false,
     };
     reply(
@@ -201,11 +209,15 @@ impl Connector<'_> {
         ))
     }
 
+    /// Lets the connector check the changes, and then stores them. Returns whether the connector has confirmed
+    /// them.
     async fn modify_source(
         &self,
         factory: &dyn SourceFactory,
         changes: Listed,
     ) -> Result<bool, Error> {
+        // `maps` is for the connector, and `records` for the store. A null partition can only be reset, and the
+        // connector does not see it.
         let mut maps = Vec::new();
         let mut records = BTreeMap::new();
         for (partition, offset) in changes {
@@ -214,6 +226,7 @@ impl Connector<'_> {
                 return Err(Error::new("Partition objects cannot be null"));
             }
             maps.extend(map.clone().map(|map| (map, json_to_map(offset.clone()))));
+            // The members get Java's order, as in the keys that tasks write. The last change of a partition wins.
             let partition = map.map(map_to_json).unwrap_or_default();
             records.insert(partition.to_string(), (partition, offset));
         }
@@ -223,6 +236,7 @@ impl Connector<'_> {
         let records = Vec::from_iter(records.into_values());
         let mut transactional = None;
         if herder.is_exactly_once() && !records.is_empty() {
+            // No task runs, so the first task's transactional id is free. `commit` below ends the transaction.
             let id = herder.transactional_id(&Job::task(self.name, 0));
             let producer = herder
                 .clients(Some(&self.config))
@@ -242,6 +256,8 @@ impl Connector<'_> {
         Ok(is_confirmed)
     }
 
+    /// Passes the changes to the connector, and then to its consumer group. Returns whether the connector has
+    /// confirmed them.
     async fn modify_sink(
         &self,
         factory: &dyn SinkFactory,
@@ -261,6 +277,7 @@ impl Connector<'_> {
             ));
         }
 
+        // A sink that keeps offsets itself may have some for partitions that the group, and so `changes`, lacks.
         if is_reset {
             factory.reset_offsets(self.config.settings()).await?;
         }
@@ -296,6 +313,7 @@ async fn delete_group(admin: &Admin, group: String) -> Result<(), Error> {
     }
 }
 
+/// Sets the group's offsets, and deletes those whose change is `None`.
 async fn alter_group(
     admin: &Admin,
     group: &str,
@@ -314,7 +332,8 @@ async fn alter_group(
     let mut outcomes = Vec::new();
     if !moved.is_empty() {
         // The client would wait a minute for an unknown partition to appear.
-        let topics = admin.list_topics(true).await.context(group)?;
+        let include_internal = true;
+        let topics = admin.list_topics(include_internal).await.context(group)?;
         let exists = |partition: &TopicPartition| {
             topics.iter().any(|topic| {
                 topic.name == partition.topic
@@ -348,6 +367,7 @@ async fn alter_group(
     Ok(())
 }
 
+/// Parses one change of a sink's offsets, with Kafka's messages. The offset `None` resets the partition.
 fn sink_offset(
     (partition, offset): &(Value, Value),
 ) -> Result<(TopicPartition, Option<i64>), String> {

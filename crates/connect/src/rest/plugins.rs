@@ -1,4 +1,6 @@
 //! Routes below `/connector-plugins`.
+//!
+//! `Java` is an optional worker of Apache Kafka, which answers for the classes that Klamm lacks.
 
 use klamm_client::AclOperation::AlterConfigs;
 use serde_json::{Value, json};
@@ -54,11 +56,13 @@ pub(super) async fn definition(request: &Request) -> Answer {
     })?;
 
     let plugins = &request.herder.plugins;
+    // A class may be named without its package, unless it is a nested one such as `Cast$Key`.
     let by_simple_name = || {
         plugins
             .iter()
             .find(|plugin| !name.contains('$') && plugin.class().rsplit('.').next() == Some(name))
     };
+    // Kafka does not list its converters for numbers, so those are found only by their full names.
     let found = plugins
         .any(name)
         .or_else(by_simple_name)
@@ -78,6 +82,7 @@ pub(super) async fn definition(request: &Request) -> Answer {
     let mut definition = plugin.config();
     if plugin.is_connector() {
         // The connector's own settings come first, and override Connect's of the same name.
+        // A setting that is defined again keeps its position, which is why they are added twice.
         definition = definition
             .and(definitions::for_connector(plugin))
             .and(plugin.config());
@@ -115,6 +120,8 @@ pub(super) async fn validate(request: &Request) -> Answer {
         return Ok(response);
     }
 
+    // The classes in the body and in the path must agree. Aliases are resolved first, and the path may leave out
+    // the package and the ending `Connector`.
     let [included, asked] = [class, name].map(|name| {
         request
             .herder
@@ -139,6 +146,8 @@ pub(super) async fn validate(request: &Request) -> Answer {
     // A form needs the definitions before it has a name, so missing rights are findings and no refusal.
     let mut lacks = Vec::new();
     let mut edit = Edit::open(submitted.clone());
+    // A caller who may not see the secrets sends placeholders. `edit` then has the stored secrets in their place,
+    // and `edit.kept` maps the stored name of each to the name that the caller sees.
     if let Some(hidden) = hidden_for(request, connector, &written).await? {
         match hidden.edit(connector, &written) {
             Ok(with_secrets) => edit = with_secrets,
@@ -153,7 +162,8 @@ pub(super) async fn validate(request: &Request) -> Answer {
     let findings =
         validation::validate(&herder.settings, &herder.plugins, &edit.settings, &lacks).await;
     let mut findings = findings.map_err(|error| Refusal::new(500, error.trace()))?;
-    // A missing right is named also at a setting that has not changed.
+    // The errors of unchanged settings could quote a kept secret, so `withhold` replaces them. Those about missing
+    // rights are then put back.
     if !edit.kept.is_empty() {
         findings.withhold(&edit.kept, &edit.changed);
         for lack in lacks
@@ -166,6 +176,7 @@ pub(super) async fn validate(request: &Request) -> Answer {
     }
 
     let mut answer = findings.to_json(class);
+    // With `?check=true`, which is Klamm's own, valid settings are also tried against the external system.
     let is_checked = request.flag("check") == Some(true) && findings.errors().is_empty();
     if is_checked && !edit.kept.is_empty() {
         let message = "the connection is not tested with secrets that are hidden from you";

@@ -90,6 +90,7 @@ pub(super) fn needs_login(method: &Method, path: &[String]) -> bool {
     method != Method::OPTIONS && !matches!(needs_of(method, path), Some(Nothing | Signature))
 }
 
+/// Finds the request's route, checks its media types and the caller's right, and calls the handler.
 pub(super) async fn dispatch(request: &Request) -> Answer {
     let routes: Vec<_> = ROUTES
         .iter()
@@ -97,6 +98,7 @@ pub(super) async fn dispatch(request: &Request) -> Answer {
         .collect();
     let method = request.head.method.as_str();
     let content_type = request.header("content-type");
+    // A body without a content type does not count as JSON.
     let has_other_body = method != "GET"
         && content_type.map_or(!request.body.is_empty(), |media_type| !is_json(media_type));
     let accepts_json = request
@@ -107,15 +109,18 @@ pub(super) async fn dispatch(request: &Request) -> Answer {
         None if routes.is_empty() => http_error(StatusCode::NOT_FOUND),
         None if method == "OPTIONS" => options(&routes),
         None => http_error(StatusCode::METHOD_NOT_ALLOWED),
+        // A media type without a slash is malformed, rather than unsupported.
         Some(_) if content_type.is_some_and(|media_type| !media_type.contains('/')) => {
             path::bad_request(&request.head.method, "Bad Request")
         }
         Some(_) if has_other_body => http_error(StatusCode::UNSUPPORTED_MEDIA_TYPE),
+        // Metrics are in Prometheus's text format.
         Some(route) if !accepts_json && route.path != "metrics" => {
             http_error(StatusCode::NOT_ACCEPTABLE)
         }
         Some(route) => {
             check_right(route.needs, request).await?;
+            // A connector that this worker lacks may run in the attached Java worker, whose answer is then relayed.
             if let Connector(_) = route.needs
                 && let Some(java) = Java::of(request)?
                 && let Some(response) = java.answer_for_connector().await?

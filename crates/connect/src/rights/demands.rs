@@ -82,6 +82,7 @@ pub(super) fn of_variables(written: &Settings, providers: &[String]) -> Vec<Dema
             }
         }
 
+        // With nested variables, a provider might read another path than the one that was checked above.
         if value.split('}').any(|part| part.matches("${").count() > 1) && !providers.is_empty() {
             demand(Need::Administrator("it has a variable inside a variable"));
         }
@@ -109,6 +110,8 @@ pub(super) fn of_connector(plugin: &Plugin, settings: &Settings) -> Vec<Demand> 
     let creates_topics = settings
         .keys()
         .any(|name| name.starts_with("topic.creation."));
+    // The topics of a source or of a pattern are not known in advance. So the rights are checked on the scope,
+    // `klamm.topics`, to which tasks are confined. A sink's list of topics is checked name by name below.
     let operations: &[_] = if is_source && creates_topics {
         &[Write, Create]
     } else if is_source {
@@ -149,12 +152,15 @@ pub(super) fn of_connector(plugin: &Plugin, settings: &Settings) -> Vec<Demand> 
         if name == GROUP {
             demand(name, Need::Group(value.clone()));
         } else if let Some(reason) = clients::danger(name, value, settings) {
+            // This is a setting of a Kafka client that is not known to be harmless.
             demand(name, Need::Administrator(reason));
         } else if machine::names_file(name, value) {
+            // The path of a key or a trust store needs a right on that file, as a variable does.
             demand(name, secret(&format!("file:{}", value.trim())));
         }
     }
 
+    // A connector that can reach the worker's files, programs or cloud identity needs a right on its plug-in.
     if let Some(reach) = machine::reach(plugin.class(), settings, machine::is_in_environment) {
         let resource = format!("/connector-plugins/{}", plugin.class());
         demand(

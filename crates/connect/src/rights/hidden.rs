@@ -140,6 +140,7 @@ impl Hidden {
                         .insert(stored_name.clone(), Some(secret.clone()));
                     edit.kept.insert(stored_name.clone(), name.clone());
                 }
+                // A placeholder that was altered or moved stands for no secret, and must not be stored as a value.
                 _ if is_placeholder(name, value) => return Err(without_secret(name)),
                 _ => {
                     edit.settings.insert(name.clone(), Some(value.clone()));
@@ -151,6 +152,7 @@ impl Hidden {
             let is_subscription = self.is_sink && SUBSCRIPTION.contains(&name.as_str());
             !is_subscription && !is_harmless(name, written.get(*name))
         };
+        // An edit that keeps no stored secret may change anything.
         if let Some(risky) = edit
             .changed
             .iter()

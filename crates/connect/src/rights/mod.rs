@@ -69,10 +69,13 @@ impl Logins {
         let own = herder
             .clients(None)
             .admin_config(&format!("{}-rights", herder.settings.group))?;
+        // The callers' clients start from the worker's settings, which `klamm.callers.*` overrides. `Callers` never
+        // uses the worker's credentials among them.
         let mut of_callers = own.clone();
         let config = &herder.settings.config;
         for (name, value) in config.with_prefix(CALLERS) {
             let whole = format!("{CALLERS}{name}");
+            // This one is no setting of a client. It names the claim of a token that has the user's name.
             if whole != NAME_CLAIM {
                 of_callers
                     .set(&name, &value)
@@ -80,10 +83,11 @@ impl Logins {
             }
         }
 
+        let port_in_audit_log = "connect";
         let callers = Callers::new(
             of_callers.client,
             &config.get::<String>(NAME_CLAIM)?,
-            "connect",
+            port_in_audit_log,
         )
         .map_err(|error| {
             Error::config(format!(
@@ -207,6 +211,7 @@ impl Rights {
             }])
             .await?;
 
+        // Each `${provider:path:key}` needs a right of its own, and none is resolved until all are allowed.
         let providers: Option<Vec<String>> = herder.settings.config.get("config.providers")?;
         let of_variables = self
             .unmet(demands::of_variables(
@@ -220,6 +225,8 @@ impl Rights {
         }
 
         let settings = herder.settings.resolve(written);
+        // A variable's value can change after this check, so it must not give the connector more access than the
+        // written settings show.
         if let Some(opened) = herder.settings.opened_by_variable(written, &settings) {
             lacks.push(Lack {
                 message: opened.message(),
@@ -265,8 +272,10 @@ impl Rights {
     }
 
     /// Returns why the caller does not meet a need; `None` if it is met.
+    /// `allowed` has the caller's operations on the topic resources that the need names.
     async fn objection(&self, need: Need, allowed: &Allowed) -> Result<Option<String>, Refusal> {
         Ok(match need {
+            // CREATE on the cluster covers every topic.
             Need::Topic(AclOperation::Create, _) | Need::Prefix(AclOperation::Create, _)
                 if self.allows_on_cluster(AclOperation::Create).await? =>
             {
@@ -275,6 +284,7 @@ impl Rights {
             Need::Topic(operation, name) => {
                 (!allowed.on_topic(operation, &name)).then(|| denied(operation, &name))
             }
+            // The prefix as a whole is allowed, but an ACL may still deny a name below it.
             Need::Prefix(operation, prefix)
                 if allowed.on_topic(operation, &format!("{prefix}{ANY_ENDING}")) =>
             {
@@ -282,6 +292,7 @@ impl Rights {
                     format!("{}, which '{prefix}*' includes; narrow {TOPIC_SCOPE}", denied(operation, &name))
                 })
             }
+            // A connector without `klamm.topics` may use every topic, which the empty prefix stands for.
             Need::Prefix(operation, prefix) if prefix.is_empty() => Some(format!(
                 "User is denied operation {} on all topics. Name the connector's topics here, such as \
                  {TOPIC_SCOPE}=shop.*",
@@ -392,7 +403,8 @@ impl Rights {
             ..HeartbeatRequest::default()
         };
         let beat = async {
-            let connection = self.caller.admin.connection(None).await?;
+            let any_broker = None;
+            let connection = self.caller.admin.connection(any_broker).await?;
             let frame = connection
                 .send(&request, HEARTBEAT_VERSION)
                 .await?
@@ -401,6 +413,7 @@ impl Rights {
             Ok(frame.decode::<HeartbeatRequest<'_>>()?.error_code)
         };
 
+        // A broker gives these answers only after its check of READ has passed. Any other counts as a denial.
         Ok(matches!(
             self.caller.ask(beat).await?,
             ErrorCode::UNKNOWN_MEMBER_ID

@@ -82,6 +82,7 @@ impl Rights {
         if !grants.all.contains(&operation) {
             return Ok(false);
         }
+        // Only Klamm's brokers tell whether a right is granted by name. With others this is `None`.
         let told = grants
             .by_name
             .as_ref()
@@ -98,11 +99,14 @@ impl Rights {
             return Ok(false);
         }
 
-        // A broker tells the operations on a name only to a client that may describe it.
+        // The first proof is that `*` does not give the right, so a name or a prefix must. But a broker tells the
+        // operations on a name only to a client that may describe it.
         let knows_wildcard = on_all.on_topic(Describe, UNNAMED);
         if knows_wildcard && !on_all.on_topic(operation, UNNAMED) {
             return Ok(true);
         }
+
+        // The second proof is an ACL of the caller's for the name or a prefix.
         let own = self
             .own_grants
             .get_or_try_init(|| self.list_own_grants())
@@ -111,8 +115,9 @@ impl Rights {
             return Ok(true);
         }
 
-        // ALTER_CONFIGS implies DESCRIBE_CONFIGS. So a refusal of the latter proves that `*` gives
-        // neither, unless a DENY is its cause, which would match the connector too.
+        // The last proof is a refused DescribeConfigs for `UNNAMED`. ALTER_CONFIGS implies DESCRIBE_CONFIGS, so `*`
+        // then gives neither. A DENY on `*` could cause the refusal too, which DESCRIBE_CONFIGS on the connector
+        // rules out. If the rights of `*` are known, they include the operation, and no proof is left.
         if knows_wildcard || !grants.all.contains(&DescribeConfigs) {
             return Ok(false);
         }

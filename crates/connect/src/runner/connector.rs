@@ -51,7 +51,8 @@ async fn start(
     }
 }
 
-/// Publishes the task configs again after each event of the connector. Returns at the next order.
+/// Publishes the task configs, and again whenever the connector asks for that with an event. Returns at the
+/// worker's next order, which pauses, stops or ends the connector.
 async fn serve(
     run: &mut Run,
     connector: &dyn StartedConnector,
@@ -76,7 +77,8 @@ async fn serve(
             Err(error) => return Err(error.clone()),
         }
 
-        // A stop and a resume in quick succession may show only in the tasks being gone.
+        // A stop commits an empty list of tasks. If a resume follows at once, no order may arrive here. So an empty
+        // list that is newer than the last publication also has the tasks published again.
         let removed = configs.wait_for(|state| {
             let connector = state.find(&run.job);
             connector

@@ -2,6 +2,10 @@
 //!
 //! A [halt](Error::halt) protects data, and its reason may go out of sight while the danger stays. So only an
 //! operator starts such a job again.
+//!
+//! A job is a connector or a task. The herder steers it by an `Order`: a target state, or `None` to end it. A gap
+//! is a place where the topics of a change-capture source lack changes. Such a source stores its gaps with its
+//! offsets, and they are shown as warnings.
 
 mod connector;
 mod dead_letters;
@@ -52,6 +56,7 @@ pub(crate) fn start(herder: &Arc<Herder>, job: &Job, configs: &ConfigState) -> R
     let run = Run {
         herder: Arc::clone(herder),
         job: job.clone(),
+        // A task runs with the connector's settings from the time when its own config was committed.
         connector_settings: if job.task.is_some() {
             &connector.applied
         } else {
@@ -72,9 +77,11 @@ pub(crate) fn start(herder: &Arc<Herder>, job: &Job, configs: &ConfigState) -> R
         skips: Warnings::default(),
         facts: None,
         stored_gaps: None,
+        // There is nothing to redact until `review` has seen the resolved settings.
         secrets: Secrets::of(&Settings::new(), |_| false),
     };
 
+    // The job holds the herder alive, so it has to be dropped when the worker is cancelled.
     let running = select(
         Arc::clone(herder).cancelled().boxed(),
         run.supervise().boxed(),
@@ -114,7 +121,9 @@ struct Run {
 }
 
 impl Run {
+    /// Runs attempts until one ends without an error, or the job is ordered to end.
     async fn supervise(mut self) {
+        // This is the initial back-off; `None` with `klamm.restart.enable=false`.
         let policy = self.herder.settings.restart;
         let mut backoff = policy;
         while self.order().is_some() {
@@ -127,10 +136,12 @@ impl Run {
 
             self.counters.add(Counter::Failures, 1);
             self.report(JobState::Failed, Some(&error)).await;
+            // An attempt that has outlasted the longest pause resets the back-off.
             if policy.is_some_and(|policy| began.elapsed() > policy.max) {
                 backoff = policy;
             }
 
+            // An error may ask for a longer pause, as after a server's `Retry-After`.
             let pause = backoff
                 .as_mut()
                 .filter(|_| !error.is_halt())
@@ -145,15 +156,19 @@ impl Run {
                 self.job
             );
 
+            // An order to end cuts the wait short. So does a new order to stop, which the next attempt reports. A
+            // job that failed while stopped keeps waiting, or it would retry without a pause.
             let failed_under = self.order();
             tokio::select! {
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
                 _ = self.orders.wait_for(|order| order.is_none_or(|target| target == TargetState::Stopped && *order != failed_under)) => {}
             }
+            // Only a task goes on showing its error after the restart.
             self.last_failure = self.job.task.map(|_| (error, Instant::now() + PROBATION));
         }
     }
 
+    /// Runs the job once, until it fails or is ordered to end. The large futures are boxed to keep this one small.
     async fn attempt(&mut self) -> Result<(), Error> {
         let herder = Arc::clone(&self.herder);
         let (plugin, config) = herder.configure(&self.connector_settings)?;
@@ -176,6 +191,7 @@ impl Run {
             return Ok(());
         }
 
+        // A task that has started reports its gaps itself.
         let stores_gaps = self.stored_gaps.take().is_some();
         let parts = TaskParts {
             settings: herder
@@ -196,11 +212,12 @@ impl Run {
         }
     }
 
-    /// Stored settings may be older than the validation that would refuse them. They stop a job only if it would
-    /// expose data.
+    /// Notes the secrets to redact, and warns of settings that the connector would ignore. Stored settings may be
+    /// older than the validation that would refuse them, so they stop a job only if it would expose data.
     fn review(&mut self, plugin: &Plugin, config: &Config) -> Result<(), Error> {
         let definition = plugin.config();
-        // With rights, the reader of a trace need not be allowed to use the connector's variables.
+        // If the worker checks ACLs, the reader of a trace may lack the right to the connector's variables. So
+        // every value that a config provider has filled in counts as a secret.
         let is_provided = |name: &str| {
             self.herder.settings.checks_rights
                 && self.connector_settings.get(name) != config.settings().get(name)
@@ -210,6 +227,7 @@ impl Run {
         });
 
         self.warnings = Warnings::default();
+        // The plug-in does not know `klamm.topics`, which the worker itself obeys.
         for remark in plugin
             .review(config.settings())
             .into_iter()
@@ -221,6 +239,7 @@ impl Run {
                     remark.message
                 )));
             }
+            // The connector's status has the warning once for all its tasks.
             if self.job.task.is_none() {
                 self.warnings.set(
                     &remark.name,
@@ -252,10 +271,13 @@ impl Run {
                 None => return false,
                 Some(TargetState::Started) => break,
                 Some(TargetState::Stopped) if self.job.task.is_none() => JobState::Stopped,
+                // A task has no stopped state. It pauses until the stop removes it.
                 Some(_) => JobState::Paused,
             };
             self.report(state, None).await;
 
+            // A task that has not started shows the stored gaps. The connector does so only if it has no tasks, or
+            // is stopped and thus loses them.
             let has_tasks = self
                 .herder
                 .configs
@@ -317,8 +339,10 @@ impl Run {
         let error = error.or(recent.map(|(error, _)| error));
         let trace = error.map(|error| self.secrets.redact(&trace(error)));
 
+        // Only a source that looks for gaps has a count. A sink sets `facts` directly.
         if let Some(gaps) = self.counters.source.gaps() {
-            // The facts of a database's copy stay until the task sets others.
+            // The source of a `klamm database copy` also reports its tables. It hands each report over once, so the
+            // previous one is kept until there is another.
             let earlier = || self.facts.take()?.as_object_mut()?.remove("copy");
             let copy = self.counters.source.take_copy_facts().or_else(earlier);
 

@@ -97,7 +97,8 @@ impl Pipeline {
 
     /// Returns `None` if a transform drops the record.
     pub(super) async fn encode(&self, record: Record) -> Result<Option<Encoded>, Failure> {
-        let Some(record) = self.transform(record, None)? else {
+        let sink_offset = None;
+        let Some(record) = self.transform(record, sink_offset)? else {
             return Ok(None);
         };
         let Record {
@@ -109,7 +110,9 @@ impl Pipeline {
             headers,
         } = record;
 
-        // This comes before the converters, which may register a schema for the topic.
+        // The topic must be one that `klamm.topics` allows, and `errors.tolerance` cannot skip a violation. The
+        // check follows the transforms, which may reroute, and precedes the converters, which may register a
+        // schema.
         let outside = |error| Failure {
             stage: "KAFKA_PRODUCE",
             class: String::new(),

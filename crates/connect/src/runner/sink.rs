@@ -3,6 +3,10 @@
 //! An offset is committed only if `put` has accepted all records before it and `pre_commit` has returned it.
 //! While the task is paused or retries a `put`, its partitions are paused and the consumer is still polled,
 //! so it stays in its group.
+//!
+//! The task and this runner share the context's `wishes`. The task leaves its requests there, such as seeks and
+//! pauses, and finds its assignment and positions. During `put` it can also send questions that a broker has to
+//! answer, such as where a partition ends. The worker's orders pause, resume or end the task.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -68,6 +72,7 @@ pub(super) async fn run(
         pipeline,
         tolerance,
     } = parts;
+    // The task may skip bad records only if they go to a dead-letter queue or to the log.
     let reporter = tolerance
         .has_reporter()
         .then(|| ErrantRecordReporter::new(tolerance.clone()));
@@ -81,6 +86,8 @@ pub(super) async fn run(
     consumer.group_id = Some(clients.sink_group(&run.job.connector)?);
 
     let mut task = factory.start_task(settings, context.clone()).await?;
+    // A task says during its start whether it stores offsets in its destination, so the consumer is made
+    // afterwards. Such a task must neither get aborted records nor pass over deleted ones unnoticed.
     let keeps_offsets = context.wishes().lock().keeps_offsets;
     if keeps_offsets {
         consumer.isolation_level = IsolationLevel::ReadCommitted;
@@ -114,6 +121,7 @@ pub(super) async fn run(
     };
 
     let ended = sink.pump(&config).await;
+    // The accepted records are committed and the partitions closed, even after a failure.
     let closed = sink.revoke(&sink.context.assignment()).await;
     sink.task.stop().await;
     // A consumer that cannot leave its group is removed when its session expires.
@@ -126,6 +134,7 @@ pub(super) async fn run(
 }
 
 impl Sink<'_> {
+    /// Consumes, puts and commits until the task fails or is ordered to end.
     async fn pump(&mut self, config: &Config) -> Result<(), Error> {
         self.subscribe(config)?;
         while let Some(target) = self.run.order() {
@@ -150,6 +159,7 @@ impl Sink<'_> {
             })
             .await?;
 
+            // A topic that was created again shows only in its id. Ids are refreshed more often while records flow.
             let interval = if self.batch.is_empty() {
                 TOPIC_DISCOVERY_INTERVAL
             } else {
@@ -159,6 +169,7 @@ impl Sink<'_> {
                 self.refresh_ids().await;
             }
 
+            // New records are put at once. A retry, and the empty `put` of an idle task, wait for `put_due`.
             if is_running
                 && (Instant::now() >= self.put_due
                     || (self.retrying.is_none() && !self.batch.is_empty()))
@@ -198,6 +209,7 @@ impl Sink<'_> {
         Ok(())
     }
 
+    /// Subscribes to the topics that match `topics.regex` now, if the sink has a pattern and a look is due.
     async fn discover(&mut self) -> Result<(), Error> {
         let Some(discovery) = self
             .discovery
@@ -207,9 +219,12 @@ impl Sink<'_> {
             return Ok(());
         };
 
+        // Nothing is put during the listing, so it gets little time. After a failure the subscription stays as it
+        // is until the next look.
+        let include_internal = false;
         let listed = timeout(
             IDLE_PUT_INTERVAL * 4,
-            self.consumer.admin().list_topics(false),
+            self.consumer.admin().list_topics(include_internal),
         )
         .await;
         discovery.due = Instant::now() + TOPIC_DISCOVERY_INTERVAL;
@@ -238,6 +253,7 @@ impl Sink<'_> {
             return Ok(());
         }
         discovery.topics.clone_from(&topics);
+        // An empty subscription leaves the group at once, so the partitions are committed and closed first.
         if topics.is_empty() {
             self.revoke(&self.context.assignment()).await?;
         }
@@ -257,6 +273,7 @@ impl Sink<'_> {
         while let Some(event) = next.take() {
             match event {
                 Ok(Event::Records(records)) => {
+                    // Records prove that the partition's start was valid, so a later `NoOffset` is final.
                     if let Some(own) = &mut self.own_offsets {
                         own.on_records(records.partition());
                     }
@@ -268,18 +285,24 @@ impl Sink<'_> {
                     };
                 }
                 Ok(Event::Assigned(partitions)) => {
+                    // A topic with open partitions keeps its old id in `open`. So one that was created again is
+                    // reopened first.
                     self.follow_topics().await?;
                     self.open(&partitions).await?;
                 }
                 Ok(Event::Revoked(partitions)) => self.revoke(&partitions).await?,
+                // Another member may own these already, so nothing is committed.
                 Ok(Event::Lost(partitions)) => self.close(&partitions).await?,
                 Ok(Event::EndOfPartition { .. }) => {}
+                // The task was too slow for `max.poll.interval.ms`. The consumer joins again by itself.
                 Err(error @ ConsumeError::PollTimeout { .. }) => {
                     tracing::warn!("task {}: {error}", self.run.job)
                 }
                 Err(ConsumeError::NoOffset { partition })
                     if let Some(own) = &mut self.own_offsets =>
                 {
+                    // The first report may predate the task's seek, so the position is tried once more. If the log
+                    // does not have it, the task fails.
                     own.on_no_offset(&self.consumer, &partition)?;
                 }
                 Err(error) => return Err(error).context("Failed to consume"),
@@ -330,8 +353,10 @@ impl Sink<'_> {
         }
     }
 
+    /// Hands the batch to the task, and sets the time of the next `put`. After a retriable error the batch is kept.
     async fn put(&mut self) -> Result<(), Error> {
-        // The positions are read before the ids are compared, since they too may be in a new topic.
+        // A task that keeps its offsets is told the consumer's positions. They may be those of a topic that was
+        // created again, so the ids are compared afterwards, and the positions are discarded if one has changed.
         if self.own_offsets.is_some() {
             OwnOffsets::tell_positions(&self.consumer, &self.context);
         }
@@ -342,6 +367,7 @@ impl Sink<'_> {
 
         let (records, read) = self.batch.decode().await?;
         let sent = records.len();
+        // The task's questions are answered for as long as its `put` runs.
         let (asking, questions) = mpsc::unbounded_channel();
         self.context.wishes().lock().questions = Some(asking);
         let patience = self.run.herder.settings.flush_timeout;
@@ -350,6 +376,7 @@ impl Sink<'_> {
             outcome = self.task.put(records) => outcome,
             never = Box::pin(sink_questions::answer(questions, &self.consumer, patience)) => match never {},
         };
+        // Facts are figures that the task wants shown in its status.
         if let Some(facts) = self.context.wishes().lock().facts.take() {
             self.run.facts = Some(facts);
         }
@@ -401,7 +428,10 @@ impl Sink<'_> {
             .set(Counter::Lag, lags.max().unwrap_or(0).max(0) as usize);
     }
 
+    /// Flushes the task and commits its offsets. Only a failed flush is an error: the next commit makes up for a
+    /// failed one.
     async fn commit(&mut self) -> Result<(), Error> {
+        // A seek that the task has asked for changes the offsets to commit.
         self.seek();
         if self.accepted.is_empty() {
             return Ok(());
@@ -413,6 +443,7 @@ impl Sink<'_> {
             .pre_commit(self.accepted.clone())
             .await
             .inspect_err(|_| self.accepted.clear())?;
+        // The task may hold an offset back, but cannot commit beyond the records that it has accepted.
         offsets.retain(|partition, offset| {
             self.accepted
                 .get(partition)

@@ -90,6 +90,8 @@ impl SinkBatch {
                 // The thread may serve the worker's heartbeats too.
                 tokio::task::consume_budget().await;
 
+                // The shortcut needs no future. It gives up on headers, on transforms, and on a converter that has
+                // to wait or fails.
                 let record = match self.pipeline.decode_at_once(from, &read) {
                     Some(record) => record,
                     None => {
@@ -104,11 +106,13 @@ impl SinkBatch {
                                 recovered
                             }
                         };
+                        // A transform has dropped the record, or `errors.tolerance` has skipped it.
                         let Some(record) = record else { continue };
                         record
                     }
                 };
 
+                // The task may report the record as bad later, and a dead letter needs the original bytes.
                 let raw = self
                     .tolerance
                     .has_reporter()
@@ -119,10 +123,12 @@ impl SinkBatch {
             }
         }
 
+        // The dead letters must be acknowledged before the offsets of their records can be committed.
         self.tolerance.flush().await?;
         Ok((decoded, count))
     }
 
+    /// Retries a record as the `errors.*` settings allow, and then skips it or fails. `None` if it is left out.
     async fn recover(
         &self,
         failure: Failure,

@@ -23,6 +23,8 @@ use crate::{Context, Error, Offsets};
 /// The replica id of a client that is no broker.
 const CONSUMER_REPLICA_ID: i32 = -1;
 
+/// Answers each question within `patience`, or with a retriable error. A reply that the task no longer waits for is
+/// dropped. Never returns: the caller drops this future when `put` ends.
 pub(super) async fn answer(
     mut questions: mpsc::UnboundedReceiver<Question>,
     consumer: &Consumer,
@@ -130,6 +132,8 @@ async fn tombstone_retention(consumer: &Consumer, topic: &str) -> Result<Option<
         .map(Duration::from_millis))
 }
 
+/// Asks the leaders where these epochs end, by which a task detects a truncated log. A partition is left out if its
+/// leader does not know the epoch.
 async fn epoch_ends(
     consumer: &Consumer,
     epochs: &BTreeMap<TopicPartition, i32>,
@@ -137,8 +141,9 @@ async fn epoch_ends(
     let mut ends = Offsets::new();
     let epochs = Vec::from_iter(epochs);
     for of_topic in epochs.chunk_by(|(a, _), (b, _)| a.topic == b.topic) {
+        let (first_partition, _) = of_topic[0];
         let topic = consumer
-            .topic(&of_topic[0].0.topic)
+            .topic(&first_partition.topic)
             .await
             .retriable(NO_EPOCH_ENDS)?;
 
@@ -150,7 +155,8 @@ async fn epoch_ends(
                 .iter()
                 .find(|known| known.index == partition.partition);
             let known = known.ok_or_else(no_leader)?;
-            // An older leader is deposed, or its disk was restored. Either way it cannot tell.
+            // A leader whose epoch is below the one asked for was deposed, or restored from a backup. It cannot
+            // know where that epoch ends.
             if known.leader_epoch >= **epoch {
                 by_leader
                     .entry(known.leader.ok_or_else(no_leader)?)
@@ -183,6 +189,7 @@ async fn epoch_ends(
                 end.error_code
                     .check()
                     .map_err(|code| Error::retriable(format!("{NO_EPOCH_ENDS}: {code}")))?;
+                // The offset is −1 for an epoch that the leader does not know.
                 if end.end_offset >= 0 {
                     ends.insert(
                         TopicPartition::new(&topic.name, end.partition),

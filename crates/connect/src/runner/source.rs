@@ -4,6 +4,9 @@
 //!
 //! Exactly once (KIP-618): records and offsets go into one transaction. A task reads its offsets only after
 //! the leader has fenced the connector's earlier tasks and its own producer has fenced its predecessor.
+//!
+//! The worker's orders in `Run` pause, resume or end the task. A sweep is ordered by the task: after a snapshot, it
+//! deletes the keys of a topic that the snapshot has not sent again.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -56,6 +59,8 @@ struct Source<'a> {
     backoff: Backoff,
 }
 
+/// Runs the task until it fails or is ordered to end. `stores_gaps` is true for a change-capture source, which
+/// records where its topics lack changes.
 pub(super) async fn run(
     run: &mut Run,
     factory: &dyn SourceFactory,
@@ -89,6 +94,8 @@ pub(super) async fn run(
     )
     .with_gauges(run.counters.source.clone());
     run.warnings = context.warnings().clone();
+    // A deleted topic is such a gap. Until `_watch` is dropped, the task is told the ids of its topics, including
+    // those that the status topic has from earlier runs.
     let _watch = if stores_gaps {
         context
             .written_topics()
@@ -124,6 +131,7 @@ pub(super) async fn run(
         boundaries,
         commit_interval,
     };
+    // The worker exports the task's own metrics beside its counters.
     *source.run.counters.own.lock() = source.task.metrics();
 
     let ended = source.pump().await;
@@ -164,7 +172,11 @@ async fn producer(run: &Run, config: &Config) -> Result<Option<OwnedProducer>, E
     let clients = herder.clients(Some(config));
     let client_id = format!("connector-producer-{job}");
     if !herder.is_exactly_once() {
-        return clients.producer(&client_id, None).await.map(Some);
+        let transactional_id = None;
+        return clients
+            .producer(&client_id, transactional_id)
+            .await
+            .map(Some);
     }
 
     let is_current = || {
@@ -186,6 +198,7 @@ async fn producer(run: &Run, config: &Config) -> Result<Option<OwnedProducer>, E
             .context("Failed to perform zombie fencing")?;
     }
 
+    // An outdated task must not create its producer, which would fence its successor's.
     herder.configs.refresh().await?;
     if !is_current() {
         return Ok(None);
@@ -230,6 +243,8 @@ impl Source<'_> {
     async fn step(&mut self) -> Result<(), Error> {
         let is_plain = self.transactions == Transactions::None;
         let in_flight = &self.writer.in_flight;
+        // Without transactions, the oldest record's acknowledgement ends the wait, so that it is settled and makes
+        // room. In a transaction, records stay in flight until the commit, so their count must not block the poll.
         let oldest = OptionFuture::from(
             in_flight
                 .front()
@@ -250,6 +265,8 @@ impl Source<'_> {
         match polled {
             Some(Ok(records)) => {
                 self.send(records).await?;
+                // With `transaction.boundary=connector`, the task may have asked to commit or abort after this
+                // batch.
                 boundary = self.boundaries.take();
             }
             Some(Err(error)) if error.is_retriable() => self.pause_after(&error).await,
@@ -260,6 +277,7 @@ impl Source<'_> {
             self.settle()?;
         }
 
+        // A task that waits for its offsets to be stored asks for an early commit.
         let is_due = self.run.counters.source.take_commit_wish() || self.is_commit_due();
         match boundary.or(is_due.then_some(Boundary::Commit)) {
             Some(Boundary::Commit) => self.commit().await,
@@ -366,6 +384,7 @@ impl Source<'_> {
         }
     }
 
+    /// Tells the task of its acknowledged records in order, and moves their offsets to `acknowledged`.
     fn settle(&mut self) -> Result<(), Error> {
         self.writer
             .settle(self.run, &mut *self.task, &mut self.acknowledged)
@@ -387,10 +406,15 @@ impl Source<'_> {
             let settled = self.settle();
             let offsets = self.acknowledged.list();
             if !offsets.is_empty() {
-                self.offsets.commit(None, &offsets).await?;
+                let transactional_producer = None;
+                self.offsets
+                    .commit(transactional_producer, &offsets)
+                    .await?;
             }
             settled?;
         } else if self.has_uncommitted {
+            // This adds the offsets to the open transaction and commits it. Only then is the task told of its
+            // records.
             self.offsets
                 .commit(
                     Some(&self.writer.producer),

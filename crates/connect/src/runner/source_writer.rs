@@ -67,6 +67,8 @@ impl InFlight {
 type Prepared = Option<Arc<str>>;
 
 impl SourceWriter {
+    /// Sends the records of one poll, and queues them in `in_flight`. A record may also have only an offset to
+    /// store, or stand for a whole batch that was fetched from another Kafka topic.
     pub(super) async fn send(
         &mut self,
         run: &Run,
@@ -74,6 +76,8 @@ impl SourceWriter {
     ) -> Result<(), Error> {
         let mut prepared = None;
         let mut before = self.in_flight.len();
+        // A task can declare headers for all its records. They are encoded once here, unless a transform or the
+        // header converter could make their bytes depend on the record.
         let common = self.pipeline.encode_common(self.common_headers.all());
         let common = common.as_ref().map(RawRecord::headers);
 
@@ -98,6 +102,8 @@ impl SourceWriter {
             } else {
                 let mut headers = None;
                 if self.common_headers.are_for(&record.topic) {
+                    // The encoded headers can only stand alone. Otherwise the plain ones pass the pipeline with the
+                    // record.
                     match common.as_deref().filter(|_| record.headers.is_empty()) {
                         None => record.headers.extend_from_slice(self.common_headers.all()),
                         encoded => headers = encoded,
@@ -141,11 +147,14 @@ impl SourceWriter {
         task: &mut dyn SourceTaskHandle,
         done: &mut LatestOffsets,
     ) -> Result<(), Error> {
+        // The content of a sent record is not kept, so the task gets back only its source partition and offset.
         let mut record = SourceRecord::default();
         let mut copies = Vec::new();
         while let Some(oldest) = self.in_flight.front() {
             let metadata = match oldest.delivery.as_ref().map(Delivery::try_get) {
+                // Nothing was sent for this entry, so it is done.
                 None => None,
+                // The broker has not answered yet.
                 Some(None) => break,
                 Some(Some(Ok(delivered))) => Some(metadata(delivered)),
                 Some(Some(Err(error))) => {
@@ -153,6 +162,7 @@ impl SourceWriter {
                 }
             };
 
+            // The entry is removed only now, so no later call can pass a record that has failed the task.
             let Some(InFlight { origin, .. }) = self.in_flight.pop_front() else {
                 break;
             };
@@ -170,6 +180,8 @@ impl SourceWriter {
                 }
                 Origin::Worker { partition, offset } => done.note(&partition, offset),
                 Origin::Batch(batch, source_offset) => {
+                    // The acknowledged records of a batch are reported in one call. A copy pairs a record's offset
+                    // in the source topic with the place where it was written.
                     copies.clear();
                     copies.extend(metadata.map(|copy| Copied {
                         source_offset,
@@ -179,6 +191,7 @@ impl SourceWriter {
                         copies.push(copy);
                     }
                     task.commit_copies(&batch.fetched_from, &copies);
+                    // A dropped or skipped record has no copy, but its offset is done too.
                     done.note(
                         &batch.partition,
                         offset_map(
@@ -225,6 +238,8 @@ impl SourceWriter {
         })
     }
 
+    /// Sends the records of a fetched batch to the topic and partition of `place`. `partition` is the source
+    /// partition under which their offsets are stored.
     async fn send_batch(
         &mut self,
         run: &Run,
@@ -237,8 +252,11 @@ impl SourceWriter {
             partition,
             fetched_from: records.partition().clone(),
         });
-        let keeps_content = self.pipeline.keeps_bytes(false);
-        let keeps_headers = self.pipeline.keeps_bytes(true);
+
+        // Without transforms and with `ByteArrayConverter`, a record bypasses the pipeline. The header converter
+        // matters only for a record that has headers.
+        let keeps_content = self.pipeline.keeps_bytes(/* has_headers */ false);
+        let keeps_headers = self.pipeline.keeps_bytes(/* has_headers */ true);
 
         if keeps_content {
             self.prepare(run, &place.topic, prepared).await?;
@@ -268,6 +286,7 @@ impl SourceWriter {
                 // `send` yields now and then, which would let the batch leave in small pieces.
                 match self.producer.try_send(&record) {
                     Ok(Some(delivery)) => Some(delivery),
+                    // The slow path waits for room or for metadata, and handles errors.
                     _ => self.produce(run, record).await?,
                 }
             } else {
@@ -289,7 +308,8 @@ impl SourceWriter {
         Ok(())
     }
 
-    /// `headers` are encoded ones for a record that has none.
+    /// Transforms, converts and sends one record. Returns `None` if it is dropped or skipped. `headers` are the
+    /// encoded common headers, for a record without its own.
     async fn send_record(
         &mut self,
         run: &Run,
@@ -297,6 +317,7 @@ impl SourceWriter {
         headers: Option<&[Header<'_>]>,
         prepared: &mut Prepared,
     ) -> Result<Option<Delivery>, Stop> {
+        // The pipeline consumes the record, so it is cloned if a retry or the error log could need it.
         let original = self
             .tolerance
             .needs_original()
@@ -339,6 +360,7 @@ impl SourceWriter {
         }
     }
 
+    /// Checks that `klamm.topics` allows the topic, creates it as `topic.creation.*` says, and tracks it as used.
     async fn prepare(
         &mut self,
         run: &Run,

@@ -1,5 +1,9 @@
 //! Shows the stored gaps of change capture while no task does: the connector is stopped, or was paused before its
 //! task could start.
+//!
+//! A gap is a place where a table's topic lacks changes of the database. A source stores its gaps as the offset of
+//! a source partition of their own: `gaps` is a JSON list in a string, and `stopped` counts the tables whose
+//! capture has stopped.
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -46,7 +50,8 @@ impl StoredGaps {
                 .insert(herder.source_offsets(connector, &self.config).await?),
         };
 
-        // The offsets of an earlier prefix belong to other topics.
+        // `server` is the `topic.prefix` under which an offset was stored. An earlier prefix belongs to other
+        // topics.
         let prefix = self.config.settings().get("topic.prefix");
         let is_own =
             |partition: &Value| prefix.is_none_or(|prefix| partition["server"] == prefix.trim());

@@ -101,6 +101,7 @@ impl Tolerance {
             error,
             is_of_record,
         } = failure;
+        // Another system has failed, such as a schema registry. Skipping would lose a good record.
         if !is_of_record {
             return Err(Stop::Other(error));
         }
@@ -156,6 +157,7 @@ impl Tolerance {
         failure: Failure,
         letter: Letter<'_>,
     ) -> Result<(), Error> {
+        // A good record must not become a dead letter because another system has failed.
         if !failure.is_of_record {
             return Err(failure.error);
         }
@@ -175,6 +177,7 @@ impl Tolerance {
                 "task {} cannot process offset {offset} of {topic}-{partition}; errors.tolerance=all skips it",
                 self.job
             );
+            // The task is about to fail, which would discard a dead letter that is not sent yet.
             self.flush().await?;
         }
 

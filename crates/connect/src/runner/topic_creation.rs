@@ -35,12 +35,14 @@ impl TopicCreation {
             return Ok(None);
         }
 
+        // The default group must have these two settings, and the other groups inherit only them.
         let required = NewTopic {
             replication_factor: Some(config.get("topic.creation.default.replication.factor")?),
             partitions: Some(config.get("topic.creation.default.partitions")?),
             ..NewTopic::default()
         };
 
+        // The default group has no patterns, even if it is listed. It takes the topics that no other group matches.
         let mut groups = Vec::new();
         for name in config
             .get::<Vec<String>>("topic.creation.groups")?

@@ -180,6 +180,9 @@ impl ConnectorOffsets {
             .or(worker.config.get("producer.bootstrap.servers")?);
         let is_elsewhere =
             servers.is_some() && servers != worker.config.get("bootstrap.servers")?;
+        // The worker's store, `global`, serves unless the connector names a topic that is not the worker's. A
+        // standalone worker has only a file. A transaction cannot span clusters, so a transactional producer for
+        // another cluster needs an offsets topic there, which gets the name of the worker's.
         let is_separate = match &own {
             Some(name) => is_elsewhere || worker.is_standalone || *name != topic.name,
             None => is_elsewhere && is_transactional,
@@ -196,6 +199,7 @@ impl ConnectorOffsets {
         }
 
         topic.name = own.unwrap_or(topic.name);
+        // The box keeps the futures of all callers small.
         let primary = Arc::new(Box::pin(OffsetStore::in_topic(clients, topic)).await?);
         Ok(Self {
             connector,
@@ -259,9 +263,12 @@ impl ConnectorOffsets {
             .iter()
             .cloned()
             .partition(|(_, offset)| offset.is_null());
+        let no_transaction = None;
         // Resets go to the fallback first, or its old offset could take effect again.
         if let Some(fallback) = self.fallback.as_ref().filter(|_| !resets.is_empty()) {
-            fallback.write(None, &self.connector, &resets).await?;
+            fallback
+                .write(no_transaction, &self.connector, &resets)
+                .await?;
         }
 
         self.primary
@@ -274,8 +281,11 @@ impl ConnectorOffsets {
                 .context("Failed to commit producer transaction")?;
         }
 
+        // The copy follows the commit, so it is never ahead. It may fail, since readers prefer the primary store.
         if let Some(fallback) = &self.fallback
-            && let Err(error) = fallback.write(None, &self.connector, &moves).await
+            && let Err(error) = fallback
+                .write(no_transaction, &self.connector, &moves)
+                .await
         {
             tracing::warn!(
                 "offsets of {} are stored only in its own topic: {error}",

@@ -32,7 +32,8 @@ impl TopicLog {
         apply: Apply,
     ) -> Result<Self, Error> {
         let topic = new.name.clone();
-        let admin = clients.admin(&topic)?;
+        let client_id = topic.as_str();
+        let admin = clients.admin(client_id)?;
         let creates = clients
             .worker
             .config
@@ -41,12 +42,15 @@ impl TopicLog {
             .await
             .map_err(|error| unusable(&topic, error))?;
 
-        let mut config = clients.consumer_config(&topic)?;
+        let mut config = clients.consumer_config(client_id)?;
+        // With exactly-once, offsets and configs are written in transactions, and aborted ones must not apply.
         config.isolation_level = IsolationLevel::ReadCommitted;
         let log =
             CompactedLog::new(config, &topic).context("Failed to construct kafka consumer")?;
+        // The log moves into the reader's task. `read_to_end` watches it through this handle.
         let progress = log.progress();
-        let producer = clients.producer(&topic, None).await?;
+        let transactional_id = None;
+        let producer = clients.producer(client_id, transactional_id).await?;
         let reader = Background::spawn(Box::pin(follow(log, partitions, apply)));
 
         Ok(Self {
@@ -161,6 +165,7 @@ fn unusable(topic: &str, error: CompactedLogError) -> Error {
     }
 }
 
+/// Applies the topic's records for ever. A tombstone arrives as JSON's null, and a missing key as an empty one.
 async fn follow(mut log: CompactedLog, partitions: usize, mut apply: Apply) {
     let mut replay = |partition: &TopicPartition, records: &[Record<'_>]| {
         for Record {

@@ -1,4 +1,7 @@
 //! Validates a connector's settings, and finds every error rather than the first, in Kafka Connect's words.
+//!
+//! `Findings::validate` checks settings against a definition, and lists each defined one with its value and errors.
+//! Its first argument is a prefix for the listed names, which is empty for a connector's own settings.
 
 mod findings;
 mod missing;
@@ -77,6 +80,7 @@ pub(crate) async fn validate(
         .map_err(|problem| Error::of_class(BAD_REQUEST, problem))?
         .check(plugin)
     {
+        // The wanted version is not installed, so only the settings that every connector has are checked.
         validation
             .findings
             .validate("", &definitions::for_any_connector(plugin), &given);
@@ -95,6 +99,7 @@ pub(crate) async fn validate(
         validation.converters();
     }
 
+    // A resolved value may be a secret, so the findings show its variable instead, also inside of errors.
     for (name, variable) in written
         .iter()
         .filter(|(name, text)| resolved[*name] != **text)
@@ -103,6 +108,7 @@ pub(crate) async fn validate(
             .findings
             .hide(name, variable, resolved[name].trim());
     }
+    // A variable that its provider cannot resolve was left as it is written, and is reported here.
     if lacks.is_empty() {
         for (name, text) in &written {
             if let Some(unresolved) = worker.unresolved(text) {
@@ -177,6 +183,7 @@ impl<'a> Validation<'a> {
         self.text(name).filter(|text| !text.is_empty())
     }
 
+    /// Validates the settings that Connect itself defines for a source or a sink.
     fn connect_settings(&mut self, plugin: &Plugin) -> Result<(), Error> {
         self.findings.validate(
             "",
@@ -184,7 +191,8 @@ impl<'a> Validation<'a> {
             self.given,
         );
 
-        // Kafka has no such setting, so it is listed only where it matters.
+        // `klamm.topics` confines a connector to some topics. Kafka has no such setting, so it is listed only if it
+        // is given or the worker checks ACLs.
         if self.worker.checks_rights || self.given.contains_key(TOPIC_SCOPE) {
             self.findings.validate(
                 "",
@@ -193,11 +201,13 @@ impl<'a> Validation<'a> {
             );
         }
 
+        // These check the class and the settings of each alias in `transforms` and `predicates`.
         self.chain("Transforms", PluginRole::Transformation);
         self.chain("Predicates", PluginRole::Predicate);
         if let PluginKind::Source(factory) = plugin.kind() {
             self.exactly_once(&**factory);
         } else if self.given.get(DEAD_LETTERS) == Some(&None) {
+            // An explicit null for a sink's dead-letter topic fails the whole validation, with Kafka's exception.
             let message = "Cannot invoke \"String.trim()\" because the return value of \
                            \"java.util.Map.getOrDefault(Object, Object)\" is null";
             return Err(Error::of_class("java.lang.NullPointerException", message));
@@ -281,6 +291,7 @@ impl<'a> Validation<'a> {
         }
     }
 
+    /// Checks that a sink has either `topics` or `topics.regex`, and would not consume its own dead letters.
     fn subscription(&mut self) {
         let topics = self.filled("topics");
         let pattern = self.filled("topics.regex");

@@ -19,10 +19,12 @@ pub(crate) async fn check(
 ) -> Value {
     let written = without_nulls(submitted);
     let settings = worker.resolve(&written);
+    // Valid settings name a source or a sink, so neither of the two empty answers is expected.
     let Ok(plugin) = find_connector(plugins, class.trim()) else {
         return json!([]);
     };
     let definition = plugin.config();
+    // A message may quote settings. Passwords and values from config providers are redacted in it.
     let secrets = Secrets::of(&settings, |name| {
         definition.is_password(name) || written.get(name) != settings.get(name)
     });

@@ -57,6 +57,7 @@ impl<'a> Validation<'a> {
     }
 
     /// Validates each alias in `transforms` or `predicates`.
+    /// `label` is that setting's name with a capital, as the groups of a form show it.
     pub(super) fn chain(&mut self, label: &str, role: PluginRole) {
         let list = label.to_lowercase();
         for (index, alias) in items(self.text(&list).unwrap_or_default()).enumerate() {
@@ -69,11 +70,13 @@ impl<'a> Validation<'a> {
             let prefix = format!("{list}.{alias}.");
             let group = format!("{label}: {alias}");
             let class = format!("{prefix}type");
+            // The definitions in this function have full names, so the findings get no further prefix.
             self.findings.validate(
                 "",
                 &self.class_and_version(&prefix, &group, alias, role),
                 self.given,
             );
+            // The findings already say why a class or a version is missing or unusable.
             let Some(plugin) = self.plugin(&class, &prefix, role) else {
                 continue;
             };
@@ -92,6 +95,7 @@ impl<'a> Validation<'a> {
                         format!("Config '{negate}' was provided but {problem}"),
                     );
                 }
+                // A strict plug-in refuses settings that it does not know, which shows only when it is created.
                 if plugin.is_strict() {
                     self.create_transform(plugin, &prefix);
                 }
@@ -116,6 +120,7 @@ impl<'a> Validation<'a> {
         }
     }
 
+    /// Defines an alias's `type` and `plugin.version`, at the positions 0 and 1 of its group in a form.
     fn class_and_version(
         &self,
         prefix: &str,
@@ -140,6 +145,7 @@ impl<'a> Validation<'a> {
             .text(&class.name)
             .and_then(|class| self.plugins.any(class))
         {
+            // The installed version becomes the default and the recommended value.
             version = definitions::version_of(version, plugin);
         }
 

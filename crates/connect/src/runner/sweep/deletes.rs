@@ -3,6 +3,8 @@
 //! Both are needed, since some sinks and transforms skip tombstones, and compaction does not remove
 //! a key for an event. They go to the partition that has the key, which the key's hash no longer
 //! names if partitions were added.
+//!
+//! A lost row has an event in the topic, but a new snapshot of its table no longer has it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -29,8 +31,9 @@ pub(super) type RecordPosition = (i32, i64);
 
 pub(super) struct Deletes {
     reading: Reading,
-    /// The last events that were not read again yet.
+    /// The position of each lost row's last event. It is removed when `next` has made its delete.
     pub(super) places: BTreeSet<RecordPosition>,
+    /// Whether the reading has passed all `places`. Any that remain are no longer in the topic.
     pub(super) is_read: bool,
 }
 
@@ -70,7 +73,7 @@ impl Deletes {
             && bytes < SWEEP_BATCH_BYTES
             && began.elapsed() < BATCH_TIME
         {
-            let Some((records, _)) = self.reading.next().await? else {
+            let Some((records, _range_end)) = self.reading.next().await? else {
                 self.is_read = true;
                 break;
             };
@@ -81,6 +84,7 @@ impl Deletes {
                 tokio::task::consume_budget().await;
 
                 let record = record.context("the topic has a damaged record")?;
+                // Whole ranges are read, so the records between and after the wanted ones come too.
                 if !self.places.remove(&(partition, record.offset)) {
                     continue;
                 }
@@ -89,6 +93,7 @@ impl Deletes {
                     .decode_value(&order.topic, &record)
                     .await
                     .map_err(|failure| failure.error)?;
+                // The source decides whether the delete repeats the row, which may predate the masking of a column.
                 make_delete(&mut event.value, order.shows_rows)?;
                 let event = pipeline
                     .encode_value(&order.topic, &event)
@@ -106,6 +111,7 @@ impl Deletes {
     }
 }
 
+/// Writes each delete's event and then its tombstone, and waits until all are acknowledged.
 pub(super) async fn write(
     producer: &Producer,
     has_transactions: bool,

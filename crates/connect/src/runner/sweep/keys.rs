@@ -2,6 +2,9 @@
 //!
 //! Keys are compared by their values, as sinks compare them, since one key gets other bytes with a new schema. Only
 //! hashes of the present keys are kept. If even those outgrow the memory, a round covers a part of the hashes.
+//!
+//! The mark is the topic's end before a snapshot of its table. A key that does not come again after it belongs to a
+//! row that is gone. The values are change events in Debezium's form.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -70,6 +73,7 @@ enum Last {
     Deleted,
     /// A row of the table, at this offset.
     Row(i64),
+    /// A record that is no event of this table, or has no readable key. It never leads to a delete.
     Foreign,
 }
 
@@ -132,6 +136,7 @@ impl<'c> Census<'c> {
         let decoded = readable(self.pipeline.decode_key(&self.order.topic, record).await)?;
         let key = match &decoded {
             Some(key) => Key::of(key),
+            // A key that the converter cannot read is identified by its bytes.
             None => Key::of(&SchemaAndValue::schemaless(
                 record.key.map_or(Value::Null, Value::from),
             )),
@@ -144,8 +149,9 @@ impl<'c> Census<'c> {
             .map(|event| event.value);
         let last = match (event, record.key.filter(|_| decoded.is_some())) {
             _ if record.value.is_none() => Last::Deleted,
-            (Some(event), bytes) if self.is_own(&event) => {
-                match (event.field("op").and_then(Value::as_str), bytes) {
+            (Some(event), readable_key) if self.is_own(&event) => {
+                match (event.field("op").and_then(Value::as_str), readable_key) {
+                    // `t` is a truncation, which is about no single key, and `d` is a delete.
                     (Some("t"), _) => return Ok(()),
                     (Some("d"), Some(_)) => Last::Deleted,
                     (_, Some(_)) => Last::Row(record.offset),
@@ -162,6 +168,7 @@ impl<'c> Census<'c> {
         self.tally.finish()
     }
 
+    /// Whether the event's `source` block names the table of the snapshot.
     fn is_own(&self, event: &Value) -> bool {
         let text = |name: &str| event.field("source")?.field(name)?.as_str();
         self.order
@@ -265,6 +272,8 @@ impl Tally {
 }
 
 impl Key {
+    /// Hashes a key's fields in three ways: `shape` has their names and types, `exact` their values too, and
+    /// `folded` only the values, without case and trailing blanks.
     fn of(key: &SchemaAndValue) -> Self {
         let [mut shape, mut exact, mut folded] = std::array::from_fn(|_| DefaultHasher::new());
         let mut add = |name: Option<&str>, schema: Option<&Schema>, value: &Value| {

@@ -4,6 +4,9 @@
 //! mark in this same topic, and the key's last record must be an event of the same table. Without
 //! that proof a key is left alone, and the outcome says why. A failure to read ends only the sweep,
 //! never the task.
+//!
+//! The mark is the topic's end offsets before the snapshot. A sweep reads the topic in rounds, each for a range of
+//! key hashes that fits into memory.
 
 mod deletes;
 mod keys;
@@ -38,7 +41,8 @@ pub(super) struct Sweeper {
     queue: VecDeque<Sweep>,
     /// The round of the first sweep, while its deletes are sent.
     round: Option<Round>,
-    /// The source is that of a database's copy, whose sinks compare keys exactly and whose topics are compacted.
+    /// The source belongs to a `klamm database copy`, whose sinks compare keys exactly and whose topics are
+    /// compacted.
     is_copy: bool,
 }
 
@@ -67,7 +71,7 @@ struct Round {
     hashes: Hashes,
     deletes: Deletes,
     spared: usize,
-    /// Retention has taken records, whose keys the copies may still have.
+    /// Retention has taken records, whose keys the sinks may still have.
     has_lost_start: bool,
 }
 
@@ -150,6 +154,7 @@ impl Sweeper {
         }
     }
 
+    /// Reads the topic for one round of the first sweep, and finds the keys that have records only before the mark.
     async fn read(&self, pipeline: &Pipeline) -> Result<Round, Error> {
         let Sweep {
             order,
@@ -159,8 +164,10 @@ impl Sweeper {
         } = self.queue.front().expect("a sweep was announced");
         let consumer = self.consumer()?;
         let topic = order.topic.as_str();
+        // The topic must be one that `klamm.topics` allows.
         pipeline.scope.require(topic)?;
 
+        // The mark is stored as a source offset. One with another id belongs to another snapshot.
         let stored = self.offsets.offset(partition).await?;
         let mark = stored
             .as_ref()
@@ -188,10 +195,13 @@ impl Sweeper {
         let is_whole = !has_moved || (self.is_copy && is_only_compacted(&consumer, topic).await?);
 
         let mut before = BTreeMap::new();
-        let mut behind = BTreeMap::new();
+        let mut after = BTreeMap::new();
         for (partition, end) in ends {
+            // A partition that did not exist at the mark has all its records after it.
             let [start, marked] =
                 [&starts, &mark.ends].map(|offsets| offsets.get(&partition).copied().unwrap_or(0));
+            // Compaction may move the start past the mark. If retention did so, or the log was cut below the mark,
+            // present rows would look deleted.
             let marked = if is_whole { marked.max(start) } else { marked };
             if !(start..=end).contains(&marked) {
                 return Err(Error::new(format!(
@@ -199,7 +209,7 @@ impl Sweeper {
                 )));
             }
             before.insert(partition, start..marked);
-            behind.insert(partition, marked..end);
+            after.insert(partition, marked..end);
         }
 
         // The census needs all keys after the mark before it sees the earlier records.
@@ -207,7 +217,7 @@ impl Sweeper {
         if self.is_copy {
             census.compare_exactly();
         }
-        for (ranges, is_behind_mark) in [(behind, true), (before, false)] {
+        for (ranges, is_after_mark) in [(after, true), (before, false)] {
             let mut reading = Reading::start(self.consumer()?, topic, ranges)?;
             while let Some((records, end)) = reading.next().await? {
                 for record in &records {
@@ -215,10 +225,11 @@ impl Sweeper {
                     tokio::task::consume_budget().await;
 
                     let record = record.context("the topic has a damaged record")?;
+                    // A batch may reach beyond the end of its range.
                     if record.offset >= end {
                         break;
                     }
-                    if is_behind_mark {
+                    if is_after_mark {
                         census.add_present(&record).await?;
                     } else {
                         census
@@ -229,6 +240,7 @@ impl Sweeper {
             }
         }
 
+        // The census narrows `hashes` if its memory runs out. `places` has the last event of each key to delete.
         let Stale {
             hashes,
             places,
@@ -275,6 +287,7 @@ impl Sweeper {
         Ok(())
     }
 
+    /// Moves the first sweep on to the next range of hashes, or ends it and gives the source its outcome.
     fn end_round(&mut self, round: &Round) {
         let Some(Sweep {
             order: SweepOrder { topic, .. },
@@ -288,6 +301,8 @@ impl Sweeper {
         };
 
         *spared += round.spared;
+        // A place that is left is an event that vanished from the topic before its delete could be made. The sweep
+        // then ends early.
         if let Some(next) = round
             .hashes
             .next()
@@ -307,6 +322,7 @@ impl Sweeper {
         } else if round.has_lost_start || !round.deletes.places.is_empty() {
             let problem =
                 format!("{topic} no longer has its oldest records, so their keys are not known");
+            // The source is also told that the missing old records are the only problem.
             if let Some(outcome) = self.outcome(Some(problem)) {
                 self.outcomes.add_with_lost_start(outcome);
             }

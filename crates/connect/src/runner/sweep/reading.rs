@@ -56,6 +56,7 @@ pub(super) async fn list(
         .into_iter()
         .filter_map(|(partition, listed)| Some((partition.partition, listed.ok()?.offset?)));
     let offsets: Offsets = found.collect();
+    // Partitions with an error were left out above, and a partial list must not pass for the whole topic.
     if offsets.len() < specs.len() {
         return Err(Error::new(failed));
     }
@@ -106,6 +107,8 @@ impl Reading {
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         loop {
             let consumer = &mut self.consumer;
+            // A finished partition is paused, so it is fetched no further. An unknown position, `None`, is below
+            // any end.
             let is_read = |partition: &TopicPartition, end: &mut i64| {
                 consumer.position(partition) >= Some(*end)
             };
@@ -123,12 +126,14 @@ impl Reading {
             let Some(waiting) = self.ends.keys().next() else {
                 return Ok(None);
             };
+            // The consumer reads only committed records, so an open transaction keeps it from reaching the end.
             if Instant::now() > deadline {
                 return Err(Error::new(format!(
                     "{waiting} has no leader, or an open transaction"
                 )));
             }
 
+            // A timeout, another event, or a batch of a finished partition only leads to the next check.
             if let Ok(event) = timeout(POSITION_INTERVAL, consumer.next()).await
                 && let Event::Records(records) = event.context("the topic cannot be read")?
                 && let Some(end) = self.ends.get(records.partition())
