@@ -2,6 +2,8 @@
 //!
 //! A position comes with hashes of the bytes before it and of the file's first bytes, which each read checks.
 //! If they differ, the file was truncated or overwritten or its inode was reused, and it is read from the start.
+//!
+//! The hashes are xxHash32 with the seed 0. An entry is a line, or a CSV row, which may span lines.
 
 use std::fs::File;
 use std::hash::Hasher;
@@ -82,6 +84,7 @@ impl Cursor {
     }
 
     /// Appends one batch to `records`, also if it then fails. Returns whether the file has more.
+    /// If the file `is_settled`, its last line counts as complete without a line end.
     pub(super) fn read(
         &mut self,
         file: &File,
@@ -101,9 +104,12 @@ impl Cursor {
             self.layout = None;
         }
 
+        // At position 0 no hash can reveal a replaced file, so the head is read again.
         if self.layout.is_none() || self.position == 0 {
             self.layout = self.read_head(file, rules)?;
         }
+        // The layout is taken out because `record` borrows the whole cursor. Without one, the head is not complete
+        // yet.
         let Some((encoding, syntax)) = self.layout.take() else {
             return Ok(false);
         };
@@ -112,6 +118,7 @@ impl Cursor {
         // offset has a hash of the bytes before it.
         let mut size = BATCH_BYTES;
         while size <= TEXT_BYTES_MAX {
+            // `start` is the window's place in the file, and `end` is the position within the window.
             let mut end = self.position.min(HASHED_BYTES) as usize;
             let start = self.position - end as u64;
             let bytes = read_at(file, start, size)?;
@@ -123,9 +130,12 @@ impl Cursor {
                 continue;
             }
 
+            // The hash of the file's start grows with the position, up to `START_BYTES`. Each entry adds only the
+            // bytes that are not hashed yet.
             let first = read_at(file, 0, START_BYTES as usize)?;
             let mut start_hasher = XxHash32::with_seed(0);
             for (raw, value) in entries {
+                // `raw` was converted to UTF-8, so its length may differ from that in the file.
                 end += encoding.size_in_file(raw);
                 self.position = start + end as u64;
                 self.hash = Some(hash(&bytes[..end]));
@@ -162,7 +172,9 @@ impl Cursor {
             .map(<[u8]>::len)
             .sum();
 
+        // This is the syntax, with the size of its header. Only CSV has a header.
         let header = match rules.format {
+            // Nothing follows the skipped lines yet, and the last of them may be incomplete.
             _ if skipped == text.len() => None,
             Format::Lines(format) => Some((Syntax::Lines(format), 0)),
             Format::Csv { delimiter } => Syntax::csv(&text[skipped..], delimiter)?,
@@ -177,6 +189,7 @@ impl Cursor {
 
         let head = &text[..skipped + header_size];
         let end = mark_size + encoding.size_in_file(head);
+        // A new cursor moves past the head. One that was resumed further on keeps its position.
         if self.position < end as u64 {
             self.position = end as u64;
             self.lines = line_ends(head);
@@ -187,12 +200,15 @@ impl Cursor {
         Ok(Some((encoding, syntax)))
     }
 
+    /// Counts an entry's lines and returns its record; `None` for a blank entry. The position and the hashes must
+    /// be those after the entry already, since they become the record's offset.
     fn record(
         &mut self,
         (raw, value): Entry<'_>,
         rules: &Rules,
     ) -> Result<Option<SourceRecord>, Error> {
         self.lines += line_ends(raw);
+        // This is the line on which the entry's text begins, counted from 1. Line ends may precede a CSV row.
         let line = || self.lines + 1 - line_ends(raw.trim_ascii_start());
         let file = self.path.to_string_lossy();
         let record = match (value, &rules.malformed_topic) {

@@ -135,6 +135,7 @@ impl Appender {
 /// Returns the rows in the columns of the file. If they have a new column, rotates the file and begins with a
 /// header.
 fn csv_rows(path: &Path, delimiter: u8, values: &[SchemaAndValue]) -> io::Result<Vec<u8>> {
+    // A value without fields, such as a string, becomes the single column `value`.
     let rows: Vec<_> = values
         .iter()
         .map(|value| Typed::from(value).fields_or("value"))
@@ -161,6 +162,7 @@ fn csv_rows(path: &Path, delimiter: u8, values: &[SchemaAndValue]) -> io::Result
         .delimiter(delimiter)
         .from_writer(Vec::new());
     if columns.len() > header.len() {
+        // A missing or empty file needs only the header.
         if !header.is_empty() {
             rotate(path)?;
         }
@@ -168,6 +170,7 @@ fn csv_rows(path: &Path, delimiter: u8, values: &[SchemaAndValue]) -> io::Result
     }
 
     for row in &rows {
+        // A field that is missing or null becomes an empty cell.
         let cell = |column: &&str| {
             row.iter()
                 .find(|(name, field)| name == column && !field.value.is_null())

@@ -111,12 +111,14 @@ impl Reader for FileSource {
             encoding: if config.get::<String>("file.encoding")? == "UTF-8" {
                 Encoding::Utf8
             } else {
+                // This serves ISO-8859-1 too, which differs only in having control characters from 0x80 to 0x9f.
                 Encoding::Windows1252
             },
             skipped_lines: config.get("skip.lines")?,
             topic: config.get::<String>("topic")?.into(),
             malformed_topic: config.get("malformed.topic")?,
-            // Half a line of text cannot be told from a whole one.
+            // By default, a last line of JSON or CSV without a line end is read once the file is quiet. Plain text
+            // keeps waiting, since half a line of it cannot be told from a whole one.
             settle_time: config
                 .get::<Option<_>>("last.line.wait.ms")?
                 .or((format != Format::Lines(TextFormat::Text)).then_some(QUIET)),
@@ -131,6 +133,7 @@ impl Reader for FileSource {
         Ok(Self {
             folder: folder.to_owned(),
             pattern: Regex::new(&pattern).context("file is no valid pattern")?,
+            // For `app.log` this is `app`, which covers `app.log.1` and `app-20260131.log`.
             stem: name
                 .split(['*', '?', '.'])
                 .next()
@@ -183,11 +186,12 @@ impl FileSource {
             {
                 continue;
             }
+            // The entry may be a folder, or may have been renamed or deleted since it was listed.
             let Some(metadata) = if_present(fs::metadata(&path))?.filter(Metadata::is_file) else {
                 continue;
             };
 
-            // A link may give a file a second name.
+            // A link may give a file a second name. A name that matches the pattern wins.
             if found
                 .get(&metadata.ino())
                 .is_none_or(|other| other.is_rotated)
@@ -205,6 +209,8 @@ impl FileSource {
 
         self.cursors.retain(|inode, _| found.contains_key(inode));
         let mut found: Vec<_> = found.into_values().collect();
+        // With equal times of change, a rotated file comes before its successor. The path makes the order
+        // repeatable.
         found.sort_by_cached_key(|file| {
             (
                 file.metadata.modified().ok(),

@@ -45,6 +45,7 @@ impl Syntax {
                 let lines = text
                     .split_inclusive(|byte| *byte == b'\n')
                     .filter(|line| is_final || line.ends_with(b"\n"));
+                // A blank line is a record in plain text, but is no JSON document.
                 let is_blank =
                     |line: &[u8]| *format == TextFormat::Json && line.trim_ascii().is_empty();
                 lines
@@ -68,6 +69,7 @@ impl Syntax {
                     })
                     .collect();
 
+                // In a final text `rows` ends the last row itself, so only an open quote can leave something over.
                 let rest = &text[entries.iter().map(|(raw, _)| raw.len()).sum::<usize>()..];
                 if is_final && !rest.trim_ascii().is_empty() {
                     entries.push((rest, Err(Error::data("a quote is never closed"))));

@@ -17,7 +17,8 @@ use crate::limits::SEEN_ITEMS_MAX;
 pub(super) struct Cursor {
     pointer: String,
     pub(super) value: String,
-    /// `None` for a cursor that was configured or stored without hashes; all its items count as delivered.
+    /// The hashes of the delivered items whose cursor is `value`. `None` for a cursor that was configured or stored
+    /// without hashes; its items count as delivered in a response that does not move the cursor.
     seen: Option<BTreeSet<u64>>,
     page_size: Option<usize>,
     longest_page: usize,
@@ -81,12 +82,15 @@ impl Cursor {
 
         let is_unmoved = last_cursor == self.value;
         self.longest_page = self.longest_page.max(items.len());
+        // A full page that does not move the cursor hides all later items. Without `page.size`, the longest
+        // response so far may be one. A single item is only the server repeating the last one.
         self.may_be_stuck = is_unmoved
             && self.page_size.is_none()
             && items.len() == self.longest_page
             && items.len() > 1;
         let is_full = self.page_size.is_some_and(|size| items.len() >= size);
 
+        // These are the hashes for the next position. `is_new` still needs the old position, so that changes last.
         let mut seen = self.seen.clone().filter(|_| is_unmoved).unwrap_or_default();
         seen.extend(
             items
@@ -98,6 +102,8 @@ impl Cursor {
             .into_iter()
             .filter(|item| self.is_new(item, is_unmoved))
             .collect();
+        // The next request would get the same page, or the hashes would outgrow an offset. After a halt, the worker
+        // does not restart the task by itself.
         if (is_unmoved && is_full && new.is_empty()) || seen.len() > SEEN_ITEMS_MAX {
             return Err(Error::halt(
                 "a whole page has one value at offset.pointer, so the items after it cannot be reached. Ask for longer \

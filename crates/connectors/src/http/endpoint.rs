@@ -57,6 +57,8 @@ impl Endpoint {
             .ok_or_else(|| Error::config("connection.url must be an http:// or https:// URL"))?
             .origin()
             .ascii_serialization();
+        // A placeholder such as `${offset}` is filled from data, which must not choose the host that gets the
+        // credentials.
         if origin.contains('$') {
             return Err(Error::config(
                 "connection.url may have placeholders only after the host",
@@ -77,6 +79,7 @@ impl Endpoint {
             origin,
             client: client(config)?,
             headers,
+            // An empty user counts as none.
             user: given(config, user)?,
             password: config.get("connection.password")?,
         })
@@ -96,6 +99,7 @@ impl Endpoint {
     }
 
     /// Returns the status, with the body or the error that it stands for.
+    /// The outer error means that no whole response of at most `bytes_max` has arrived.
     pub(super) async fn exchange(
         &self,
         request: RequestBuilder,
@@ -108,6 +112,7 @@ impl Endpoint {
             .retriable(&failed)?;
 
         let mut body = Vec::new();
+        // Every error from here on carries the server's `Retry-After`, as the least pause before the next attempt.
         let wait = retry_after(response.headers()).unwrap_or_default();
         let broken = |error: Error| error.retry_after(wait);
         while let Some(chunk) = response

@@ -68,6 +68,7 @@ impl Reader for Poller {
                     .doc("The cursor of the first request."),
             )
             .define(
+                // With pages of one item, a server that repeats the last item would always look stuck.
                 Setting::int("page.size")
                     .optional()
                     .at_least(2)
@@ -102,6 +103,7 @@ impl Reader for Poller {
     }
 
     async fn run(mut self, context: SourceTaskContext, mut outbox: Outbox) -> Result<(), Error> {
+        // The connector has a single source partition. Its offset is the cursor, or else the last response's hash.
         let partition = Map::from([("source", "http".into())]);
         let stored = context.offset(&partition).await?.unwrap_or_default();
         self.hash = stored
@@ -134,6 +136,7 @@ impl Reader for Poller {
             // Several items may share a cursor, so the task can resume only at the end of a
             // response.
             let last = records.pop().map(|last| last.at(partition.clone(), offset));
+            // With a cursor, new items may be one page of many, so the next request follows at once.
             let may_have_more = last.is_some() && self.cursor.is_some();
             records.extend(last);
 
