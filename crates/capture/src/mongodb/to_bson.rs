@@ -109,6 +109,7 @@ impl Timestamps {
         Ok(DateTime::from_millis(us.div_euclid(1000)).into())
     }
 
+    /// Converts a value by its type alone, without regard to its schema's name.
     fn plain(self, field: Typed<'_>) -> Result<Bson, Error> {
         Ok(match field.value {
             Value::Null => Bson::Null,
@@ -130,6 +131,7 @@ impl Timestamps {
                 number.unscaled(),
                 -i64::from(number.scale())
             ))?,
+            // `value` has already handled those that become BSON dates.
             Value::Date(_) | Value::Time(_) | Value::Timestamp(_) => Bson::String(field.text()),
             Value::Array(items) => Bson::Array(
                 items

@@ -65,7 +65,8 @@ impl Url {
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let malformed =
             || wrong("has a malformed host; a password needs %XX in place of : / ? @ and %");
-        // A password with one of these characters would be taken for other parts, and be shown in errors.
+        // An unescaped `/` or `?` in a password moves the `@` into the database or the query. Parts of the password
+        // would then be read as a host or an option, and be shown in errors.
         if database.contains('@')
             || (query.contains('@') && login.is_empty() && !rest.contains('/'))
         {

@@ -1,4 +1,7 @@
 //! Debezium's events about changes of tables, which go to the topic that is named by the prefix alone.
+//!
+//! A `Name` is the pair of a database and a table. Its table is empty in an event about a database, and both parts
+//! are empty in one about the server.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -73,11 +76,12 @@ pub(super) fn record(
         .field("tableChanges", Schema::array(CHANGE.clone()));
 
     let now_ms = jiff::Timestamp::now().as_millisecond();
+    let schema_name = Value::Null;
     let values = vec![
         source.into(),
         now_ms.into(),
         database.into(),
-        Value::Null,
+        schema_name,
         statement.into(),
         changes.into(),
     ];
@@ -91,6 +95,7 @@ pub(super) fn record(
         Struct::from_values(&value, values),
     )
     .key(key);
+    // One partition keeps the statements of all databases in order.
     record.partition = Some(0);
     record
 }

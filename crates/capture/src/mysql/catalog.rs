@@ -3,6 +3,9 @@
 //!
 //! They are an offset of their own, which takes the place of Debezium's schema history. Without transactions the
 //! worker may store only one of two offsets, so this one has a version and a whole position of its own.
+//!
+//! A `Name` is the pair of a database and a table. `Capture::includes` chooses the tables that have topics, and
+//! `Capture::reads` the signal table too.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +45,8 @@ impl Catalog {
     /// `klamm database resync --restart` keeps the offset of this name.
     pub(super) const PART: &str = "tables";
 
-    /// Returns the position to continue from, and the definitions there if they are known.
+    /// Returns the position to continue from, and the definitions there if they are known. `position` is from the
+    /// main offset, and `stored` is the offset of the definitions. The `catalog` of a position is its version.
     pub(super) fn restore(position: Position, stored: Option<&Map>) -> (Position, Option<Self>) {
         let Some((own, stored)) =
             stored.and_then(|stored| Some((Position::from_offset(stored)?, stored)))
@@ -50,7 +54,8 @@ impl Catalog {
             return (position, None);
         };
 
-        // An offset that Debezium or a user has written since has no version.
+        // The definitions are unusable if they are older than the main offset, or if that has the version 0, as one
+        // that Debezium or a user has written. The higher version stays, so that none is used twice.
         if position.catalog == 0 || own.catalog < position.catalog {
             return (
                 Position {
@@ -61,6 +66,7 @@ impl Catalog {
             );
         }
 
+        // `record` leaves out definitions that are too large.
         let catalog = stored
             .get("definitions")
             .and_then(Value::as_str)
@@ -132,6 +138,7 @@ impl Catalog {
                     Body::Like(other) => self.definition(other).cloned(),
                     Body::Query | Body::Unreadable => None,
                 };
+                // If this is a migration tool's copy of a captured table, it is noted in `copies`.
                 let definition = self.begin_copy(capture, name, definition)?;
                 self.put(capture, name.clone(), definition)?;
             }
@@ -143,9 +150,12 @@ impl Catalog {
                     .zip(changes.as_ref())
                     .and_then(|(old, changes)| old.altered(changes, charset));
                 if let Some((old, new)) = old.as_ref().zip(new.as_mut()) {
+                    // Only `mysql-source` keeps nulls. It also notes which columns were missing or optional before,
+                    // so that the new schema can read the earlier events.
                     if capture.forms.keeps_nulls {
                         new.follow(old);
                     }
+                    // If events have column ids, the remaining columns keep theirs, and the added ones get new ids.
                     new.numbering = None;
                     if capture.common.coverage.has_ids() {
                         new.number_after(old, changes.as_deref().unwrap_or_default());
@@ -171,16 +181,19 @@ impl Catalog {
             } if self.databases.contains_key(name) => {}
             Statement::CreateDatabase { name, charset, .. }
             | Statement::AlterDatabase { name, charset } => {
+                // `CREATE OR REPLACE DATABASE` drops the tables too.
                 if dropped_database(statement).is_some() {
                     self.drop_database(name);
                 }
                 match charset.as_deref() {
+                    // The server's default is not known here.
                     Some("default") => drop(self.databases.remove(name)),
                     Some(charset) => drop(self.databases.insert(name.clone(), charset.to_owned())),
                     None => {}
                 }
             }
             Statement::DropDatabase(name) => self.drop_database(name),
+            // The statement may have changed any table.
             Statement::Unreadable => {
                 for definition in self.tables.values_mut().chain(self.others.values_mut()) {
                     *definition = None;
@@ -189,6 +202,7 @@ impl Catalog {
             Statement::Truncate(_) | Statement::Write(_) | Statement::Other => return Ok(false),
         }
 
+        // `secrets` remembers the masked and excluded columns, so that a rename does not publish them.
         self.follow_hidden(capture, statement)?;
         Ok(true)
     }

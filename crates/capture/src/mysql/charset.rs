@@ -34,6 +34,7 @@ impl Charset {
     pub(super) fn decode(&self, bytes: &[u8]) -> Option<String> {
         match self {
             Self::Table(table) if !table.has_ascii || !bytes.is_ascii() => table.decode(bytes),
+            // Pure ASCII needs no table, since it is valid UTF-8.
             Self::Utf8 | Self::Table(_) => match std::str::from_utf8(bytes) {
                 Ok(text) => Some(text.to_owned()),
                 Err(_) => join_surrogates(bytes),
@@ -148,7 +149,8 @@ impl Charsets {
         let mut rows = connection.query(&list("collations")).await?;
 
         if connection.is_mariadb {
-            // Since 10.10, only this table has the ids of collations that serve several sets.
+            // Since 10.10, only this table has the ids of collations that serve several sets. Older servers have no
+            // ids in it, so a failure is ignored.
             rows.extend(
                 connection
                     .query(&list("collation_character_set_applicability"))
@@ -206,6 +208,7 @@ impl Charsets {
         table.has_ascii =
             (0..128u8).all(|byte| table.single[usize::from(byte)] == Some(byte.into()));
 
+        // These sets have sequences of two bytes, whose first byte is above ASCII.
         if [
             "big5", "cp932", "eucjpms", "euckr", "gb18030", "gb2312", "gbk", "sjis", "ujis",
         ]
@@ -216,12 +219,13 @@ impl Charsets {
                 .extend(translate(connection, name, "a.n * 256 + b.n", "a.n > 127").await?);
         }
         if ["eucjpms", "ujis"].contains(&name) {
-            // Their sequences of three bytes start with 0x8f, and 9371648 is 0x8f0000.
+            // Their sequences of three bytes start with 0x8f (9371648 is 0x8f0000), and continue above 0xa0.
             table.longer.extend(
                 translate(connection, name, "9371648 + a.n * 256 + b.n", "a.n > 160").await?,
             );
         } else if is_gb18030 {
-            // The four-byte sequences of the first plane: 0x81 to 0x84, a digit, any high byte, a digit.
+            // The four-byte sequences of the first plane: 0x81 to 0x84, a digit, one of 126 high bytes, a digit.
+            // `a.n * 256 + b.n` counts through them, and 155 * 256 covers all 39,420.
             let sequence = "(129 + (a.n * 256 + b.n) DIV 12600) * 16777216 + (48 + (a.n * 256 + b.n) DIV 1260 % 10) * 65536 \
                             + (129 + (a.n * 256 + b.n) DIV 10 % 126) * 256 + 48 + (a.n * 256 + b.n) % 10";
             table
@@ -243,6 +247,7 @@ async fn translate(
     condition: &str,
 ) -> Result<Vec<(u32, char)>, Error> {
     let bytes = Vec::from_iter((0..256).map(|byte| format!("SELECT {byte} n"))).join(" UNION ALL ");
+    // An expression of one byte needs only one row of `a`.
     let first = if sequence.contains("a.n") {
         &bytes
     } else {
@@ -257,6 +262,7 @@ async fn translate(
 
     let entry = |[sequence, digits]: [String; 2]| {
         let sequence: u32 = sequence.parse().ok()?;
+        // A sequence that does not give exactly one character is left out.
         let character: char = String::from_utf8(from_hex(&digits)?).ok()?.parse().ok()?;
         // The server puts a question mark for a character that it does not know.
         (character != '?' || sequence == u32::from(b'?')).then_some((sequence, character))

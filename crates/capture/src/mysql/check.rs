@@ -1,5 +1,9 @@
 //! Checks the server's settings, the user's rights and the tables, and says which statements would
 //! fix their problems.
+//!
+//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. A
+//! connection's `error_code` is the server's code for the failure of the last command, and 0 if the server has sent
+//! none. `Capture::includes` chooses the tables that have topics, and `Capture::reads` the signal table too.
 
 use klamm_connect_api::{Error, Problem};
 
@@ -85,6 +89,7 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
     if !database.has_gtids() {
         let problem =
             Problem::warning("gtid_mode is not ON, so the connector cannot follow a fail-over");
+        // MySQL changes the mode only one step at a time.
         let steps = ["OFF_PERMISSIVE", "ON_PERMISSIVE", "ON"]
             .map(|mode| format!("SET PERSIST gtid_mode = {mode};"));
         problems.push(steps.into_iter().fold(
@@ -92,6 +97,7 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
             Problem::remedy,
         ));
     }
+    // The value 0 means that the binlog never expires.
     if database
         .variable("binlog_expire_logs_seconds")
         .parse()
@@ -110,6 +116,7 @@ pub(super) async fn all(database: &mut Database<'_>) -> Result<Vec<Problem>, Err
 
     let mut topics = Topics::default();
     for (name, engine) in &tables {
+        // Two tables must not share a topic.
         if let Err(error) = database.capture.claim_topic(&mut topics, name) {
             problems.push(Problem::error(format!(
                 "{} cannot be captured: {error}",
@@ -174,6 +181,7 @@ pub(super) async fn cascades(database: &mut Database<'_>) -> Result<Option<Strin
             continue;
         }
         let shown = match database.show(&name).await {
+            // A table that the server refuses to show is skipped here. `table` reports it.
             Err(_) if database.connection.error_code != 0 => None,
             shown => shown?,
         };
@@ -235,6 +243,7 @@ async fn read_log(database: &mut Database<'_>) -> Result<Result<(), Error>, Erro
     }
 }
 
+/// Returns the problem of one table, if it has any.
 async fn table(database: &mut Database<'_>, name: &Name) -> Result<Option<Problem>, Error> {
     // A copy starts with the tables that are fit, and the others wait.
     let is_copy = database.capture.common.coverage.is_copy();

@@ -1,4 +1,8 @@
 //! A column's schema in Debezium's events, and its values.
+//!
+//! A `Cell::Stored` has bytes from the binlog, in the table's own form. A `Cell::Sent` has bytes from a query, where
+//! text is UTF-8. A `Civil` is a date and time without a zone, whose `parts` run from the year to the second. The
+//! `length` of a column of times is its digits after the second.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -71,6 +75,7 @@ impl Converter {
         converter
     }
 
+    /// Converts a cell into a value of the column's schema.
     pub(super) fn value(&self, cell: Cell<'_>) -> Result<Value, Flaw> {
         let modes = self.forms.modes;
         let digits = self.column.length.unwrap_or(0);
@@ -78,6 +83,7 @@ impl Converter {
             (_, Cell::Null) => Value::Null,
             (Family::Integer { width }, Cell::Signed(number)) => self.integer(width, number)?,
             (Family::Integer { width }, Cell::Unsigned(number)) => {
+                // The cast may wrap around, which `integer` undoes or reports.
                 self.integer(width, number as i64)?
             }
             (Family::Char | Family::VarChar | Family::Text, Cell::Stored(bytes)) => self
@@ -85,6 +91,7 @@ impl Converter {
                 .decode(bytes)
                 .ok_or(Flaw::Inexpressible("is no text in its character set"))?
                 .into(),
+            // `FLOAT(M,D)` has a 64-bit schema, and a plain FLOAT a 32-bit one.
             (Family::Float, Cell::Float(number)) if self.column.scale.is_none() => {
                 (number as f32).into()
             }
@@ -118,13 +125,16 @@ impl Converter {
             (Family::Year, Cell::Unsigned(year)) => (year as i32).into(),
             (Family::Time, Cell::Time(us)) => modes.time.time(us, digits).ok_or(OUT_OF_RANGE)?,
             (Family::Timestamp, Cell::Civil(civil)) if self.trims_fractions && !civil.is_zero() => {
+                // With 0 digits, the fraction gets only as many as it needs.
                 zoned_timestamp(civil.epoch_us().ok_or(UNFIT)?, 0).into()
             }
             (Family::Date | Family::DateTime | Family::Timestamp, Cell::Civil(civil)) => {
                 self.civil(civil)?
             }
+            // The binlog has the instant 0 for the zero date, `0000-00-00`.
             (Family::Timestamp, Cell::Instant(0)) => self.civil(Civil::new([0; 6], 0))?,
             (Family::Timestamp, Cell::Instant(us)) => self.moment(us)?,
+            // Options count from 1. The server stores 0 for an invalid value, and shows it as empty.
             (Family::Enum, Cell::Unsigned(0)) => "".into(),
             (Family::Enum, Cell::Unsigned(number)) => {
                 self.options(std::iter::once(number as usize - 1))?
@@ -187,6 +197,7 @@ impl Converter {
         Ok(text.into())
     }
 
+    /// Converts a date. One whose month or day is zero gets the stand-in that Debezium writes.
     fn civil(&self, mut civil: Civil) -> Result<Value, Flaw> {
         if civil.is_zero() {
             let stand_in = match self.schema.default_value() {
@@ -229,16 +240,18 @@ impl Converter {
         }
     }
 
+    /// Converts the bytes of a type that is no text. `None` if they do not fit the type.
     fn binary(&self, bytes: &[u8]) -> Option<Value> {
         let length = self.column.length.unwrap_or(1) as usize;
         Some(match self.family {
             Family::VarBinary | Family::Blob => self.forms.modes.binary(bytes.to_vec()),
-            // The binlog leaves out the zeros at the end.
+            // The binlog leaves out the zeros at the end. BINARY has at most 255 bytes.
             Family::Binary => self
                 .forms
                 .modes
                 .binary([bytes, &vec![0; length.min(255).saturating_sub(bytes.len())]].concat()),
             Family::Bits if length == 1 => bytes.iter().any(|byte| *byte != 0).into(),
+            // The server has the highest byte first, and Debezium the lowest.
             Family::Bits => Vec::from_iter(bytes.iter().rev().copied()).into(),
             Family::Vector => Value::Array(
                 bytes
@@ -249,6 +262,7 @@ impl Converter {
                     .collect(),
             ),
             Family::Point | Family::Geometry => {
+                // The server stores the id of the reference system, or 0 for none, and then well-known binary.
                 let (srid, shape) = bytes.split_first_chunk()?;
                 let srid = Some(i32::from_le_bytes(*srid))
                     .filter(|srid| *srid != 0)
@@ -262,6 +276,7 @@ impl Converter {
                         .ok()
                         .map(|number| f64::from_le_bytes(number).into())
                 };
+                // The values are in the order of the fields in `schema`.
                 let values = match self.family {
                     Family::Point => vec![coordinate()?, coordinate()?, wkb, srid],
                     _ => vec![wkb, srid, Value::Null],
@@ -281,6 +296,7 @@ impl Converter {
                 .position(|option| option.as_bytes() == name)
         };
 
+        let fraction_digits = 6;
         Some(match (self.family, cell) {
             (_, Cell::Signed(number)) => number.to_string(),
             (_, Cell::Unsigned(number)) => number.to_string(),
@@ -289,11 +305,12 @@ impl Converter {
             (_, Cell::Time(us)) => format!(
                 "'{}{}'",
                 if *us < 0 { "-" } else { "" },
-                iso_clock(us.abs(), 6)
+                iso_clock(us.abs(), fraction_digits)
             ),
             (Family::Decimal, Cell::Sent(digits)) => text(digits),
             (Family::Uuid | Family::Address { .. }, Cell::Sent(bytes)) => literal(&text(bytes)),
             (Family::Bits, Cell::Sent(bytes)) => Cursor(bytes).big(bytes.len()).ok()?.to_string(),
+            // An ENUM is ordered by its option's number, where the empty value is 0, and a SET by its bits.
             (Family::Enum, Cell::Sent(name)) => option(name)
                 .map(|index| index + 1)
                 .or(name.is_empty().then_some(0))?
@@ -326,6 +343,8 @@ impl Converter {
             _ => text.into(),
         };
 
+        // For dates and times, `parts` are the numbers before the point, and `us` pads or cuts the fraction to six
+        // digits.
         let (whole, fraction) = text.trim().split_once('.').unwrap_or((text.trim(), ""));
         let us = || format!("{fraction:0<6.6}").parse().ok();
         let mut numbers = whole
@@ -335,6 +354,7 @@ impl Converter {
 
         let cell = match self.family {
             Family::Integer { .. } | Family::Boolean | Family::Year => {
+                // An `i128` holds an unsigned BIGINT too.
                 Cell::Signed(whole.parse::<i128>().ok()? as i64)
             }
             Family::Float | Family::Double => Cell::Float(text.trim().parse().ok()?),
@@ -342,6 +362,7 @@ impl Converter {
                 let width = self.column.length.unwrap_or(1).div_ceil(8) as usize;
                 Cell::Sent(&bytes[bytes.len().saturating_sub(width)..])
             }
+            // `NOW` stands for `CURRENT_TIMESTAMP`. Its text is the start of 1970, which the dates read as it is.
             Family::Time if text == NOW => Cell::Time(0),
             Family::Time => Cell::time(
                 whole.starts_with('-'),
@@ -379,10 +400,12 @@ fn schema(column: &Column, family: Family, forms: Forms) -> Schema {
         logical(Type::String, name).parameter("allowed", Vec::from_iter(options).join(","))
     };
     match family {
+        // Connect has only signed integers, so an unsigned one may need the next wider type.
         Family::Integer { width } => match (width, column.is_unsigned) {
             (1, false) => Schema::int8(),
             (1, true) | (2, false) => Schema::int16(),
             (2 | 3, _) | (4, false) => Schema::int32(),
+            // The largest value has 20 digits, and the scale is 0.
             (8, true) if forms.has_exact_bigints => DecimalMode::Precise.schema(Some((20, 0))),
             _ => Schema::int64(),
         },

@@ -52,7 +52,8 @@ pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
     for _ in 0..attempts {
         let cut = read(database).await?;
         database.connection.query(BEGIN).await?;
-        // A transaction that the snapshot sees is owned or executed, and it passes from one to the other.
+        // A transaction that the snapshot sees is still committing (owned) or executed. If none is owned, and none
+        // was executed since `read`, the snapshot sees exactly the GTIDs of `cut`.
         let [owned] = database
             .connection
             .first("SELECT @@global.gtid_owned")
@@ -69,7 +70,8 @@ pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
         return Ok(cut);
     }
 
-    // The last resort is a position shortly before the snapshot.
+    // The last resort is a position shortly before the snapshot, which must see all transactions before it. Executed
+    // GTIDs are committed, but the binlog's end may have transactions that are not yet.
     let cut = read(database).await?;
     tokio::time::sleep(if cut.gtids.is_some() {
         Duration::ZERO
@@ -78,6 +80,7 @@ pub(super) async fn begin(database: &mut Database<'_>) -> Result<Cut, Error> {
     })
     .await;
     database.connection.query(BEGIN).await?;
+    // Without GTIDs, the position is exact if nothing was logged during the wait.
     Ok(Cut {
         is_exact: database.end().await? == cut.place && cut.gtids.is_none(),
         ..cut

@@ -278,14 +278,17 @@ impl<'c> Database<'c> {
             answer => answer?,
         };
 
+        // The shown statement names the table's character set, so the database's is not needed.
+        let database_charset = None;
         let mut definition = match ddl::parse(&statement, &self.session()) {
             Statement::Create {
                 body: Body::Items(items),
                 ..
-            } => Definition::created(&items, None),
+            } => Definition::created(&items, database_charset),
             _ => None,
         };
 
+        // The statement has `?` for each character of four bytes in the options of an ENUM or SET.
         for column in definition
             .iter_mut()
             .flat_map(|definition| &mut definition.columns)

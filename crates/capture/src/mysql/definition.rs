@@ -88,6 +88,7 @@ impl Column {
             "MEDIUMINT" | "MIDDLEINT" | "INT3" => Family::Integer { width: 3 },
             "INT" | "INTEGER" | "INT4" => Family::Integer { width: 4 },
             "BIGINT" | "INT8" => Family::Integer { width: 8 },
+            // The server makes `FLOAT(p)` a DOUBLE if it has more than 24 bits of precision.
             "FLOAT" | "FLOAT4"
                 if self.scale.is_some() || self.length.is_none_or(|precision| precision <= 24) =>
             {
@@ -172,6 +173,7 @@ impl Column {
             && (has_charset || !self.stores_text())
     }
 
+    /// Whether the binlog may store this column's type in that way.
     fn is_stored_as(&self, storage: Storage) -> bool {
         let Some(family) = self.family() else {
             return false;
@@ -186,7 +188,8 @@ impl Column {
             (Family::Time, Storage::Time(digits))
             | (Family::DateTime, Storage::DateTime(digits))
             | (Family::Timestamp, Storage::Timestamp(digits)) => length == u32::from(digits),
-            // MariaDB's old forms with fractions have the same codes and other bytes.
+            // MariaDB's old forms with fractions have the same codes but other bytes, which are not read here. So
+            // only a column without fractional digits fits.
             (Family::Time, Storage::OldTime)
             | (Family::DateTime, Storage::OldDateTime)
             | (Family::Timestamp, Storage::OldTimestamp) => length == 0,
@@ -255,7 +258,8 @@ impl Definition {
         shown
     }
 
-    /// Whether everything that the table map says agrees with this definition.
+    /// Whether everything that the binlog's table map says agrees with this definition. Its signs, names, options and
+    /// collations are optional, and are compared only if it has them.
     pub(super) fn fits(&self, map: &TableMap, is_mariadb: bool, charsets: &Charsets) -> bool {
         // MariaDB keeps the hash of each long unique key in a column that it does not show.
         let is_hash = |mapped: &MappedColumn| {
@@ -279,6 +283,8 @@ impl Definition {
                     let charset = mapped.collation.and_then(|id| charsets.name_of(id));
                     let has_charset =
                         |own: &String| charset.is_none_or(|logged| plain(logged) == plain(own));
+                    // A definition may allow NULL needlessly. It must know the character set of a text, which cannot
+                    // be decoded otherwise.
                     column.is_stored_as(mapped.storage)
                         && (column.is_nullable || !mapped.is_nullable)
                         && mapped.is_unsigned.is_none_or(|is_unsigned| {
@@ -308,6 +314,7 @@ impl Definition {
                 type_name: type_name.to_owned(),
                 length,
                 scale,
+                // The map has a sign for YEAR too, but a definition from a statement has none.
                 is_unsigned: mapped.is_unsigned == Some(true) && mapped.storage != Storage::Year,
                 charset: charset.map(str::to_owned),
                 options: mapped.options.iter().map(option).collect::<Option<_>>()?,
@@ -365,8 +372,9 @@ fn type_of(
         Storage::Double => "DOUBLE",
         Storage::Year => "YEAR",
         Storage::Date => "DATE",
-        // The map does not say whether these have fractions.
+        // The map does not say whether these have fractions. The empty name makes them unknown types.
         Storage::OldTime | Storage::OldDateTime | Storage::OldTimestamp => "",
+        // With the character set `binary`, `family` reads VARCHAR and TEXT as VARBINARY and BLOB.
         Storage::Char { .. } => "CHAR",
         Storage::VarChar { .. } => "VARCHAR",
         Storage::Enum { .. } => "ENUM",

@@ -2,6 +2,10 @@
 //!
 //! A statement never halts the task, since the definitions may already be ahead of the position then. The first row
 //! that would publish a hidden column does.
+//!
+//! A *hidden* column is one that the settings mask, truncate or exclude. The settings go by names, so a rename could
+//! publish it. `secrets` remembers these columns for each table, by their *labels* (names in lower case).
+//! `inherit(from, to)` gives one table the entries of another, and `relabel` renames or drops entries.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +20,8 @@ use super::table::{dotted, qualified};
 use crate::engine::Name;
 
 impl Catalog {
-    /// Fails if rows of this definition would publish a hidden column. `today` is the server's present definition.
+    /// Remembers the hidden columns of this definition, and fails if its rows would publish one that was hidden
+    /// before. `today` is the server's present definition.
     pub(super) fn check_hidden(
         &mut self,
         capture: &Capture,
@@ -66,7 +71,8 @@ impl Catalog {
             } => {
                 self.secrets.inherit(&qualified(other), &qualified(name));
             }
-            // The binlog spells out the columns of a table that AS SELECT has made.
+            // In the binlog, `CREATE TABLE ... AS SELECT` looks like any other CREATE, so each new table may have
+            // copied hidden values.
             Statement::Create { name, .. } => self.suspect_copy(capture, name)?,
             Statement::Alter {
                 name,
@@ -124,6 +130,8 @@ impl Catalog {
                     .any(|column| earlier.secrets.hid(&qualified(old), &label(&column.name)))
             };
 
+            // A known table may have renamed columns. Another one may be a vanished table under a new name, or else a
+            // copy of any table.
             if let Some(before) = earlier.definition(&name) {
                 self.secrets
                     .relabel(&qualified(&name), &relabelings_between(before, &now));
@@ -156,6 +164,7 @@ impl Catalog {
         Ok(())
     }
 
+    /// Remembers the hidden columns of these tables, and warns of patterns that hide no column.
     fn learn<'a>(
         &mut self,
         capture: &Capture,

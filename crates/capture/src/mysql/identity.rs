@@ -4,6 +4,10 @@
 //! all after it. Without them it must be the same server. On the same server the last event that
 //! was read must also still be at its position, since a restored or reset server gives the same
 //! numbers to other transactions.
+//!
+//! That last event is the position's *anchor*. The `rank` of a binlog position is its file's number and its offset,
+//! by which positions are ordered. `Database::log` opens the binlog after the given GTIDs, or without them at the
+//! given position. With `Reading::default()` it reads only up to the present end.
 
 use klamm_connect_api::Error;
 
@@ -22,6 +26,7 @@ pub(super) async fn adopt(
     database: &mut Database<'_>,
     position: &mut Position,
 ) -> Result<Option<String>, Error> {
+    // Debezium's offsets name no server, and count as this one's.
     let is_same = position.server.as_ref().is_none_or(|id| *id == database.id);
     let files = database.files().await?;
     if is_same && let Some(loss) = check_anchor(database, position, &files).await? {
@@ -40,7 +45,8 @@ pub(super) async fn adopt(
         position.gtids = None;
     }
     if database.is_mariadb() && position.inherited.is_some() {
-        // Debezium's GTIDs may already have the transaction that it has delivered in part.
+        // `inherited` says that Debezium has stopped within a transaction. Its GTIDs may already have that one, so
+        // they are set back to those before it. The server returns none for a position that it lacks.
         let FilePosition { file, pos } = &position.place;
         let before = database
             .gtids(&format!("BINLOG_GTID_POS({}, {pos})", literal(file)))
@@ -77,6 +83,7 @@ pub(super) async fn adopt(
         position.place = FilePosition::default();
         position.anchor = None;
         position.inherited = None;
+        // If the stream has yet to pass the end of the first snapshot, the end of this binlog stands in for it.
         position.snapshot_end = position
             .snapshot_end
             .and(files.last().map(FilePosition::rank));
@@ -126,6 +133,7 @@ async fn check_gtids(
         captured.all(|set| executed.covers(set))
     };
 
+    // A replica may still catch up, so that is an error and no loss.
     if !has_all && !is_same && database.is_replica().await {
         return Err(Error::new(
             "the server is a replica that has not yet reached the stored offset",
@@ -174,10 +182,12 @@ async fn skips_anonymous(
     if number(&position.place) == 0 {
         return Ok(false);
     }
+    // With fewer than two later files, none lies between the position's and the one where the server starts.
     let (Some(gtids), [next, _, ..]) = (&position.gtids, &later[..]) else {
         return Ok(false);
     };
 
+    // This reader only finds the file in which the server starts, which its first event names.
     let mut start = database
         .log(&FilePosition::default(), Some(gtids), Reading::default())
         .await?;

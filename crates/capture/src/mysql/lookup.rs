@@ -2,6 +2,8 @@
 //!
 //! The server shows only the present definition. It held at the position if no statement between there and the end
 //! of the binlog names the table, so that part of the log is read ahead. Statements that only add are undone.
+//!
+//! The `rank` of a binlog position is its file's number and its offset, by which positions are ordered.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +51,7 @@ pub(super) async fn prove(
         }
 
         let statements = statements_ahead(database, &proven, from, passed).await?;
-        // A statement after `end` may or may not be in what the server has shown.
+        // A statement after `end` may or may not be in what the server has shown, so it takes another attempt.
         if statements
             .last()
             .is_none_or(|(place, _)| place.rank() <= end.rank())
@@ -122,6 +124,7 @@ impl Proven {
                 changes: Some(changes),
             } if renamed(name, Some(changes)) == name => {
                 if let Some(definition) = self.tables.get_mut(name) {
+                    // `before` undoes added columns and indexes. It returns `None` if the old state is lost.
                     *definition = definition.take().and_then(|later| later.before(changes));
                 }
             }
@@ -131,10 +134,12 @@ impl Proven {
                 replaces: true,
                 ..
             } => {
+                // Today's tables of that database were all created after this statement.
                 self.databases.remove(name);
                 self.tables.retain(|(database, _), _| database != name);
             }
             Statement::CreateDatabase { name, .. } | Statement::AlterDatabase { name, .. } => {
+                // The database's earlier character set is not known.
                 drop(self.databases.remove(name))
             }
             Statement::Unreadable => {

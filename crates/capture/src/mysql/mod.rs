@@ -7,6 +7,12 @@
 //! - The offsets name their server and its history. If the server no longer has that, the task halts (`identity.rs`).
 //! - A row is read with the definition that its table had then. The statements of the binlog move definitions on
 //!   (`catalog.rs`), an unknown one is proven (`lookup.rs`), and each is compared with what the binlog says.
+//!
+//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. A
+//! *gap* is a stored note that a table has changed without events, which `coverage` keeps. The *backlog* is the
+//! stored queue of incremental snapshots, which are read in *chunks* while the stream runs. A *hidden* column is one
+//! that the settings mask, truncate or exclude. `Capture::includes` chooses the tables that have topics, and
+//! `Capture::reads` the signal table too.
 
 mod announce;
 mod binlog;
@@ -146,7 +152,8 @@ async fn run(
         .await
 }
 
-/// Starts the task, and takes the first snapshot if it is due.
+/// Resumes from the stored offsets or begins without any, and takes the first snapshot if it is due. Returns what the
+/// stream starts with.
 async fn prepare<'c>(
     capture: &'c Capture,
     context: &SourceTaskContext,
@@ -160,6 +167,7 @@ async fn prepare<'c>(
     ];
     let offsets = context.offsets(parts).await?;
     let [offset, definitions, backlog] = [0, 1, 2].map(|index| offsets[index].as_ref());
+    // An offset of Debezium lists its unfinished snapshots, which the backlog takes over.
     let mut backlog = Backlog::new(backlog, offset)?;
 
     let read = |offset| {
@@ -179,6 +187,7 @@ async fn prepare<'c>(
     let earlier = last
         .and_then(|(_, catalog)| catalog.clone())
         .unwrap_or_default();
+    // Tables that were captured before stay so, even if they are named like those of a migration tool.
     capture.keep_captured(earlier.tables.keys());
 
     let mut database = open(capture).await?;
@@ -194,12 +203,16 @@ async fn prepare<'c>(
             )
             .await?;
             if position.is_in_snapshot && capture.snapshot_mode != SnapshotMode::NoData {
+                // The first snapshot was interrupted, and continues in a new transaction. `follow` keeps its schemas
+                // compatible with the events that were sent.
                 let mut snapshot = Snapshot::begin(&mut database).await?;
                 snapshot.follow(capture, &catalog);
+                let tables_done = 0;
                 common
                     .coverage
-                    .note_first_snapshot(catalog.tables.keys().cloned(), 0);
-                // Its definitions are only checked, since the stream continues from the older ones.
+                    .note_first_snapshot(catalog.tables.keys().cloned(), tables_done);
+                // This only checks that no hidden column would be published. The result is dropped, since the stream
+                // continues from the older definitions.
                 snapshot.catalog(capture, &catalog)?;
                 snapshot.read(&mut database, &mut position, outbox).await?;
             }
@@ -208,7 +221,8 @@ async fn prepare<'c>(
         None => begin(&mut database, version, &earlier, outbox).await?,
     };
 
-    // After a commit MariaDB would log the snapshot's savepoint, which gives a replica a transaction of its own.
+    // This ends the snapshot's transaction. After a commit MariaDB would log its savepoint, which gives a replica a
+    // transaction of its own.
     database.connection.query("ROLLBACK").await?;
     position.is_in_snapshot = false;
     position.snapshot_row = None;
@@ -219,6 +233,7 @@ async fn prepare<'c>(
         )])
         .await?;
 
+    // The tables whose capture has failed stay stopped after a restart, so the status shows them again.
     for (table, reason) in &position.stopped {
         capture.warn_of_stop(table, reason);
     }
@@ -270,6 +285,7 @@ async fn resume(
         let missing = Error::halt(
             "snapshot.mode is recovery, and there is no stored offset; choose initial or no_data",
         );
+        // Records that the topics already have show that the offsets were reset, which is a gap.
         capture.common.coverage.note_beginning();
         return if mode == SnapshotMode::Recovery {
             Err(missing)
@@ -277,10 +293,12 @@ async fn resume(
             Ok(None)
         };
     };
+    // This mode reads no binlog, so the server need not have the position.
     if mode == SnapshotMode::InitialOnly {
         return Ok(Some((position, catalog.unwrap_or_default())));
     }
 
+    // `adopt` fits the position to this server, and returns a reason if the server has lost changes after it.
     match identity::adopt(database, &mut position).await? {
         Some(loss) if mode == SnapshotMode::WhenNeeded => {
             let message = format!(
@@ -294,6 +312,8 @@ async fn resume(
     }
 
     let mut catalog = catalog.unwrap_or_default();
+    // `filters` is the text of the settings that choose tables, and is empty only without stored definitions. In that
+    // case no table counts as newly included.
     let is_known = !catalog.filters.is_empty();
     if catalog.filters != capture.filters {
         catalog.refilter(capture)?;
@@ -302,8 +322,12 @@ async fn resume(
 
         let mut names = Vec::from_iter(database.tables(Capture::reads).await?.into_keys());
         names.retain(|name| !catalog.tables.contains_key(name));
-        let proven = lookup::prove(database, &names, &position, &FilePosition::default()).await?;
+        // Finds the definitions that these tables had at the position.
+        let nothing_passed = FilePosition::default();
+        let proven = lookup::prove(database, &names, &position, &nothing_passed).await?;
 
+        // A newly included table has a gap if it was captured once before. It also needs a snapshot, unless the
+        // unfinished first one will read it.
         for name in proven.tables.keys() {
             if is_known && capture.includes(name)? {
                 capture.common.coverage.note_inclusion(&table::dotted(name));
@@ -318,6 +342,7 @@ async fn resume(
         }
 
         catalog.tables.extend(proven.tables);
+        // A column with the name of a hidden one may have its values, and must be hidden too.
         for name in &names {
             catalog.suspect_copy(capture, name)?;
         }
@@ -338,6 +363,7 @@ async fn begin(
 ) -> Result<(Position, Catalog), Error> {
     let capture = database.capture;
     let mut snapshot = Snapshot::begin(database).await?;
+    // The new schemas stay compatible with the earlier events, and must not publish a column that was hidden.
     snapshot.follow(capture, earlier);
     let catalog = snapshot.catalog(capture, earlier)?;
     let has_rows = capture.snapshot_mode != SnapshotMode::NoData;
@@ -347,10 +373,11 @@ async fn begin(
         ..snapshot.position.clone()
     };
 
+    let tables_done = 0;
     capture
         .common
         .coverage
-        .note_first_snapshot(catalog.tables.keys().cloned(), 0);
+        .note_first_snapshot(catalog.tables.keys().cloned(), tables_done);
 
     store(
         capture,
@@ -360,6 +387,8 @@ async fn begin(
         outbox,
     )
     .await?;
+    // The position is stored before any row is sent. Otherwise a restart would choose a later one, and miss the
+    // deletes in between.
     store_first_position(outbox, &capture.warnings).await?;
     if has_rows {
         snapshot.read(database, &mut position, outbox).await?;

@@ -35,7 +35,7 @@ pub(super) struct Position {
     /// The [rank](FilePosition::rank) of the binlog's end after the first snapshot, until the
     /// stream has passed it. The snapshot may lack rows of a table that was renamed before that.
     pub(super) snapshot_end: Option<(u64, u64)>,
-    /// The version of the stored definitions that hold here.
+    /// The version of the stored definitions that hold here, or 0 if there are none.
     pub(super) catalog: i64,
     /// The tables whose changes are left out, with the reasons.
     pub(super) stopped: BTreeMap<String, String>,
@@ -52,6 +52,7 @@ impl Position {
                 .and_then(|member| member.as_i64().or_else(|| member.as_str()?.parse().ok()))
         };
         let count = |name| u64::try_from(number(name).unwrap_or(0)).ok();
+        // Debezium writes `snapshot` as a boolean, or as the snapshot's kind, such as `INITIAL`.
         let is_true = |name| {
             offset.get(name).is_some_and(|member| {
                 member
@@ -67,12 +68,15 @@ impl Position {
             Some((place, number("last_hash")?))
         };
 
+        // In Klamm's offsets, which name their server, an empty text is the empty set. In others it means no GTIDs.
         let gtids = text("gtids").filter(|gtids| !gtids.is_empty() || text("server").is_some());
         Some(Self {
             place: FilePosition {
                 file: text("file")?.to_owned(),
+                // `count` alone would read a missing member as 0.
                 pos: number("pos").and(count("pos"))?,
             },
+            // GTIDs may be missing, but not malformed.
             gtids: gtids.map_or(Some(None), |gtids| GtidSet::parse(gtids).map(Some))?,
             server: text("server").map(str::to_owned),
             anchor: anchor(),

@@ -106,6 +106,8 @@ pub(super) struct Origin<'a> {
 }
 
 impl Capture {
+    /// `ssl_mode` is the default of `database.ssl.mode`. `DATABASE` is the word that the help texts have in table
+    /// names.
     pub(super) fn config(ssl_mode: &str) -> ConfigDef {
         let flag = |name, default, doc| Setting::boolean(name).default(default).doc(doc);
         Server::config(ssl_mode)
@@ -150,9 +152,12 @@ impl Capture {
             modes: common.modes,
             has_exact_bigints: chosen(config, "bigint.unsigned.handling.mode")? == "precise",
             adjusts_years: config.get("enable.time.adjuster")?,
+            // The caller sets this by the connector's class name.
             keeps_nulls: false,
         };
 
+        // The default id is the same at each start. Its top bit keeps it apart from 0 and from small, hand-picked
+        // ids.
         let hash = twox_hash::XxHash3_64::oneshot(
             format!("{} {}", text("name")?, common.prefix).as_bytes(),
         );

@@ -3,6 +3,10 @@
 //! After an interruption it continues after its last row, as of a later moment. The stream keeps
 //! the position of the first attempt, so it brings the earlier rows up to date, and repeats some
 //! changes that the later ones have.
+//!
+//! `Capture::includes` chooses the tables that have topics, and `Capture::reads` the signal table too. A connection's
+//! `error_code` is the server's code for the failure of the last command, and 0 if the server has sent none. A row's
+//! `Phase` becomes `source.snapshot` in its event.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +53,9 @@ impl Snapshot {
     pub(super) async fn begin(database: &mut Database<'_>) -> Result<Self, Error> {
         let mut tables = show_all(database).await?;
         let databases = database.databases().await?;
+        // This starts the transaction, and returns the binlog position that it sees.
         let cut = cut::begin(database).await?;
+        // `release` returns to this savepoint.
         database.connection.query("SAVEPOINT unlocked").await?;
         let later = show_all(database).await?;
         release(database).await?;
@@ -73,9 +79,12 @@ impl Snapshot {
                     dotted(&name)
                 )));
             }
+            // The table is not captured, so only its schema change event is left out.
             tables.remove(&name);
         }
 
+        // The anchor is an event by which a restart recognizes this binlog. None was read yet, so the file's first
+        // event serves.
         let anchor = identity::anchor_at(
             database,
             &FilePosition {
@@ -153,6 +162,7 @@ impl Snapshot {
             capture.warnings.set("snapshot", message);
         }
 
+        // Tables are read in the order of the patterns in `table.include.list`, and then by name.
         let order = |name: &Name| (capture.common.tables.rank(&dotted(name)), name.clone());
         let mut tables = Vec::from_iter(&self.tables);
         tables.sort_by_cached_key(|(name, _)| order(name));
@@ -196,6 +206,7 @@ impl Snapshot {
             let read = sender.table(database, name, shown, &after).await;
             let code = database.connection.error_code;
             match read {
+                // These failures concern only this table.
                 Err(error)
                     if error.is_data() || DENIED.contains(&code) || WRONG_QUERY.contains(&code) =>
                 {
@@ -207,6 +218,8 @@ impl Snapshot {
         }
 
         sender.emit(Some(Phase::Last));
+        // The stream reads a table again if another was renamed to it before this position, since rows may be
+        // missing.
         sender.position.snapshot_end = Some(database.end().await?.rank());
         sender.position.is_in_snapshot = false;
         sender.position.snapshot_row = None;
@@ -226,7 +239,7 @@ impl Snapshot {
 }
 
 impl Sender<'_> {
-    /// Sends the rows of one table that come after the key `after`.
+    /// Sends the rows of one table that come after the key `after`, or all if that is empty.
     async fn table(
         &mut self,
         database: &mut Database<'_>,
@@ -253,13 +266,16 @@ impl Sender<'_> {
             return Err(Error::new("it was changed after the snapshot began"));
         }
 
+        // The status of `klamm database copy` shows the expected number of rows.
         database.estimate(name).await?;
         let own_query = self.capture.common.snapshot_statement(name);
+        let no_filter = None;
         let rows = Rows::select(
             &mut database.connection,
-            &own_query.map_or_else(|| table.select(None, after), str::to_owned),
+            &own_query.map_or_else(|| table.select(no_filter, after), str::to_owned),
         )
         .await?;
+        // `places` maps the query's columns to the table's. It also holds the first error.
         let mut places = table.places(&rows);
         let mut previous = None::<Bytes>;
         // After a bad value the rest is still received, since the other tables need the connection.
@@ -278,6 +294,7 @@ impl Sender<'_> {
                 None if self.held.is_none() && self.position.snapshot_row.is_none() => Phase::First,
                 None => Phase::FirstInTable,
             };
+            // At a table's first row, the held one is the last of the table before.
             self.emit(previous.is_none().then_some(Phase::LastInTable));
             self.held = Some((Arc::clone(&table), row, phase));
             self.bytes += packet.len();
@@ -287,11 +304,13 @@ impl Sender<'_> {
                 let key = previous.as_ref().map_or(Some(after.clone()), |packet| {
                     table.key_text(&rows, known, packet)
                 });
+                // A user's query has its own order. It gets an empty key, so a restart reads the table again.
                 self.position.snapshot_row = Some((
                     name.clone(),
                     key.filter(|_| own_query.is_none()).unwrap_or_default(),
                 ));
                 let records = self.take();
+                // If the worker takes no records while a statement waits for the table, this fails to free the lock.
                 stall::send(self.outbox, records, blocking(self.capture, name)).await?;
             }
             previous = Some(packet);

@@ -1,4 +1,6 @@
 //! One version of a captured table: it turns the rows of the binlog and of queries into values.
+//!
+//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -57,6 +59,7 @@ impl Table {
                 .as_ref()
                 .and_then(|name| charsets.get(name))
                 .cloned();
+            // Debezium's `TinyIntOneToBooleanConverter` may be set for this column.
             let is_boolean = capture.booleans.choose(&dotted, column)?;
             // The server shows a BOOLEAN as the TINYINT that it is, so a copy's column would change with each snapshot.
             let is_number =
@@ -74,6 +77,7 @@ impl Table {
             let is_key = definition.key.iter().any(|name| column.is_named(name));
             let mut column = column.clone();
             column.is_nullable |= is_date && !is_key && capture.common.coverage.is_copy();
+            // A column without a character set stores no text, so it never uses the fallback.
             converters.push(Converter::new(
                 column,
                 family,
@@ -99,6 +103,7 @@ impl Table {
                 .filter_map(|name| definition.index_of(name)),
         );
         let common = &capture.common;
+        // If the settings ask for them, the schema has column ids, by which sinks follow renames.
         let ids = common.coverage.has_ids().then(|| definition.ids());
         let events = engine::Table::new(
             common,
@@ -111,8 +116,11 @@ impl Table {
 
         let is_signal = capture.common.is_signal_table(&name.0, &name.1);
         let column = |(index, mut converter): (usize, Converter)| {
+            // A snapshot drops the trailing zeros of a TIMESTAMP, as in Debezium, but a key must be the same as in
+            // the stream. `message.key.columns` may give the records another key than the table's.
             converter.trims_fractions =
                 !key.contains(&index) && !events.key_columns().contains(&index);
+            // Commands in the signal table need all its columns, and snapshots need the key to continue.
             let is_wanted = is_signal || events.wants(index) || key.contains(&index);
             Column {
                 converter,

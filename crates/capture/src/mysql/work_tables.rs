@@ -6,6 +6,9 @@
 //!
 //! A name alone does not prove that a copy has its table's rows. gh-ost's names are its own, but a
 //! person may call a table `_orders_new`. So that one counts only with the tool's triggers.
+//!
+//! A copy's *origin* is the table that it will replace. A *gap* is a stored note that a table has changed without
+//! events. A `Name` is the pair of a database and a table.
 
 use klamm_connect_api::Error;
 use serde::{Deserialize, Serialize};
@@ -128,7 +131,7 @@ impl Catalog {
 
         let origins = origins(name);
         let Some(origin) = origins.iter().find(|name| self.tables.contains_key(name)) else {
-            // Only the tables that are read are all known.
+            // The catalog lacks the tables that the settings exclude, so such an origin may exist all the same.
             let may_exist = |origin: &Name| !capture.reads(origin).unwrap_or(true);
             if !origins.iter().any(may_exist) {
                 warn_of_orphan(capture, name)?;
@@ -138,13 +141,15 @@ impl Catalog {
 
         let is_copy = name.1.ends_with(PERCONA_COPY) || name.1.ends_with(GHOST_COPY);
         let copy = match (self.definition(origin), definition) {
-            // The tool has spelled out what the server shows, which has numbers for booleans.
+            // A copy must start with its origin's columns. The tool has taken them from the server, which shows
+            // BOOLEAN as TINYINT, so `corrected_by` restores those types.
             (Some(known), Some(copy)) if is_copy && known.agrees_with(&copy) => {
                 known.corrected_by(copy)
             }
             (_, other) => return Ok(other),
         };
 
+        // The origin's masked and excluded columns must stay hidden in the copy, also if it renames them.
         self.secrets.inherit(&qualified(origin), &qualified(name));
         self.copies.insert(
             qualified(name),
@@ -187,10 +192,12 @@ impl Catalog {
         statement: &Statement,
     ) -> bool {
         let before = self.copies.clone();
+        // `ended` collects the tables that can no longer be a copy or an origin.
         let mut ended = Vec::from_iter(renames(statement).into_iter().map(|(old, _)| old));
         ended.retain(|name| !self.is_retired(statement, name));
 
         match statement {
+            // This ALTER TABLE renames its table, which is handled above.
             Statement::Alter { name, .. }
                 if !ended.is_empty() || self.is_retired(statement, name) => {}
             Statement::Alter { name, changes } => {
@@ -203,6 +210,7 @@ impl Catalog {
                 self.copies.retain(|_, copy| copy.origin.0 != *database)
             }
             Statement::Unreadable => self.copies.clear(),
+            // pt-online-schema-change creates a trigger that writes to the copy.
             Statement::Other if text.contains(PERCONA_TRIGGER) => {
                 for (name, copy) in &mut self.copies {
                     copy.is_current |= text.contains(name.as_str());
@@ -215,6 +223,7 @@ impl Catalog {
         for name in ended {
             self.copies.remove(&qualified(name));
             self.copies.retain(|_, copy| copy.origin != *name);
+            // The warning about a work table ends with its DROP or RENAME TABLE.
             if !matches!(statement, Statement::Alter { .. } | Statement::Truncate(_)) {
                 capture.warnings.clear(&orphan_subject(name));
             }

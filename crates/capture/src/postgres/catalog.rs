@@ -1,4 +1,7 @@
 //! Queries of PostgreSQL's catalog.
+//!
+//! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
+//! where it behaves as Debezium does.
 
 use std::collections::BTreeMap;
 
@@ -99,6 +102,7 @@ impl Published {
         }
 
         let order = key.join(", ");
+        // An empty `after`, or one from a key with another number of columns, sets no bound.
         if let Some(after) = after.filter(|after| after.len() == key.len()) {
             let bounds = Vec::from_iter(after.iter().map(|text| escape_literal(text)));
             query = format!("{query} AND ({order}) > ({})", bounds.join(", "));
@@ -255,6 +259,8 @@ pub(super) async fn published(
     Ok(tables)
 }
 
+/// Builds a table from a row of the query in `published`. Its cell 2 is the id, 3 the kind (`p` if partitioned), 4
+/// the publication's row filter, 5 its column list, and 6 the replica identity (`d` for the default, `f` for full).
 async fn read_published(
     connection: &mut Connection,
     capture: &Capture,
@@ -265,13 +271,15 @@ async fn read_published(
     let identity = row.text(6).bytes().next().unwrap_or(b'd');
     let description = describe(connection, capture, id, None).await?;
 
+    // Without a column list, all columns are published.
     let mut listed = serde_json::from_str::<Vec<String>>(row.text(5)).ok();
     let is_listed = |listed: &Option<Vec<String>>, attribute: &Attribute| {
         listed
             .as_ref()
             .is_none_or(|all| all.contains(&attribute.column.name))
     };
-    // Debezium's snapshot has generated columns, though the stream lacks them. They might show what a list hides.
+    // Debezium's snapshot has generated columns, though the stream lacks them. They are left out if the list omits an
+    // ordinary column, since they might be computed from it.
     let has_generated = capture.is_debezium()
         && description
             .attributes
@@ -288,6 +296,7 @@ async fn read_published(
     let statement = capture.common.snapshot_statement(&name);
     let rows = match statement {
         Some(statement) => {
+            // The line break ends a comment in the user's query. `select` appends conditions to the `WHERE`.
             let rows = format!("FROM ({statement}\n) chosen WHERE true");
             let selected = connection
                 .column_names(&format!("SELECT * {rows} LIMIT 0"))
@@ -299,6 +308,7 @@ async fn read_published(
             });
             rows
         }
+        // `ONLY` leaves out the tables that inherit from this one. A partitioned table has no rows of its own.
         None => format!(
             "FROM {} {} WHERE ({})",
             if row.text(3) == "p" { "" } else { "ONLY" },
@@ -355,10 +365,12 @@ pub(super) async fn describe(
             },
             is_required: row.text(3) == "t",
             is_generated,
+            // For a generated column this cell has its expression, which is no default.
             default: Some(row.text(5).to_owned()).filter(|text| !text.is_empty() && !is_generated),
         });
     }
 
+    // Each row overwrites the earlier one of its kind, so in descending order the first unique index by name wins.
     let query = format!(
         "SELECT indisprimary, indisreplident, (
              SELECT json_agg(attname ORDER BY place) FROM generate_series(0, indnkeyatts - 1) place, pg_attribute
@@ -385,6 +397,7 @@ pub(super) async fn describe(
         Some(relation) => relation.columns.iter().collect(),
         None => today.collect(),
     };
+    // Only Debezium's schemas, and those with column ids and source types, need the details of the types.
     let has_ids = capture.common.coverage.has_ids();
     if capture.is_debezium() || has_ids {
         let ids = columns.iter().map(|column| column.type_id).collect();

@@ -1,4 +1,10 @@
 //! Turns the stream's messages into records with their offsets.
+//!
+//! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
+//! where it behaves as Debezium does. A *gap* is a stored note that a table has changed without events. A *chunk* has
+//! rows of an incremental snapshot, and waits until the stream has caught up with its query. A *signal* is a command
+//! in a row of the signal table. At a change that cannot be sent, `stop` halts the task, or stops only the table if
+//! the settings say so.
 
 use std::collections::HashMap;
 
@@ -88,6 +94,7 @@ impl<'c> Changes<'c> {
                 old,
                 mut new,
             } => {
+                // `has_gaps` means that the log has left out unchanged large (TOAST) values of the row.
                 if let Some(new) = new.as_mut().filter(|row| row.has_gaps()) {
                     Box::pin(self.complete(table, old.as_ref(), new)).await?;
                 }
@@ -95,6 +102,7 @@ impl<'c> Changes<'c> {
             }
             Message::Truncate { lsn, tables } => {
                 for table in tables {
+                    // A truncate has neither an old nor a new row.
                     self.change(Op::Truncate, lsn, table, None, None)?;
                 }
             }
@@ -163,19 +171,26 @@ impl<'c> Changes<'c> {
                 has_signals,
             },
         );
+        // If the table is captured under another name, that name's topic lacks the following changes.
         self.note_name(id, &name)?;
 
         if !self.capture.includes(&name.0, &name.1)? {
+            // Its changes are dropped, so it needs a snapshot if it gets a captured name later.
             self.shared.lock().pass_over(id);
             return Ok(());
         }
 
+        // A waiting chunk may have the old columns, so it is read again.
         self.chunks.reopen(&name);
+        // This halts the task if a rename would publish a masked or excluded column.
         self.check_hidden(&relation).await?;
 
+        // The message lacks the defaults for Debezium's schemas, the primary key under a full replica identity, and
+        // the columns' ids. Only these need the catalog.
         let mut description = Default::default();
         let has_ids = self.capture.common.coverage.has_ids();
         if self.capture.is_debezium() || relation.has_full_identity() || has_ids {
+            // A commit is in the log before queries see it, and this one may have changed the catalog.
             if let Some(transaction) = self.transaction {
                 self.lookup.wait_for(transaction.id).await?;
             }
@@ -235,6 +250,8 @@ impl<'c> Changes<'c> {
     ) -> Result<(), Error> {
         let capture = self.capture;
         let transaction = self.transaction.ok_or_else(|| malformed(()))?;
+        // If Debezium has stopped in this transaction, `delivered` counts the records that it has sent of this
+        // change.
         let partial = self
             .resume
             .partial
@@ -267,12 +284,15 @@ impl<'c> Changes<'c> {
                 self.batch.push_gaps(capture);
             }
 
+            // Two rows may share such a key within a transaction. That opens a gap, since a delete would hit both.
             if table.has_deferrable_key {
                 self.taken_keys
                     .follow(capture, table, lsn, [old.as_ref(), new.as_ref()]);
                 self.batch.push_gaps(capture);
             }
 
+            // If the change is sent, `touch` below takes these keys out of the waiting chunk, whose rows may be
+            // older.
             let keys = self
                 .chunks
                 .observe(table, transaction.id, op, [old.as_ref(), new.as_ref()]);
@@ -305,7 +325,7 @@ impl<'c> Changes<'c> {
         }
 
         if let Some(signal) = signal {
-            // The signal's own offset keeps a restart from obeying it again.
+            // The signal's own offset keeps a restart from obeying it again. `push` fills that offset in.
             self.records.push(SourceRecord::offset_only(
                 Default::default(),
                 Default::default(),
@@ -326,6 +346,7 @@ impl<'c> Changes<'c> {
         } < self.resume.position
     }
 
+    /// Adds the event of a call of `pg_logical_emit_message`, which may be outside of any transaction.
     fn logical(&mut self, lsn: i64, prefix: &str, content: Vec<u8>) -> Result<(), Error> {
         let capture = self.capture;
         let transaction = self.transaction;
@@ -345,6 +366,7 @@ impl<'c> Changes<'c> {
             upstream: self.upstream.as_ref().filter(|_| transaction.is_some()),
         };
 
+        // In the transaction's metadata, messages are counted under this name in place of a table's.
         let block = match transaction.filter(|_| capture.common.has_transaction_metadata) {
             Some(open) => self
                 .counts
@@ -365,6 +387,8 @@ impl<'c> Changes<'c> {
             .transaction
             .map_or((lsn, BEFORE_TRANSACTION), |open| (open.commit_lsn, lsn));
         let time_us = self.transaction.map(|transaction| transaction.time_us);
+        // Only Debezium's events show the previous commit, in `source.sequence`, so only they need it after a
+        // restart.
         let previous_lsn = self
             .resume
             .previous_lsn
@@ -372,6 +396,8 @@ impl<'c> Changes<'c> {
 
         let before = self.batch.len();
         for (index, record) in self.records.drain(..).enumerate() {
+            // One log entry may have many records, even over several calls. Skipped records are numbered too, so that
+            // each has the same position after a restart.
             let is_same_entry = (self.position.commit_lsn, self.position.lsn) == (commit_lsn, lsn);
             let sequence = if is_same_entry {
                 self.position.sequence + 1

@@ -1,5 +1,10 @@
 //! Checks the server before a connector starts, and finds the statements that would fix its
 //! problems. It changes nothing.
+//!
+//! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
+//! where it behaves as Debezium does. A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to
+//! keep a whole database replicated. A publication is *managed* if Klamm adds the chosen tables to it. A table with a
+//! *fatal* flaw is not added.
 
 use klamm_connect_api::{Error, Problem};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
@@ -18,7 +23,8 @@ const OLDEST_VERSION: u32 = 13;
 const RESTART: &str = "-- then restart the server";
 
 pub(super) async fn run(capture: &Capture) -> Result<Vec<Problem>, Error> {
-    let connection = Connection::open(&capture.server, false).await?;
+    let is_replication = false;
+    let connection = Connection::open(&capture.server, is_replication).await?;
     let mut check = Check {
         capture,
         connection,
@@ -34,6 +40,7 @@ pub(super) async fn run(capture: &Capture) -> Result<Vec<Problem>, Error> {
     }
 
     let found = publication::read(&mut check.connection, capture).await?;
+    // A snapshot alone needs neither a slot nor a publication.
     if capture.snapshot_mode != SnapshotMode::InitialOnly {
         check.server(version).await?;
         check.publication(&found).await?;
@@ -82,6 +89,7 @@ impl Check<'_> {
             server,
             ..
         } = self.capture;
+        // The cells 1 and 3 are the limits that the remedies suggest: ten more than today.
         let query = format!(
             "SELECT current_setting('wal_level'), current_setting('max_replication_slots')::int + 10,
                  (SELECT count(*) FROM pg_replication_slots) >= current_setting('max_replication_slots')::int,
@@ -105,6 +113,7 @@ impl Check<'_> {
                 .push(problem.remedy(format!("ALTER SYSTEM SET wal_level = logical; {RESTART}")));
         }
 
+        // `true` asks for a replication connection.
         match Connection::open(server, true).await {
             Ok(connection) => connection.close().await,
             Err(error) => {
@@ -175,6 +184,7 @@ impl Check<'_> {
     /// Checks the chosen tables for flaws, and that the publication has them or can get them.
     async fn publication(&mut self, found: &Publication) -> Result<(), Error> {
         let capture = self.capture;
+        // Without an include list, a publication that the user manages chooses the tables alone.
         let is_wanted = |_: &Name, table: Chosen| {
             table.is_published || found.is_managed || !capture.common.tables.includes_all()
         };
@@ -185,12 +195,15 @@ impl Check<'_> {
             let will_be_full = capture
                 .full_identities
                 .matches(&format!("{}.{}", name.0, name.1))?;
+            // The only remedy of a flaw is `REPLICA IDENTITY FULL`, which the task will set by itself for these
+            // tables.
             let flaw = flaw.filter(|flaw| !will_be_full || flaw.remedy.is_none());
             if flaw.as_ref().is_none_or(|flaw| !flaw.is_fatal) && !found.tables[&name].is_published
             {
                 missing.push(name);
             }
             if let Some(flaw) = flaw {
+                // A copy, and a connector under Debezium's name, start without the table.
                 let mut problem = if flaw.is_fatal && !capture.is_debezium() && !is_copy {
                     Problem::error(flaw.message)
                 } else {
@@ -211,6 +224,7 @@ impl Check<'_> {
             };
             self.problems.push(problem(publication::no_table(capture)));
         }
+        // The publication may leave out operations, such as deletes.
         if let Some((problem, statement)) = publication::omission(capture, found) {
             self.problems
                 .push(Problem::warning(problem).remedy(format!("{statement};")));
@@ -232,6 +246,7 @@ impl Check<'_> {
             }
         }
 
+        // The rest checks that the task can create or extend the publication, if that is needed.
         let Some(statement) = publication::statement(capture, found, &missing) else {
             return Ok(());
         };
@@ -252,6 +267,7 @@ impl Check<'_> {
         } else {
             "does not exist"
         };
+        // With one published table, the connector has something to capture.
         let problem = if found.tables.values().any(|table| table.is_published) {
             Problem::warning
         } else {
@@ -289,8 +305,12 @@ impl Check<'_> {
         let capture = self.capture;
         let role = self.role.clone();
         let quoted = qualified(name);
-        let description = catalog::describe(&mut self.connection, capture, id, None).await?;
+        let streamed_relation = None;
+        let description =
+            catalog::describe(&mut self.connection, capture, id, streamed_relation).await?;
 
+        // Builds the table as the stream would describe it. Its replica identity is all columns (`f`), or else the
+        // index (`i`) whose columns `order` returns.
         let is_full = self
             .is_true(&format!(
                 "relreplident = 'f' FROM pg_class WHERE oid = {id}"
@@ -308,7 +328,8 @@ impl Check<'_> {
             columns: columns.collect(),
         };
 
-        let table = match Table::new(capture, relation, &description, None) {
+        let earlier_version = None;
+        let table = match Table::new(capture, relation, &description, earlier_version) {
             Ok(table) => table,
             Err(error) => {
                 self.problems.push(Problem::error(error.to_string()));
@@ -328,6 +349,7 @@ impl Check<'_> {
                 escape_literal(&column.name)
             )
         });
+        // Without a first snapshot, the task can start without reading the table.
         let problem = if capture.snapshot_mode == SnapshotMode::NoData {
             Problem::warning
         } else {

@@ -4,6 +4,15 @@
 //! and PostgreSQL logs a commit before it shows it, so a chunk waits for the streamed transactions of its table. A
 //! job's first chunk also waits for the table's open writers: they may have written before the table was published,
 //! or may have been streamed by an earlier task.
+//!
+//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. The
+//! *backlog* is the stored queue of *jobs*, each of which reads one table. A *description* is a job that reads no row
+//! and only sends the definition. In a copy, a table without a key is *numbered*: its row numbers serve as keys, and
+//! one query reads it into a *spool* (a temporary file), whose pages are the chunks.
+//!
+//! A *gap* is a stored note that a table has changed without events, which `coverage` keeps. A requested snapshot
+//! closes gaps: the worker *marks* the topic's end before it (`begin_closing`, `begin_numbering`), and afterwards
+//! deletes the keys without a record behind the mark (`end_closing`).
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -217,7 +226,8 @@ impl<'c> Chunks<'c> {
                 coverage.begin_numbering(job, common.output(&job.table));
                 batch.push_gaps(self.capture);
             } else if coverage.begin_closing(job, common.output(&job.table)) {
-                // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
+                // The mark must follow the gap, which the stream has passed only now, and the rows must be read after
+                // the mark. So this chunk is dropped, and read again.
                 return batch.push_gaps(self.capture);
             }
             if open.after.is_none() {
@@ -232,6 +242,7 @@ impl<'c> Chunks<'c> {
             self.reading = None;
         }
 
+        // The job's progress is stored behind its rows. Without `after`, the job ends.
         self.backlog.advance(open.after);
         self.spools.prune(&self.backlog);
         self.show_progress();
@@ -253,18 +264,21 @@ impl<'c> Chunks<'c> {
             .get(&id)
             .is_some_and(|due| Instant::now() < *due);
         if is_resting || !coverage.may_read(&job) {
-            // A job behind this one may be able to go on.
+            // `may_read` is false while a copy has used up its hourly budget of rows. A job behind this one may be
+            // able to go on.
             self.backlog.postpone();
             self.reading = None;
             self.due = Instant::now() + WAIT;
             return;
         }
 
+        // Forgets this job's rest, and those of the jobs that have left the backlog.
         self.resting.retain(|other, _| {
             let is_job = |job: &Job| job.table == other.0 && job.filter == other.1;
             *other != id && self.backlog.jobs().any(is_job)
         });
-        // The success of a description says nothing about the table's rows.
+        // While another job of this table rests, its failure stays in the status. This job may be a description,
+        // whose success says nothing about the rows.
         let has_other_failure = self.resting.keys().any(|(table, _)| *table == job.table);
 
         let subject = format!("snapshot of {}", qualified(&job.table));
@@ -302,6 +316,7 @@ impl<'c> Chunks<'c> {
             Ok(None) => self.due = Instant::now() + WAIT,
             Ok(Some(open)) => {
                 if !open.is_given_up && !has_other_failure {
+                    // `None` clears the failure in the state of a copy's table.
                     coverage.note_failure(&job.table, None);
                 }
                 self.open = Some(open);
@@ -359,6 +374,7 @@ impl<'c> Reading<'c> {
         job: &Job,
         subject: &str,
     ) -> Result<Option<Open>, Error> {
+        // An empty last chunk ends the job, as for a table that is dropped or no longer captured.
         let nothing = || Open {
             is_given_up: true,
             ..Open::new(Vec::new(), Vec::new(), None)
@@ -372,6 +388,8 @@ impl<'c> Reading<'c> {
             return Ok(Some(nothing()));
         };
 
+        // The table is prepared at the first chunk, and again if it was replaced or altered. Both calls with `None`
+        // go by the catalog alone, without a version from the stream.
         let description = catalog::describe(connection, capture, id, None).await?;
         if self
             .source
@@ -406,6 +424,7 @@ impl<'c> Reading<'c> {
         let key_names = published.description.order().to_vec();
         let is_numbered = table.events.is_numbered();
         if key_names.is_empty() && !is_numbered {
+            // An empty table loses nothing, so it gets no gap.
             if !connection
                 .query(&format!("SELECT {} LIMIT 1", published.rows))
                 .await?
@@ -429,6 +448,7 @@ impl<'c> Reading<'c> {
             .map(|(_, text)| text.clone())
             .collect();
 
+        // The filter becomes part of the query, where a semicolon could begin another statement.
         if job
             .filter
             .as_ref()
@@ -440,6 +460,7 @@ impl<'c> Reading<'c> {
         }
 
         let select = published.select(table, table.events.condition(job), Some(&after));
+        // A copy's status shows the expected number of rows.
         if job.filter.is_none() {
             catalog::estimate(connection, capture, &published.relation).await?;
         }
@@ -458,7 +479,8 @@ impl<'c> Reading<'c> {
             .await?
         };
 
-        // The query's lock keeps the columns as they were read.
+        // This fails if a rename would publish a masked or excluded column. The query's lock keeps the columns as
+        // they were read.
         if shared.lock().hidden.is_needed(capture) {
             for layout in hidden::layouts(connection, capture, &[id]).await? {
                 shared.lock().hidden.check(capture, &self.name, &layout)?;
@@ -520,6 +542,7 @@ async fn read_rows(
 ) -> Result<Open, Error> {
     connection.start(&format!("{select} LIMIT {limit}")).await?;
 
+    // The events of a chunk have no log position and no transaction.
     let origin = Origin::of_snapshot(0, None, Phase::Incremental);
     let mut rows = Vec::new();
     let mut records = Vec::new();
@@ -530,7 +553,9 @@ async fn read_rows(
         // Rows beyond this size are only counted. The next chunk reads them again.
         if bytes < 4 * EVENT_BATCH_BYTES {
             bytes += row.size();
+            // The query has the key's columns once more, after the table's.
             let key = row.split_texts(table.relation.columns.len());
+            // A read has no old row and no transaction counts.
             table.change(Op::Read, None, Some(row), origin, None, &mut records)?;
             rows.extend(records.pop().map(|record| (key, record)));
         }
@@ -560,6 +585,7 @@ async fn read_page(
     job: &Job,
 ) -> Result<Open, Error> {
     let layout = (table.relation.id, table.relation.columns.clone());
+    // There is no spool to fill if an earlier page has done that with the same layout.
     if let Some(spool) = spools.begin(job, layout) {
         connection.start(select).await?;
         while let Some(row) = connection.next_data().await? {
@@ -574,6 +600,7 @@ async fn read_page(
         .note_estimate(&job.table, page.table_rows);
     table.events.number_from(page.first_number);
 
+    // The events of a chunk have no log position, no transaction and no old row.
     let origin = Origin::of_snapshot(0, None, Phase::Incremental);
     let mut records = Vec::new();
     for row in page.rows {

@@ -137,6 +137,7 @@ impl Connection {
         if let Some(tls) = tls {
             frontend::ssl_request(&mut output);
             stream.write_all_buf(&mut output).await?;
+            // The server answers `S` if it accepts TLS.
             if stream.read_u8().await? == b'S' {
                 let secured = if tls.checks_certificate {
                     address.secure(stream).await
@@ -170,6 +171,7 @@ impl Connection {
         let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
         loop {
             self.flush().await?;
+            // `R` is the tag of `Authentication`. Others, such as notices, are skipped.
             let (b'R', mut body) = self.receive().await? else {
                 continue;
             };
@@ -178,6 +180,7 @@ impl Connection {
             match body.try_get_i32().map_err(malformed)? {
                 AUTH_OK => return Ok(()),
                 AUTH_CLEARTEXT_PASSWORD => frontend::password_message(password, out)?,
+                // The rest of the body is the salt.
                 AUTH_MD5_PASSWORD => frontend::password_message(
                     md5_hash(
                         server.user.as_bytes(),

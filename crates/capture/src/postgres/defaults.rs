@@ -13,7 +13,8 @@ const CLOCKS: [&str; 5] = [
     "localtimestamp",
 ];
 
-/// Returns the value of a column's default. A function stands for the type's zero; other expressions have none.
+/// Returns the default that Debezium's schema has for a column, from its `expression` in the catalog. A function
+/// stands for the type's zero. Other expressions, and the types in `has_none`, give no default.
 pub(super) fn parse(form: &Form, expression: &str, capture: &Capture) -> Option<Value> {
     let name = if let Form::Text(schema) = form {
         schema.name().unwrap_or_default()
@@ -37,6 +38,7 @@ pub(super) fn parse(form: &Form, expression: &str, capture: &Capture) -> Option<
     let value = match name {
         _ if !is_call(expression) => {
             let mut text = literal(expression, matches!(form, Form::Text(_)))?;
+            // The catalog has the number as it was written, and a value has the column's scale.
             if let Form::Decimal {
                 scale: Some(scale), ..
             } = form
@@ -49,6 +51,7 @@ pub(super) fn parse(form: &Form, expression: &str, capture: &Capture) -> Option<
             }
             form.parse(&text, capture)?
         }
+        // The zero of a text is empty, which is no valid value of these three types.
         "io.debezium.data.Uuid" => "00000000-0000-0000-0000-000000000000".into(),
         "io.debezium.data.Json" => "{}".into(),
         "io.debezium.data.Enum" => return None,

@@ -1,5 +1,7 @@
 //! Finds the tables whose capture would harm the application or mix up rows, and the statements
 //! that fix them.
+//!
+//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated.
 
 use klamm_connect_api::Error;
 
@@ -30,7 +32,7 @@ pub(super) async fn find(
 ) -> Result<Vec<(Name, Option<Flaw>)>, Error> {
     let mut tables = Vec::from_iter(&publication.tables);
     tables.retain(|(name, table)| table.is_published || is_wanted(name, **table));
-    // A published table keeps its topic.
+    // Published tables claim their topics first, even if they are not wanted, so a clash is the new table's flaw.
     tables.sort_by_key(|(_, table)| !table.is_published);
 
     let mut topics = Topics::default();
@@ -76,11 +78,14 @@ fn fatal(message: String, remedy: Option<String>) -> Flaw {
     }
 }
 
+/// Returns a table's gravest flaw. With `has_roots`, partitions are published under their table's name.
 async fn flaw(
     connection: &mut Connection,
     table: Chosen,
     has_roots: bool,
 ) -> Result<Option<Flaw>, Error> {
+    // Reads the index of the replica identity, or else the primary key: whether it is deferrable, and whether it has
+    // a generated column.
     let query = format!(
         "SELECT NOT indimmediate, EXISTS (
              SELECT FROM pg_attribute, generate_series(0, indnkeyatts - 1) place
@@ -95,6 +100,7 @@ async fn flaw(
         return Ok(Some(fatal(message.to_owned(), None)));
     }
 
+    // Capturing a table that is already published does no further harm.
     let harm = if table.is_published {
         None
     } else {
@@ -117,6 +123,8 @@ async fn harm(
     id: u32,
     has_roots: bool,
 ) -> Result<Option<Flaw>, Error> {
+    // Returns the table and then its partitions, each with its name, a word for its problem, and whether
+    // `REPLICA IDENTITY FULL` would harm it.
     let query = format!(
         "SELECT oid::regclass, CASE
              WHEN relkind = 'p' THEN CASE WHEN NOT {has_roots} THEN 'root' WHEN NOT EXISTS (

@@ -90,6 +90,7 @@ impl Form {
             Self::Money { .. } if modes.decimal == DecimalMode::Precise => {
                 Schema::decimal(types.money_scale)
             }
+            // The other modes give a string or a double, which needs no precision and scale.
             Self::Money { .. } => modes.decimal.schema(None),
             Self::Bytes | Self::Unknown => modes.binary_schema(),
             Self::Bits(length) => {
@@ -118,6 +119,7 @@ impl Form {
         let modes = capture.common.modes;
         let types = capture.types;
         Some(match self {
+            // The server prints `t`. The other spellings occur in defaults.
             Self::Boolean => matches!(text, "t" | "true" | "1").into(),
             Self::Int16 => Value::Int16(text.parse().ok()?),
             Self::Int32 => Value::Int32(text.parse().ok()?),
@@ -126,7 +128,9 @@ impl Form {
             Self::Float64 => Value::Float64(text.parse().ok()?),
             Self::Decimal { schema, scale } => modes.decimal.value(text, *scale, schema)?,
             Self::Money { stored_scale } => {
+                // The text has the locale's format, so only its sign and its digits are read.
                 let amount = Decimal::new(literals::money(text)?, *stored_scale).to_plain_string();
+                // The schema is a placeholder, since only a decimal without a fixed scale uses it.
                 modes
                     .decimal
                     .value(&amount, Some(types.money_scale), &Schema::bytes())?
@@ -146,6 +150,7 @@ impl Form {
                 _ => (parse_micros(text)? / DAY_US) as i32,
             }),
             Self::Time(precision) => modes.time.time(parse_time(text)?, *precision)?,
+            // The time is converted to UTC. With 0 digits, its fraction gets only as many as it needs.
             Self::ZonedTime => (iso_clock(literals::zoned_time(text)?, 0) + "Z").into(),
             Self::Timestamp(precision) => modes.time.timestamp(parse_micros(text)?, *precision)?,
             Self::ZonedTimestamp(_) if text.ends_with("infinity") => text.into(),

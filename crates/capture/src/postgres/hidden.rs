@@ -5,6 +5,11 @@
 //! by its own name, for a table that replaces it.
 //!
 //! Nothing tells that `AS SELECT` has made a table, so each table is checked as a copy when it is first seen.
+//!
+//! A *hidden* column is one that the settings mask, truncate or exclude. The settings go by names, so a rename could
+//! publish it. `Secrets::check` remembers a table's columns under a key, and fails if more of one would be published
+//! than before. `suspect_copy` treats a column as hidden if another table hides one of that name. `inherit(from, to)`
+//! copies the entry of a key.
 
 use std::collections::BTreeSet;
 
@@ -51,6 +56,8 @@ pub(super) async fn layouts(
     ids: &[u32],
 ) -> Result<Vec<Layout>, Error> {
     let publication = escape_literal(&capture.publication);
+    // After the name and the id, the three subqueries give `root`, `columns` and `unsent`. Newer columns of the
+    // catalog are read through JSON, since older servers lack them.
     let query = format!(
         "SELECT nspname, relname, c.oid, (
              SELECT json_build_array(nspname, relname) FROM pg_class r JOIN pg_namespace s ON s.oid = r.relnamespace
@@ -149,7 +156,7 @@ impl Hidden {
             }
         }
 
-        // A stream that is behind still has the changes of dropped tables.
+        // A stream that is behind still has the changes of dropped tables, so their ids are kept up to a limit.
         let passed = self.passed.get_or_insert_default();
         if passed.difference(&ids).count() > DROPPED_TABLES_MAX {
             passed.clear();
@@ -157,6 +164,7 @@ impl Hidden {
         passed.extend(ids);
 
         self.secrets.prune(&live);
+        // A pattern that matches no column hides nothing, which gets a warning.
         capture
             .common
             .warn_of_idle_patterns(&columns, &capture.warnings);
@@ -184,16 +192,18 @@ impl Hidden {
         if self.is_new(layout.id) && layout.root.is_none() {
             self.secrets.suspect_copy(common, &named, by_name.clone())?;
         }
+        // The user may reveal a column that still exists under its name, as all of today's columns do.
         self.secrets
             .check(common, &numbered, name, columns, |_| true)?;
         self.secrets
             .check(common, &named, name, by_name, |_| true)?;
         self.pass(layout.id);
 
+        // The stream's entry starts from today's columns.
         if !self.secrets.has(&streamed) {
             self.secrets.inherit(&named, &streamed);
-            // The stream never has the unsent columns. They would seem to have vanished, which
-            // looks like a rename.
+            // The stream never has the unsent columns. They would seem to have vanished, which looks like a rename,
+            // so they are dropped from its entry.
             self.secrets.relabel(
                 &streamed,
                 &Vec::from_iter(layout.unsent.iter().map(|column| (column.clone(), None))),
@@ -203,6 +213,7 @@ impl Hidden {
         let Some(root) = &layout.root else {
             return Ok(());
         };
+        // The partition's own topic must not show a column that the settings hide in its table.
         for (_, column) in &layout.columns {
             common.check_partition(root, name, column)?;
         }
@@ -222,9 +233,12 @@ impl Hidden {
         match today {
             Some(layout) => self.check(capture, name, layout)?,
             None if self.secrets.has(&streamed) => {}
+            // The stream has not shown this dropped table before, so it is held to what its name has hidden.
             None => self.secrets.inherit(&named, &streamed),
         }
 
+        // Removing a mask reveals a column only if it still has that name. Otherwise the user may have moved the mask
+        // to the new name, while the stream still has the old one.
         let exists = |column: &str| {
             today.is_some_and(|layout| {
                 layout.name == *name && layout.columns.iter().any(|(_, other)| other == column)

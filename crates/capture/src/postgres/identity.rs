@@ -175,6 +175,8 @@ impl Identity {
         let mut known = std::mem::take(&mut self.tables);
         let mut fresh = Vec::new();
         for (name, now) in &publication.tables {
+            // A membership lists the catalog entries that publish the table. They get new ids when they are added
+            // again, so the table has stayed if one of them has lasted.
             let earlier = self.memberships.remove(name);
             let mut membership = publication.memberships.get(name).cloned();
             let both = earlier.as_ref().zip(membership.as_mut());
@@ -184,6 +186,7 @@ impl Identity {
 
             let id = match known.remove(name) {
                 Some(id) if id == now.id && now.is_published && has_stayed => {
+                    // `since_lsn` is the position since which the table has had this name.
                     if let Some((earlier, now)) = both {
                         now.since_lsn = earlier.since_lsn;
                     }
@@ -193,6 +196,7 @@ impl Identity {
                 // replacement was not published from its first row on.
                 Some(id) if id == LOST || id == now.id || !now.is_implied => LOST,
                 None if !now.is_published => continue,
+                // The table is new, or is a replacement that is published through its schema or its parent.
                 _ => {
                     fresh.push(name.clone());
                     now.id
@@ -216,6 +220,7 @@ impl Identity {
 
         self.memberships
             .retain(|name, _| self.tables.contains_key(name));
+        // With `is_gone`, the next check does not report the same drop again.
         for (name, membership) in &mut self.memberships {
             membership.is_gone = !publication.tables.contains_key(name);
         }

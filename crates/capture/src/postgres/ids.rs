@@ -10,6 +10,8 @@ use super::catalog::Description;
 use super::pgoutput::{Column, Relation};
 use crate::engine::Ids;
 
+/// Returns the ids and types of the columns in `relation`, which is from the stream. `description` is from today's
+/// catalog, and its `last_number` counts the dropped columns too.
 pub(super) fn of(relation: &Relation, description: &Description) -> Ids {
     // The stream lacks generated columns, unless its publication asks for them.
     let mut today = Vec::from_iter(&description.attributes);
@@ -26,7 +28,8 @@ pub(super) fn of(relation: &Relation, description: &Description) -> Ids {
     let mut ids = Vec::from_iter(relation.columns.iter().map(by_name));
     let is_todays = ids.len() == today.len() && !ids.contains(&None);
 
-    // While a table has never lost a column, each is known by its place.
+    // A name that the catalog lacks may have been renamed. If the table has never lost a column, the positions still
+    // match, and give the ids.
     let has_all = description.attributes.len() == description.last_number as usize;
     if has_all && ids.contains(&None) && ids.len() <= today.len() {
         for (id, attribute) in ids.iter_mut().zip(&today) {
@@ -34,6 +37,8 @@ pub(super) fn of(relation: &Relation, description: &Description) -> Ids {
         }
     }
 
+    // `last_id` is the highest id that this version of the table has given out. An older version must not count the
+    // columns that were added after it.
     let last_id = if is_todays {
         description.last_number
     } else {
@@ -45,6 +50,7 @@ pub(super) fn of(relation: &Relation, description: &Description) -> Ids {
             .get(&(column.type_id, column.modifier));
         name.cloned().unwrap_or_default()
     };
+    // Ids are comparable only within a series, and a table that is created again begins another.
     Ids {
         series: Series {
             number: relation.id,

@@ -100,8 +100,11 @@ pub(super) async fn read(
         return Ok(BTreeMap::new());
     };
     let tables = Vec::from_iter(publication.published_ids().iter().map(u32::to_string)).join(",");
-    // `pg_depend` has the entries for schemas too, whose own catalog older servers lack. The row that ties a table to
-    // its type stays as the table's creation wrote it.
+    // The first half finds the publication's entries for each table, its parents and their schemas. It reads
+    // `pg_depend`, since older servers lack the catalog of entries for schemas. `OFFSET 0` keeps the planner from
+    // merging that subquery into the join.
+    // The second half finds the partitions that were attached by another transaction (`xmin`) than the one that
+    // created them. The row that ties a table to its type stays as the table's creation wrote it.
     let query = format!(
         "SELECT t.id, m.objid, 'entry' FROM unnest('{{{tables}}}'::oid[]) t(id)
          CROSS JOIN LATERAL (SELECT t.id UNION SELECT relid::oid FROM pg_partition_ancestors(t.id)) a(id)
@@ -120,6 +123,7 @@ pub(super) async fn read(
 
     let mut found = HashMap::<u32, Membership>::new();
     for row in connection.query(&query).await? {
+        // The root is null for a partition that was dropped meanwhile.
         let Ok(table) = row.text(0).parse() else {
             continue;
         };
@@ -136,6 +140,7 @@ pub(super) async fn read(
         list.push(row.text(1).parse().map_err(malformed)?);
     }
 
+    // The names were read before this position. For a known table, the identity keeps its earlier one.
     let end = connection.query(&format!("SELECT {LOG_END}")).await?.pop();
     let since_lsn = end
         .and_then(|row| row.text(0).parse().ok())

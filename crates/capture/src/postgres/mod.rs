@@ -154,11 +154,14 @@ async fn reconnect(capture: &Capture, mut used: Connection) -> Result<Connection
     Ok(fresh)
 }
 
+/// Takes the snapshot if it is due, and then follows the stream.
 async fn run(
     capture: &Capture,
     context: &SourceTaskContext,
     mut outbox: Outbox,
 ) -> Result<(), Error> {
+    // A snapshot gives up its locks with an error if it blocks other statements while the worker takes no records.
+    // `sit_out` then waits until the sent offsets are stored, for another attempt. It returns any other error.
     if capture.snapshot_mode == SnapshotMode::InitialOnly {
         while let Err(error) = snapshot::take_alone(capture, context, &mut outbox).await {
             stall::sit_out(error, &outbox, &capture.warnings).await?;
@@ -185,6 +188,8 @@ async fn run(
         }
     };
 
+    // The watch polls the catalog for what the stream does not report, such as new or replaced tables. While the
+    // stream is stalled, it also notices a shutdown of the server, which would wait for this connection.
     let watched = watch::SharedWatch::new(identity, hidden, rewrites);
     let is_stalled = AtomicBool::new(false);
     let changes = Changes::new(capture, &watched, resume, Chunks::new(capture, backlog));

@@ -240,6 +240,7 @@ impl Input {
                     tables: (0..count).map(|_| self.int()).collect::<Option<_>>()?,
                 }
             }
+            // The description of a custom type is not needed.
             b'Y' => Message::Other,
             _ => return None,
         })

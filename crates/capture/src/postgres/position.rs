@@ -94,7 +94,8 @@ impl Resume {
         })
     }
 
-    /// Debezium stores the end of the last whole transaction, and its last change in the next one.
+    /// Debezium stores the end of the last whole transaction (`lsn_commit`), and its last change in the next one
+    /// (`lsn`). Returns `None` if its first snapshot is unfinished.
     fn from_debezium(offset: &Map) -> Option<Self> {
         let number = |name| offset.get(name).and_then(Value::as_i64);
         let is_set = |name| offset.get(name).and_then(Value::as_bool) == Some(true);
@@ -110,9 +111,12 @@ impl Resume {
         // An offset of a snapshot has the server's newest position, and not that of a change.
         let is_change = offset.get("snapshot").is_none()
             && matches!(text("messageType"), Some("INSERT" | "UPDATE" | "DELETE"));
+        // One log entry may have several changes. An offset without their count stands for the first.
         let changes = number("lsn_events_processed").unwrap_or(1);
 
         Some(Self {
+            // This position lies before all records of the next transaction, and `partial` skips the delivered ones.
+            // From 0, the server starts at the slot's position.
             position: Position {
                 commit_lsn: previous_lsn.unwrap_or(0),
                 lsn: i64::MIN,

@@ -1,4 +1,11 @@
 //! Reads the publication, and adds the chosen tables to it unless they have a [flaw](super::flaws).
+//!
+//! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
+//! where it behaves as Debezium does. A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to
+//! keep a whole database replicated.
+//!
+//! A publication is *managed* if Klamm adds the tables to it. With `has_roots`, it publishes partitions under their
+//! table's name. The `Identity` is stored with the offsets, and lists the tables that were captured so far.
 
 use std::collections::BTreeSet;
 
@@ -33,6 +40,8 @@ pub(super) async fn read(
     let text = |index| found.as_ref().map(|row| row.text(index));
     let mut publication = Publication {
         id: text(0).map(str::parse).transpose().map_err(malformed)?,
+        // No table can be added to one `FOR ALL TABLES`. In the mode `all_tables`, Klamm manages only a publication
+        // that it has marked, or is about to create.
         is_managed: match capture.publication_mode {
             PublicationMode::Filtered => text(1) != Some("t"),
             PublicationMode::AllTables => text(3).is_none_or(|comment| comment == MARK),
@@ -49,14 +58,18 @@ pub(super) async fn read(
         (Op::Delete, "delete"),
         (Op::Truncate, TRUNCATE),
     ];
+    // The cells from 4 on say whether these operations are published.
     for (index, (op, word)) in (4..).zip(operations) {
-        // A truncate that is skipped is still needed, since it opens a gap.
+        // A truncate that the settings skip is still needed, so that the status can report the lost rows.
         let is_needed = op == Op::Truncate || !capture.common.skips(op);
         if is_needed && text(index) == Some("f") {
             publication.omitted.push(word);
         }
     }
 
+    // The first half lists the users' tables (ids from 16384) that could be published, and the second half those that
+    // are. The published ones come last, and overwrite their entries. After the name and the id, the cells say: it is
+    // published; it has no entry of its own; the root of its partitions; it has another file than its first.
     let query = format!(
         "SELECT nspname, relname, c.oid, false, false, pg_partition_root(c.oid)::oid, false
          FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relpersistence = 'p' AND c.oid >= 16384
@@ -97,8 +110,8 @@ pub(super) async fn read(
 
 /// Creates or extends the publication at the start of a task. It must be older than the slot.
 ///
-/// Under the short name, a flaw fails a connector that `is_new`. Otherwise it only gets a warning, so that it cannot
-/// stop the other tables.
+/// A flaw fails a connector that `is_new`, which means that it has no offsets. Under Debezium's name it does so only
+/// if no table is left. Otherwise it only gets a warning, so that it cannot stop the other tables.
 pub(super) async fn prepare(
     connection: &mut Connection,
     capture: &Capture,
@@ -123,6 +136,7 @@ pub(super) async fn prepare(
     }
 
     if !is_new || (!is_strict && publication.id.is_some()) {
+        // The publication exists. The tables are added one by one, so that a failure stops none of the others.
         return add_each(connection, capture, &missing).await.map(drop);
     }
     let Some(statement) = statement(capture, publication, &missing) else {
@@ -192,6 +206,7 @@ pub(super) fn statement(
     missing: &[Name],
 ) -> Option<String> {
     let name = escape_identifier(&capture.publication);
+    // Without `ONLY`, the tables that inherit from these would be published too.
     let tables = Vec::from_iter(
         missing
             .iter()
@@ -220,7 +235,7 @@ pub(super) fn statement(
     Some(format!("CREATE PUBLICATION {name}{tables}{options}{mark}"))
 }
 
-/// Returns the tables to add, and the flaws of the others, which it also shows as warnings.
+/// Returns the tables to add, and the fatal flaws, which keep a table out. It shows all flaws in the status.
 async fn review(
     connection: &mut Connection,
     capture: &Capture,
@@ -244,6 +259,7 @@ async fn review(
         let fatal = flaw.as_ref().filter(|flaw| flaw.is_fatal);
         coverage.note_failure(&name, fatal.map(|flaw| flaw.message.as_str()));
         match &flaw {
+            // `note_failure` has put it into the state of the copy's table.
             Some(flaw) if flaw.is_fatal && coverage.is_copy() => {}
             Some(flaw) => capture.warnings.set(&qualified(&name), &flaw.message),
             None => capture.warnings.clear(&qualified(&name)),
@@ -300,6 +316,8 @@ pub(super) async fn set_full_identities(
             continue;
         }
 
+        // Lists the table or its partitions that lack a full identity. The cell 1 says whether a generated column
+        // forbids one, and the cell 2 whether a publication's column list does.
         let query = format!(
             "SELECT oid::regclass, {}, EXISTS (
                  SELECT FROM pg_publication_rel r WHERE to_jsonb(r) ->> 'prattrs' IS NOT NULL
@@ -338,6 +356,7 @@ pub(super) fn warn_of_unpublished(
     identity: &Identity,
 ) {
     const SUBJECT: &str = "unpublished tables";
+    // A known table that is no longer published is stopped, and has a warning of its own.
     let unpublished = publication
         .tables
         .iter()
@@ -351,6 +370,7 @@ pub(super) fn warn_of_unpublished(
     }
     // Without an include list, a publication that the user manages chooses the tables alone.
     let is_chosen_by_user = !publication.is_managed && capture.common.tables.includes_all();
+    // A copy that manages its publication shows these tables in their states.
     if names.is_empty()
         || is_chosen_by_user
         || (publication.is_managed && capture.common.coverage.is_copy())

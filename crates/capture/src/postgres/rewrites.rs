@@ -10,6 +10,10 @@
 //!
 //! The stream of a partitioned table lacks the `TRUNCATE` of a partition. Its new file has no statistics, unlike that of
 //! `VACUUM FULL`, but only until it is analyzed. A copy therefore takes each new file of a partition for a loss.
+//!
+//! A *missing value* is the default of an added column, which PostgreSQL keeps in the catalog for the older rows. A
+//! *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. A
+//! *gap* is a stored note that a table has changed without events, which `coverage` keeps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -122,7 +126,9 @@ pub(super) async fn read(
     publication: &Publication,
 ) -> Result<Storage, Error> {
     let ids = Vec::from_iter(publication.published_ids().iter().map(u32::to_string)).join(",");
-    // A partitioned table has no rows of its own, so only its partitions have missing values.
+    // Each row has a kind, two ids, and a JSON array with the fields of `Column`, `File` or `Label` in their order.
+    // `xmin` and `cmin` are the transaction and the command that wrote a row of the catalog. A partitioned table has
+    // no missing values of its own, so a default or `NOT NULL` counts as one there.
     let query = format!(
         "SELECT 'column', attrelid, attnum::oid, json_build_array(attname, atttypid::int8, atttypmod,
              coalesce(nullif(typelem, 0), nullif(typbasetype, 0), t.oid)::int8, a.xmin::text::int8,
@@ -177,6 +183,7 @@ pub(super) async fn read(
                     .insert(id, file);
             }
             "holder" => {
+                // Here `table` is the id of a type that is made of the type `id`.
                 storage.holders.entry(id).or_default().insert(table);
             }
             _ => {
@@ -360,6 +367,7 @@ fn compare(
     let mut changed = Vec::new();
     let mut rewritten = Vec::new();
     let mut new_names = Vec::new();
+    // Generated columns are skipped, since the stream usually lacks them.
     for (number, column) in new
         .columns
         .iter()
@@ -381,6 +389,7 @@ fn compare(
 
         let earlier = old.columns.get(number);
         let has_new_name = earlier.is_some_and(|old| old.name != column.name);
+        // If a pattern fails, the column counts as captured, so that no gap is missed.
         let is_captured = || {
             common
                 .includes_column(schema, table, &column.name)
@@ -395,6 +404,7 @@ fn compare(
             Values::Rewritten => rewritten.push(column.name.clone()),
             Values::Kept => {}
         }
+        // A changed column has a gap anyway.
         if has_new_name && values != Values::Changed {
             new_names.push(column.name.clone());
         }
@@ -432,16 +442,16 @@ impl Difference {
                 "a partition may have been truncated, and its rows have no delete events",
             );
         }
-        // The rows that it had have delete events, or a gap of their own.
+        // An empty table has no outdated values. Its former rows have delete events, or a gap of their own.
         if is_empty {
             return;
         }
 
-        // Both have one id, so the table gets one gap at most.
+        // A gap's id is made of the table and `place`, so these calls open one gap at most. An empty list opens none.
         let place = jiff::Timestamp::now().to_string();
         coverage.note_changed_values(&dotted, &place, &self.changed);
         coverage.note_renames(&dotted, &place, &self.renamed);
-        // A copy needs no person for a snapshot, so it takes one in doubt.
+        // A copy closes a gap with a snapshot by itself, so it opens one in doubt too.
         if coverage.is_copy() {
             coverage.note_changed_values(&dotted, &place, &self.rewritten);
         } else if self.changed.is_empty() && !self.rewritten.is_empty() {
@@ -462,6 +472,7 @@ impl Column {
     /// column. `new_files` are the files that the table has got since.
     fn since(&self, old: Option<&Self>, new_files: &[&File]) -> Values {
         let Some(old) = old else {
+            // The old rows have null in a new column, unless a missing value or a rewrite has filled it.
             return match new_files {
                 _ if self.has_missing => Values::Changed,
                 [] => Values::Kept,
@@ -476,6 +487,8 @@ impl Column {
 
         let has_same_type = (self.type_id, self.modifier) == (old.type_id, old.modifier);
         let own_file = new_files.iter().find(|file| file.writer == self.writer);
+        // A rewrite such as `VACUUM FULL` has only stored the missing value: it wrote the file before the column's
+        // row.
         let is_only_stored = has_same_type
             && old.has_missing
             && !self.has_missing
@@ -485,6 +498,8 @@ impl Column {
             return Values::Kept;
         }
 
+        // The change has a harmless explanation if it is separate from the rewrite, a rename, a stored missing value,
+        // or a wider integer.
         let is_explained = if has_same_type {
             own_file.is_none() || self.name != old.name || self.has_missing != old.has_missing
         } else {

@@ -1,4 +1,6 @@
 //! The settings of change capture, under the short name and under Debezium's.
+//!
+//! The short name is `postgres-source`, which has `Style::Released`. The first value of a `choice` is its default.
 
 use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::{Error, SourceRecord, Warnings};
@@ -167,6 +169,7 @@ impl Capture {
             config.clone()
         };
 
+        // These are PostgreSQL's rules for a slot's name. They also make it safe to put into statements unescaped.
         let is_forbidden = |c: char| !matches!(c, 'a'..='z' | '0'..='9' | '_');
         let connector = config
             .get::<Option<String>>("name")?

@@ -101,8 +101,10 @@ impl Shape {
         }
     }
 
+    /// Converts PostgreSQL's text of a value. `None` if it does not fit the shape.
     pub(super) fn parse(self, text: &str) -> Option<Value> {
         let structure = |values| Some(Struct::from_values(&self.schema(), values).into());
+        // Builds a `GEOMETRY` without a reference system, whose `extensions` name PostgreSQL's type.
         let labelled = |kind, wkb: Vec<u8>, closed: Option<bool>| {
             let mut labels = Map::from([("type", Value::String(kind))]);
             if let Some(is_closed) = closed {
@@ -111,6 +113,7 @@ impl Shape {
             structure(vec![wkb.into(), Value::Null, labels.into()])
         };
 
+        // PostGIS prints well-known binary in hex. Only the schema of a geometry has `extensions`.
         if let Self::Geometry | Self::Geography = self {
             let wkb = from_hex(text)?;
             let srid = srid(&wkb)?;
@@ -131,18 +134,21 @@ impl Shape {
             (Self::Point, &[x, y]) => Some(point(x, y)),
             (Self::Circle, &[x, y, radius]) => structure(vec![point(x, y), radius.into()]),
             (Self::Line, &[a, b, c]) => structure(vec![a.into(), b.into(), c.into()]),
+            // Two opposite corners become a closed ring of all four.
             (Self::Box, &[x, y, u, v]) => labelled(
                 "box".into(),
                 wkb(WKB_POLYGON, &[x, y, x, v, u, v, u, y, x, y]),
                 None,
             ),
             (Self::Segment, [_, _, _, _]) => labelled("lseg".into(), wkb(WKB_LINE, &numbers), None),
+            // A closed path is printed in parentheses, and an open one in brackets.
             (Self::Path, [_, _, ..]) => labelled(
                 "path".into(),
                 wkb(WKB_LINE, &numbers),
                 Some(text.starts_with('(')),
             ),
             (Self::Polygon, &[x, y, ..]) => {
+                // A ring of well-known binary ends with its first point.
                 let closing = if numbers.ends_with(&[x, y]) {
                     &[][..]
                 } else {
@@ -161,6 +167,7 @@ impl Shape {
                     .map(|number| Value::from(number as f32))
                     .collect(),
             )),
+            // The text is `{INDEX:VALUE,...}/DIMENSIONS`.
             (Self::SparseVector, [pairs @ .., dimensions]) => {
                 let short = |number: f64| i16::try_from(number as i64).ok().map(Value::from);
                 let entries = pairs

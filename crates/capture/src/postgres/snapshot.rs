@@ -4,6 +4,9 @@
 //! An interrupted snapshot continues after its last key, and sees the remaining rows as they are then. The
 //! stream still starts where the slot was created, so it replays older changes of these rows and ends at
 //! their current state.
+//!
+//! A *hidden* column is one that the settings mask, truncate or exclude. A row's `Phase` becomes `source.snapshot` in
+//! its event.
 
 use klamm_connect_api::data::{Map, Value};
 use klamm_connect_api::unstable::MapModel;
@@ -37,18 +40,22 @@ pub(super) async fn take_alone(
         .offset(&capture.common.partition())
         .await?
         .unwrap_or_default();
+    // An offset from which a stream could resume means that the snapshot is complete.
     if Resume::from_offset(&offset).is_some() {
         return Ok(());
     }
 
-    let mut connection = Connection::open(&capture.server, false).await?;
+    let is_replication = false;
+    let mut connection = Connection::open(&capture.server, is_replication).await?;
     connection
         .query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")
         .await?;
 
+    // This halts the task if a rename since the last attempt would publish a hidden column.
     let mut hidden = Hidden::load(capture, context).await?;
     if hidden.is_needed(capture) {
-        let published = catalog::published(&mut connection, capture, None).await?;
+        let only_table = None;
+        let published = catalog::published(&mut connection, capture, only_table).await?;
         let ids = Vec::from_iter(published.iter().map(|table| table.relation.id));
         hidden.check_all(
             capture,
@@ -57,6 +64,7 @@ pub(super) async fn take_alone(
         outbox.send(Vec::from_iter(hidden.record(capture))).await?;
     }
 
+    // There is no slot, so the events have the position 0, and no stored identity is needed.
     take(
         capture,
         &mut connection,
@@ -70,8 +78,8 @@ pub(super) async fn take_alone(
     Ok(())
 }
 
-/// Takes the snapshot, continuing after the offset `stored`. A table that the settings say to stop
-/// is noted in `identity`.
+/// Takes the snapshot in the connection's open transaction, continuing after the offset `stored`. The events show
+/// `lsn` as their position. A table that the settings say to stop is noted in `identity`.
 pub(super) async fn take(
     capture: &Capture,
     connection: &mut Connection,
@@ -81,7 +89,8 @@ pub(super) async fn take(
     outbox: &mut Outbox,
 ) -> Result<(), Error> {
     let filter = &capture.common.tables;
-    // An offset has no meaning in another order of the tables.
+    // `order` is a hash of the include list, and `rank` is the first of its patterns that matches a table. An offset
+    // has no meaning in another order of the tables, so it then reads as empty.
     let order = capture.is_debezium().then(|| filter.fingerprint());
     let is_same_order =
         stored.get("snapshot_order").and_then(Value::as_i64) == order.map(i64::from);
@@ -97,6 +106,7 @@ pub(super) async fn take(
         |(schema, table): &Name| order.and_then(|_| filter.rank(&format!("{schema}.{table}")));
     let mut sources = Vec::new();
     let mut tables = Vec::new();
+    // `None` asks for all tables.
     let mut published = catalog::published(connection, capture, None).await?;
     published.sort_by_cached_key(|source| {
         (
@@ -104,6 +114,7 @@ pub(super) async fn take(
             qualified(&source.relation.name),
         )
     });
+    // If the offset's table is gone, only the order by name tells which tables are done. Otherwise none counts.
     let is_done = |source: &Published| {
         order.is_none() && qualified(&source.relation.name).as_str() < text("snapshot_table")
     };
@@ -123,12 +134,14 @@ pub(super) async fn take(
             connection
                 .query(&format!("SELECT {} LIMIT 0", source.rows))
                 .await?;
+            // No earlier version of the table is known.
             let table = Table::new(capture, source.relation.clone(), &source.description, None)?;
             tables.push((table, offset_model(quoted, order)));
             sources.push(source);
         }
     }
 
+    // Debezium's events show the next transaction id. `blocking` needs the session's process id.
     let next = connection
         .query("SELECT pg_snapshot_xmax(pg_current_snapshot()), pg_backend_pid()")
         .await?
@@ -169,9 +182,11 @@ pub(super) async fn take(
         };
         let is_by_key = !source.is_query && !source.description.order().iter().any(is_hidden);
         let after = after.unwrap_or_default();
+        // The query has no filter. By key, it orders the rows and appends the key's columns to each.
         let select = source.select(table, None, is_by_key.then_some(&after));
 
         let failed = format!("could not read {name}");
+        // The status of `klamm database copy` shows the expected number of rows.
         catalog::estimate(connection, capture, &source.relation).await?;
         connection.start(&select).await?;
         while let Some(row) = connection
@@ -186,6 +201,8 @@ pub(super) async fn take(
             })?;
             phase = Phase::Snapshot;
             if !snapshot.batch.has_room() {
+                // If the worker takes no records while a statement waits for the snapshot, this fails to free the
+                // locks.
                 stall::send(outbox, snapshot.batch.take(), blocking(capture, session)).await?;
             }
         }
@@ -268,6 +285,7 @@ impl Snapshot<'_> {
         Ok(())
     }
 
+    /// Adds a row's record to the batch, with the offset from which a restart continues.
     fn emit(
         &mut self,
         Held {
@@ -281,25 +299,31 @@ impl Snapshot<'_> {
             return Ok(());
         }
 
+        // The query has the key's columns once more, after the table's.
         let key = row.split_texts(table.relation.columns.len());
         let origin = Origin {
             phase,
             ..self.origin
         };
+        // A read has no old row and no transaction counts.
         if let Err(error) = table.change(Op::Read, None, Some(row), origin, None, &mut self.records)
         {
+            // This ends the task, unless the settings say to stop only the table.
             self.capture.refuse(&table.relation.name, &error)?;
             self.identity.stop(&table.relation.name, &error);
             watch::warn_of_stopped(self.capture, self.identity);
             self.batch.push(self.capture.identity_record(self.identity));
         }
 
+        // There is no record after an error, nor for a table without a key in `klamm database copy`, which is read
+        // later.
         let Some(record) = self.records.pop() else {
             return Ok(());
         };
         let offset = if phase == Phase::Last {
             complete()
         } else {
+            // Null keeps the model's `snapshot_table`.
             offsets.with([
                 Value::Null,
                 serde_json::to_string(&key)

@@ -76,6 +76,8 @@ pub(super) fn schema(capture: &Capture) -> &'static Schema {
     }
 }
 
+/// Returns an event's `source` block, with the values in the order of its schema. That is `RELEASED` for
+/// `postgres-source`, and `DEBEZIUM` under Debezium's class name.
 pub(super) fn block(capture: &Capture, (schema, table): &Name, origin: Origin<'_>) -> Struct {
     let Origin {
         lsn,
@@ -87,6 +89,7 @@ pub(super) fn block(capture: &Capture, (schema, table): &Name, origin: Origin<'_
     } = origin;
     let common = &capture.common;
     let database = capture.server.database.as_str();
+    // A row of an incremental snapshot has no position in the log.
     let lsn = Some(lsn).filter(|_| phase != Phase::Incremental);
 
     if !capture.is_debezium() {
@@ -112,6 +115,7 @@ pub(super) fn block(capture: &Capture, (schema, table): &Name, origin: Origin<'_
         return Struct::from_values(&RELEASED, values.collect());
     }
 
+    // Debezium's `sequence` is a JSON array as text. The capacity fits two positions, and the write cannot fail.
     let mut sequence = String::with_capacity(48);
     let _ = match (previous_lsn, lsn) {
         (Some(previous), Some(lsn)) => write!(sequence, "[\"{previous}\",\"{lsn}\"]"),
@@ -120,12 +124,13 @@ pub(super) fn block(capture: &Capture, (schema, table): &Name, origin: Origin<'_
     };
 
     let mut values = source_values(common, time_us, phase, database, sequence.into());
+    let xmin = Value::Null;
     values.extend([
         schema.as_str().into(),
         table.as_str().into(),
         transaction.into(),
         lsn.into(),
-        Value::Null,
+        xmin,
         upstream.map(|(name, _)| name.as_str()).into(),
         upstream.map(|(_, lsn)| *lsn).into(),
     ]);

@@ -1,4 +1,8 @@
 //! The start of a task: it checks the server against the stored offsets, and prepares publication and slot.
+//!
+//! Several offsets are stored beside the position. The *identity* names the server, the slot, the publication and the
+//! captured tables. The *backlog* is the stored queue of incremental snapshots, which are read in *chunks* while the
+//! stream runs. A *gap* is a stored note that a table has changed without events, which `coverage` keeps.
 
 use klamm_connect_api::data::Map;
 use klamm_connect_api::{Error, Outbox, SourceRecord, SourceTaskContext};
@@ -37,6 +41,7 @@ pub(super) async fn run(
 ) -> Result<Start, Error> {
     let common = &capture.common;
     if common.coverage.is_released() {
+        // `klamm database` has told the task to free the slot and to read nothing. `rest` does not return.
         release(capture, connection).await?;
         common.coverage.rest().await?;
     }
@@ -66,6 +71,7 @@ pub(super) async fn run(
             return Err(capture.halt(&reason));
         }
 
+        // With `when_needed`, the task forgets its offsets and starts again with a snapshot.
         let reason = format!(
             "{reason}; all tables are read again, but sinks keep the rows that were deleted"
         );
@@ -87,13 +93,15 @@ pub(super) async fn run(
     if is_new {
         check_leftovers(capture, slot.as_ref(), &found)?;
     }
-    // A slot that has survived the reset of the offsets still has the deletes.
+    // `note_beginning` opens a gap if the topics have records from before a reset of the offsets. A slot that has
+    // survived the reset still has the deletes, so it needs none.
     if is_new && slot.is_none() {
         common.coverage.note_beginning();
     }
 
     let (mut identity, fresh) =
         identify(capture, connection, system, found, stored.clone(), is_new).await?;
+    // A newly included table has a gap if it was captured once before.
     for name @ (schema, table) in &fresh {
         if stored
             .as_ref()
@@ -103,8 +111,10 @@ pub(super) async fn run(
         }
     }
 
+    // `identify` may have added tables, so the publication is read again.
     let prepared = publication::read(connection, capture).await?;
-    // Without an identity, the stored state may be that of another server.
+    // `rewrites` compares the catalog with its stored state, and opens gaps where an ALTER TABLE has changed the rows
+    // of a table that is not empty. Without an identity, that state may be another server's.
     let mut rewrites = if stored.is_some() {
         Rewrites::load(capture, context).await?
     } else {
@@ -116,6 +126,7 @@ pub(super) async fn run(
     rewrites.check(capture, &prepared, storage, &empty);
     records.extend(rewrites.record(capture));
 
+    // This halts the task if a rename would publish a masked or excluded column.
     let mut hidden = Hidden::load(capture, context).await?;
     if hidden.is_needed(capture) {
         let ids = prepared.published_ids();
@@ -123,12 +134,14 @@ pub(super) async fn run(
         records.extend(hidden.record(capture));
     }
 
+    // Until a backlog is stored, it takes over the unfinished snapshots in an offset of Debezium.
     let stored_backlog = context.offset(&common.partition_of(Backlog::PART)).await?;
     let mut backlog = Backlog::new(
         stored_backlog.as_ref(),
         offset.as_ref().filter(|_| stored_backlog.is_none()),
     )?;
 
+    // `resume` is `None` until the first snapshot is complete. An empty offset starts a snapshot from its beginning.
     let resume = offset.as_ref().and_then(Resume::from_offset);
     let snapshot = match capture.snapshot_mode {
         SnapshotMode::NoData => None,
@@ -144,7 +157,8 @@ pub(super) async fn run(
         &fresh,
         is_new && snapshot.is_some(),
     )?;
-    // The jobs go first: once the identity has a table, it is no longer new.
+    // The backlog is stored before the identity, after which a table is no longer new. Unchanged jobs are stored too,
+    // since they may come from Debezium's offset.
     if backlog != before || backlog.jobs().next().is_some() {
         records.push(backlog.record(common));
     }
@@ -158,6 +172,7 @@ pub(super) async fn run(
         capture.warnings.set("slot", message);
     }
 
+    // The next start takes a slot beyond `confirmed_lsn` for one that another client has moved.
     identity.confirmed_lsn = identity.confirmed_lsn.max(slot_lsn);
     // An unchanged identity is not written, since the previous task may still have the slot and a
     // newer position.
@@ -268,9 +283,11 @@ async fn identify(
         ..stored.unwrap_or_default()
     };
 
+    // Dropped and replaced tables are noted before the publication is extended, which must not add them again.
+    // `adopt_tables` updates the identity, and returns its new tables.
     membership::note_gaps(capture, &identity, &found);
     let mut fresh = identity.adopt_tables(&found, |name| capture.may_follow(name));
-    // Offsets without an identity belong to the tables that are published.
+    // Offsets without an identity, such as Debezium's, cover the published tables, so those are not new.
     if !is_known {
         fresh.clear();
     }
@@ -282,8 +299,10 @@ async fn identify(
         .id
         .ok_or_else(|| Error::new("the publication was dropped just now"))?;
 
+    // The second round adopts the tables that were just added.
     membership::note_gaps(capture, &identity, &prepared);
     fresh.extend(identity.adopt_tables(&prepared, |name| capture.may_follow(name)));
+    // A connector without offsets leaves all tables to its first snapshot.
     if is_new {
         fresh.clear();
     }
@@ -314,6 +333,7 @@ fn plan(
         &watch::captured(capture, identity),
     ) {
         Ok(()) if covers_all => backlog.clear(),
+        // A table that was stopped after a failure resumes once a snapshot will read all of it.
         Ok(()) => capture.resume_tables(identity, &backlog.whole_tables()),
         Err(error) => capture.warnings.set(
             "request",
@@ -351,6 +371,7 @@ async fn begin(
         return Ok(slot.confirmed_lsn);
     }
 
+    // Both forms give the transaction the slot's snapshot. Old servers know only the second.
     let options = if fails_over {
         "(SNAPSHOT 'use', FAILOVER)"
     } else {

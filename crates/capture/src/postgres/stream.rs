@@ -3,6 +3,10 @@
 //! With `synchronous_standby_names = '*'` PostgreSQL takes any client that names a flushed position for a standby,
 //! and commits would wait for it. So a status update names none, and a confirmation is withdrawn in the same packet.
 //! The slot keeps what was confirmed.
+//!
+//! An *announcement* sends the received log position to the worker as an offset. Only a stored one is confirmed to
+//! the slot. A *chunk* has rows of an incremental snapshot, and waits in its *window* until the stream has passed its
+//! query.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -56,8 +60,10 @@ impl<'c> Stream<'c> {
         self.start(version).await?;
 
         let mut ticks = interval(STATUS_INTERVAL);
+        // The arms of the timers skip the update of `active`, since they do not show that the server answers.
         let mut active = Instant::now();
         let mut announcements = interval(ANNOUNCE_INTERVAL);
+        // Without heartbeats the timer's arm is disabled, so any period will do.
         let mut heartbeats = interval(
             self.capture
                 .common
@@ -75,13 +81,17 @@ impl<'c> Stream<'c> {
                         return Err(Error::new("PostgreSQL has not answered for five minutes"));
                     }
                     is_stalled.store(!has_room, Ordering::Relaxed);
+                    // An idle second connection would hold up a smart shutdown of the server.
                     self.changes.lookup.close_if_idle().await;
+                    // Stores what the checks of the catalog have found, such as new tables.
                     self.changes.store_news()?;
                     if has_room {
+                        // Queues the snapshots that the signal topic or `klamm database copy` asks for.
                         self.changes.obey_topic()?;
                         self.changes.follow_plan()?;
                     }
                     self.note_progress();
+                    // A reply is asked for only while the stream is read.
                     self.report(has_room).await?;
                     continue;
                 }
@@ -130,7 +140,9 @@ impl<'c> Stream<'c> {
     }
 
     async fn handle(&mut self, message: Message) -> Result<(), Error> {
+        // Only these two advance the received position, which may release the waiting chunk.
         let may_close = matches!(message, Message::Keepalive { .. } | Message::Commit { .. });
+        // `checkpoints` expects the last delivered transaction first. A log without it has diverged.
         match message {
             Message::Keepalive { lsn, wants_reply } => {
                 self.checkpoints
@@ -139,8 +151,10 @@ impl<'c> Stream<'c> {
                 if wants_reply {
                     // A server that shuts down asks until all is flushed. A client that names no flushed position
                     // need only have received it.
+                    let no_flushed_lsn = 0;
+                    let asks_for_reply = false;
                     self.connection
-                        .send_copy(&[status_update(lsn, 0, false)])
+                        .send_copy(&[status_update(lsn, no_flushed_lsn, asks_for_reply)])
                         .await?;
                 }
             }

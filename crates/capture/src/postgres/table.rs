@@ -1,4 +1,9 @@
 //! A captured table: its key, its columns' types, and its rows of text as values.
+//!
+//! The connector runs under its *short name*, `postgres-source`, or under Debezium's class name (`is_debezium`),
+//! where it behaves as Debezium does. `Parser::Released` belongs to the short name. A *copy* (`is_copy`) is a
+//! connector that `klamm database copy` has set up to keep a whole database replicated. In a `Relation`, which
+//! describes a table as the stream does, `is_key` marks the columns of the replica identity.
 
 use klamm_connect_api::data::Value;
 use klamm_connect_api::{Error, SourceRecord};
@@ -64,6 +69,7 @@ impl<'c> Table<'c> {
             parsers.push(parser);
         }
 
+        // If the settings ask for them, the schema has column ids, by which sinks follow renames.
         let ids = common
             .coverage
             .has_ids()
@@ -82,6 +88,7 @@ impl<'c> Table<'c> {
             }
         }
 
+        // A delete has only the columns of the replica identity. Without one, PostgreSQL refuses deletes.
         let has_identity = relation.columns.iter().any(|column| column.is_key);
         if has_identity
             && events
@@ -101,6 +108,7 @@ impl<'c> Table<'c> {
             name,
             columns,
             primary_key,
+            // A replica identity with its own index takes the place of the primary key.
             has_deferrable_key: common.coverage.is_copy()
                 && description.is_primary_deferrable
                 && description.identity.is_empty(),
@@ -267,6 +275,7 @@ impl<'c> Table<'c> {
                 continue;
             };
 
+            // An old row has only the columns of the replica identity, so a null in any other is no real one.
             if let Some(value) = before
                 .as_mut()
                 .map(|row| &mut row[index])
@@ -354,7 +363,8 @@ impl Parser {
     }
 }
 
-/// Under the short name all columns outside of the key are optional, and have no default.
+/// Returns a column's field and its parser, which is `None` for a type that events leave out. Under the short name
+/// all columns outside of the key are optional, and have no default.
 fn describe(
     capture: &Capture,
     column: &pgoutput::Column,
@@ -362,7 +372,8 @@ fn describe(
     is_key: bool,
 ) -> (Column, Option<Parser>) {
     if !capture.is_debezium() {
-        // Only events with ids have types here, so a domain is text in the others.
+        // `root` resolves a domain to its base type. The types are read only for events with column ids, so in other
+        // events a domain stays unknown, and is sent as text.
         let (type_id, modifier) = description.types.root(column.type_id, column.modifier);
         let kind = ColumnType::new(
             &pgoutput::Column {
@@ -394,6 +405,7 @@ fn describe(
     let (mut described, form) = description.types.describe(column, default, capture);
 
     if let Some(form) = &form {
+        // A column that was dropped or renamed since is required only if it is in the key.
         let is_required = attribute.map_or(is_key, |attribute| attribute.is_required);
         let schema = form.schema(capture);
         let schema = if is_required {
@@ -431,6 +443,7 @@ fn primary_key(
 
     let mut marked =
         Vec::from_iter((0..relation.columns.len()).filter(|at| relation.columns[*at].is_key));
+    // `listed` is the key by today's catalog. `order` is the replica identity's own index, or else the primary key.
     let listed = match description {
         _ if !capture.is_debezium() => description.order(),
         Description { primary, .. } if !primary.is_empty() => primary,
@@ -448,11 +461,14 @@ fn primary_key(
                 .map(|at| table.columns[*at].name.clone()),
         )
     });
+    // The list is unusable, and becomes empty, if the stream lacks one of its columns.
     let mut listed = places(earlier.as_deref().unwrap_or(listed)).unwrap_or_default();
+    // The replica identity is an index (`i`) with all listed columns, so deletes have that key too.
     let is_in_index = relation.identity == b'i'
         && !listed.is_empty()
         && listed.iter().all(|at| marked.contains(at));
 
+    // A full identity marks all columns, so only the catalog can name the key.
     if !capture.is_debezium() {
         listed.sort_unstable();
         return if relation.has_full_identity() {

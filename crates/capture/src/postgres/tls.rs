@@ -61,6 +61,7 @@ impl Tls {
             Some(mode) => mode,
         };
 
+        // The TLS connector takes Kafka's `ssl.*` settings, so these are translated.
         let checks_name = if mode == "verify-full" { "https" } else { "" };
         let mut settings =
             SecuritySettings::from_iter([("ssl.endpoint.identification.algorithm", checks_name)]);
@@ -102,6 +103,7 @@ impl Tls {
         Ok(Some(Self {
             connector: connector
                 .context("database.sslrootcert, sslcert or sslkey cannot be used")?,
+            // As in libpq, `require` checks the certificate if authorities are given.
             checks_certificate: mode.starts_with("verify")
                 || (mode == "require" && authorities.is_some()),
             is_optional: matches!(mode, "allow" | "prefer"),

@@ -1,4 +1,8 @@
 //! Documents and their changes as records in Debezium's envelope.
+//!
+//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. A
+//! *gap* is a stored note that a table has changed without events, which `coverage` keeps. An `op` is Debezium's: `r`
+//! for a read of a snapshot, and `c`, `u` or `d` for a create, an update or a delete.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -53,7 +57,7 @@ pub(super) struct Change<'d> {
     pub(super) key: &'d RawDocument,
     pub(super) before: Option<&'d RawDocument>,
     pub(super) after: Option<&'d RawDocument>,
-    /// The stream's event; `None` for a document of a copy.
+    /// The stream's event; `None` for a document that a snapshot has read.
     pub(super) event: Option<&'d RawDocument>,
     /// It belongs to a snapshot on request.
     pub(super) is_in_chunk: bool,
@@ -122,7 +126,7 @@ impl<'s> Events<'s> {
         Ok(self.collection(namespace)?.is_some())
     }
 
-    /// Adds the records of a change, or none if it fails.
+    /// Adds the records of a change. It adds none if the collection is left out, or if it fails.
     pub(super) fn add(
         &mut self,
         change: &Change<'_>,
@@ -132,6 +136,8 @@ impl<'s> Events<'s> {
         let Some(collection) = self.collection(change.namespace)? else {
             return Ok(());
         };
+        // At a collection's first event, `coverage` compares its schemas and its key with those that earlier tasks
+        // have sent. A difference may open a gap.
         if !std::mem::replace(&mut collection.has_events, true) {
             if source.coverage.is_copy() {
                 source
@@ -140,6 +146,7 @@ impl<'s> Events<'s> {
             }
             source.coverage.note_key(&collection.name, "_id");
         }
+        // A copy counts the documents of its snapshots, for its status and its hourly limit.
         if change.op == "r" && source.coverage.is_copy() {
             source.coverage.note_read(&collection.name, 1);
         }
@@ -150,6 +157,7 @@ impl<'s> Events<'s> {
             Form::Vendor(form) => form.record(&collection.topic, change),
         };
         match made {
+            // The form of MongoDB's own connector may skip a change that has no document.
             Ok(None) => Ok(()),
             Ok(Some(event)) => {
                 let has_tombstone = change.op == "d" && source.sends_tombstones;
@@ -256,6 +264,7 @@ impl Collection {
         }
     }
 
+    /// Returns the record of a change in the form `Struct` or `Json`.
     fn event(&mut self, source: &Source, change: &Change<'_>) -> Result<SourceRecord, Error> {
         let id = change.id()?;
         let mut only_id = RawDocumentBuf::new();
@@ -266,15 +275,18 @@ impl Collection {
                 .get_or_insert_with(|| self.empty_key.clone().field("id", Schema::string()));
             Struct::from_values(schema, vec![extended_json::write(id)?.into()])
         } else {
+            // The last key's schema is reused if it fits. Otherwise a new one is built on `empty_key`.
             from_bson::document(&only_id, &self.empty_key, self.key.as_ref())?
         };
         self.key = Some(key.schema().clone());
 
+        // Without a pre-image, the `before` of a delete has only the `_id`.
         let before = change.before.or((change.op == "d").then_some(&only_id));
         let mut images = [
             self.image(source, before)?,
             self.image(source, change.after)?,
         ];
+        // A copy always has the form `Json`. Its row is the key's `id` and the document's text.
         if source.coverage.is_copy() {
             for image in images.iter_mut().filter(|image| !image.is_null()) {
                 let values = vec![key.values()[0].clone(), std::mem::take(image)];
@@ -287,6 +299,7 @@ impl Collection {
                 .map(|image| image.as_struct().map(Struct::schema)),
         );
 
+        // These are the fields of `SOURCE`, in their order.
         let (database, collection) = change.namespace;
         let snapshot = if change.op == "r" { "true" } else { "false" };
         let texts = [

@@ -69,18 +69,21 @@ impl History {
             return stop("capture.scope or capture.target has changed".to_owned());
         }
 
+        // A position from a mongos has no entry, so nothing more can be checked.
         let Some(stored) = &position.oplog_entry else {
             return Ok(());
         };
         let time = time_of(stored).ok_or_else(malformed)?;
-        if entry(primary, rawdoc! { "ts": time }, 1)
+        let oldest_first = 1;
+        if entry(primary, rawdoc! { "ts": time }, oldest_first)
             .await?
             .is_some_and(|(_, found)| found == *stored)
         {
             return Ok(());
         }
 
-        stop(match entry(primary, rawdoc! {}, 1).await? {
+        // The entry is missing. The oldest one tells whether it has expired or was never there.
+        stop(match entry(primary, rawdoc! {}, oldest_first).await? {
             Some((oldest, _)) if oldest > time => format!(
                 "the oplog no longer reaches back to the stored position {stored}, so changes are lost; it is too small, \
                  or the replica set was made anew"

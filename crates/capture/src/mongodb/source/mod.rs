@@ -7,6 +7,10 @@
 //! - A position names an entry of the oplog, and each new connection looks for it (`history.rs`).
 //!
 //! `debezium.rs` and `vendor.rs` run it under the class names of the Java connectors, with their events and offsets.
+//!
+//! `coverage` keeps the *gaps*, which are stored notes of changes without events. Its `is_copy` is not about the
+//! first copy: it says that `klamm database copy` has set the connector up. The *backlog* is the stored queue of
+//! incremental snapshots, which are read in *chunks* while the stream runs.
 
 mod check;
 mod chunks;
@@ -91,7 +95,7 @@ struct Task<'s> {
     unwanted: Unwanted,
     /// Moves only with the records before it: nothing that may fail lies between a change of it and `send`.
     position: Position,
-    /// Counts only while `position` is new.
+    /// The position at which a Java connector has stopped. It is used only while `position` is new.
     inherited: Option<Inherited>,
     backlog: Backlog,
     /// The backlog as the last batch left it.
@@ -151,6 +155,7 @@ impl Reader for Source {
         }
 
         let coverage = Coverage::new(config)?;
+        // `klamm database copy` needs each document as one column of JSON text.
         if coverage.is_copy() && !is_set_to(config, "document.format", "json")? {
             return Err(Error::config("database.copy needs document.format=json"));
         }
@@ -164,6 +169,7 @@ impl Reader for Source {
             fields: Fields::new(config)?,
             coverage,
             takes_copy: is_set_to(config, "snapshot.mode", "initial")?,
+            // The only other mode is the one with pre-images.
             has_pre_images: !is_set_to(config, "capture.mode", "change_streams_update_full")?,
             has_post_images,
             full_document: Some(if has_post_images { POST_IMAGE } else { LOOK_UP }),
@@ -187,10 +193,12 @@ impl Reader for Source {
     async fn run(mut self, context: SourceTaskContext, outbox: Outbox) -> Result<(), Error> {
         self.coverage.load(&context).await?;
         if self.coverage.is_released() {
+            // `klamm database` has told the task to read nothing, so it idles.
             return self.coverage.rest().await;
         }
         let stored = context.offset(&self.partition()).await?;
         if stored.is_none() {
+            // Records that the topics already have show that the offsets were reset, which is a gap.
             self.coverage.note_beginning();
         }
         let (position, inherited) = stored
@@ -199,6 +207,7 @@ impl Reader for Source {
             .transpose()?
             .unwrap_or_default();
 
+        // Until a backlog is stored, it takes over the unfinished snapshots in an offset of Debezium.
         let stored_backlog = context.offset(&self.backlog_partition()).await?;
         let backlog = Backlog::new(
             stored_backlog.as_ref(),
@@ -229,6 +238,7 @@ impl Reader for Source {
         loop {
             let mut primary = self.server.connect().await?;
             match Box::pin(task.follow(&mut primary)).await {
+                // The server has ended the stream, as after the drop of its database. A new one is opened.
                 Ok(()) => {}
                 Err(Failure {
                     code: Some(code),
@@ -330,6 +340,7 @@ impl Task<'_> {
             self.warnings.set("mongos", history::BEHIND_MONGOS);
         }
 
+        // Without a stored position the task starts at the present, or where a Java connector has stopped.
         let mut position = self.position.clone();
         if position.is_new() {
             position = Position::at(&history, self.source.database.clone());
@@ -343,17 +354,23 @@ impl Task<'_> {
 
         // Lists of collections leave out what the user may not read. The stream needs the right to
         // all of them, so it is tried first. That way no incomplete copy is stored as complete.
-        let probe = stream::open(self.source, primary, &position, None).await?;
+        let no_filter = None;
+        let probe = stream::open(self.source, primary, &position, no_filter).await?;
         primary.connection.close(probe).await?;
 
+        // The first position is stored before any document is sent. Otherwise a restart would choose a later one, and
+        // miss the deletes in between.
         if std::mem::replace(&mut self.position, position).is_new() {
             self.send(Vec::new()).await?;
             store_first_position(&mut self.outbox, &self.warnings).await?;
         }
 
+        // `copy` skips the collections that are already copied. `obey_settings` queues the snapshots that the
+        // settings request, unless all collections were just copied.
         let copies_all = self.source.takes_copy && self.position.copied.is_none();
         self.copy(primary, history.time).await?;
         self.obey_settings(primary, copies_all).await?;
+        // The server gets the names of the excluded collections, so that it does not send their events.
         self.unwanted = Unwanted::list(self.source, &mut primary.connection).await?;
         self.stream(primary).await
     }

@@ -1,4 +1,7 @@
 //! Follows the change stream.
+//!
+//! A *gap* is a stored note that a table has changed without events, which `coverage` keeps. A `primary` without a
+//! `replica_set` is a mongos, the router of a sharded cluster.
 
 use bson::raw::cstr;
 use bson::{RawArrayBuf, RawBson, RawDocument, RawDocumentBuf, rawdoc};
@@ -18,7 +21,8 @@ use crate::mongodb::server::{Primary, is_writable};
 /// MongoDB 7.0, which splits events beyond 16 MiB.
 const WIRE_VERSION_SPLITS: i64 = 21;
 
-/// Opens the stream after the position, with a stage that leaves events out. Its first batch is empty.
+/// Opens the stream after the position, or at the present for a new one. `filter` is a stage that leaves events out.
+/// The first batch is empty.
 pub(super) async fn open(
     source: &Source,
     primary: &mut Primary,
@@ -30,6 +34,7 @@ pub(super) async fn open(
         options.append(cstr!("fullDocument"), mode);
     }
     if source.has_pre_images {
+        // With `required`, an excluded collection without images could end the stream.
         options.append(cstr!("fullDocumentBeforeChange"), "whenAvailable");
     }
     if source.database.is_none() {
@@ -44,6 +49,7 @@ pub(super) async fn open(
         options.append(cstr!("startAtOperationTime"), position.start());
     }
 
+    // Only the events of the Java connectors list an update's changed fields. Klamm's own do not need them.
     let unset = source
         .form
         .is_own()
@@ -56,6 +62,7 @@ pub(super) async fn open(
         stages.push(rawdoc! { "$changeStreamSplitLargeEvent": {} });
     }
 
+    // A stream of the whole deployment has to be opened on the database `admin`.
     let command = rawdoc! { "aggregate": 1, "pipeline": stages, "cursor": { "batchSize": 0 } };
     primary
         .connection
@@ -68,11 +75,13 @@ impl Task<'_> {
     /// dropped.
     pub(super) async fn stream(&mut self, primary: &mut Primary) -> Result<(), Failure> {
         let mut last = self.open_filtered(primary).await?;
+        // The fragments of a split event may span several batches.
         let mut fragments = RawDocumentBuf::new();
         let mut sent_at = Instant::now();
         let mut list_due = Instant::now() + MONGODB_LIST_INTERVAL;
 
-        while let Some(batch) = primary.connection.next(last, true).await? {
+        let waits_for_events = true;
+        while let Some(batch) = primary.connection.next(last, waits_for_events).await? {
             let events = batch.documents()?;
             // A deposed primary keeps its cursors, and may be cut off from all further changes.
             if events.is_empty()
@@ -90,6 +99,7 @@ impl Task<'_> {
                 .into());
             }
 
+            // The position names the oplog's newest entry, by which a later connection detects a restored server.
             self.position.note_history(primary).await?;
             let mut records = Vec::new();
             let outcome = self
@@ -102,6 +112,7 @@ impl Task<'_> {
                 )
                 .await;
 
+            // If the gaps have changed, their record makes the batch worth sending.
             records.extend(self.source.coverage.take_record());
             // The position of an idle stream is stored too, or it would drop out of the oplog.
             if !records.is_empty() || sent_at.elapsed() >= MONGODB_IDLE_INTERVAL {
@@ -117,12 +128,15 @@ impl Task<'_> {
                     .coverage
                     .set_read_until(i64::from(reached.time) * 1000);
             }
+            // Incremental snapshots are read between two batches of the stream.
             Box::pin(self.advance_chunks(primary)).await?;
+            // The stream does not report new views and time series, which cannot be captured.
             if Instant::now() >= list_due {
                 list_due = Box::pin(self.warn_of_streamless(primary)).await?;
             }
 
             last = batch;
+            // After many events of excluded collections, a new stream gets a filter with their names.
             if fragments.is_empty() && self.unwanted.is_worth_a_new_stream() {
                 primary.connection.close(last).await?;
                 last = self.open_filtered(primary).await?;
@@ -136,7 +150,8 @@ impl Task<'_> {
         open(self.source, primary, &self.position, filter).await
     }
 
-    /// Moves the position past the events that it has made records of, also if a later one fails.
+    /// Adds the records of a batch, whose own resume token is `end`. It moves the position past the events that it
+    /// has handled, also if a later one fails.
     async fn take_batch(
         &mut self,
         primary: &mut Primary,
@@ -146,6 +161,7 @@ impl Task<'_> {
         records: &mut Vec<SourceRecord>,
     ) -> Result<(), Failure> {
         let mut done = None;
+        // The block catches an error, so that the position below is still moved.
         let taking = async {
             for event in events {
                 if let Ok(split) = event.get_document("splitEvent") {
@@ -194,6 +210,7 @@ impl Task<'_> {
         let namespace = namespace(event, "ns")?;
         let [before, after] =
             ["fullDocumentBeforeChange", "fullDocument"].map(|name| event.get_document(name).ok());
+        // An insert into the signal collection is a command, such as a request for a snapshot.
         let is_signal = op == "c"
             && self
                 .source
@@ -204,6 +221,7 @@ impl Task<'_> {
         }
 
         if !self.events.includes(namespace)? {
+            // The collection is noted for the filter of the next stream.
             return Ok(self
                 .unwanted
                 .add(self.source, namespace, event.as_bytes().len())?);
@@ -212,7 +230,9 @@ impl Task<'_> {
         let mut looked_up = None;
         if primary.replica_set.is_none() {
             let mongos = &mut primary.connection;
-            // The keys of MongoDB's own connector have the shard key, so there a move has both its halves.
+            // A document that moves to another shard has a delete and an insert, in any order. With one record key
+            // the delete could win, so it is dropped. The keys of MongoDB's own connector have the shard key, so it
+            // keeps both.
             let is_keyed_by_id = !matches!(self.source.form, Form::Vendor(_));
             if op == "d"
                 && is_keyed_by_id
@@ -220,6 +240,7 @@ impl Task<'_> {
             {
                 return Ok(());
             }
+            // The server has looked under the old shard key, which may have changed. This looks by `_id` alone.
             if op == "u" && after.is_none() && self.source.full_document == Some(LOOK_UP) {
                 looked_up = Box::pin(shards::look_up(mongos, namespace, event)).await?;
             }
@@ -227,7 +248,8 @@ impl Task<'_> {
 
         let after = after.or(looked_up.as_deref());
         let name = || format!("{}.{}", namespace.0, namespace.1);
-        // The lookup found nothing, so an event for the document's end follows. The Java connectors send the update.
+        // The document is gone by now, so its delete or its collection's drop follows, and the update is skipped. The
+        // Java connectors send it anyway.
         if op == "u" && after.is_none() && !self.source.has_post_images && self.source.form.is_own()
         {
             return Ok(());
@@ -301,11 +323,14 @@ impl Task<'_> {
 
         let time = event.get_timestamp("clusterTime")?;
         if matches!(self.source.form, Form::Vendor(_)) {
+            // MongoDB's own connector publishes these events too. Its record is made from `event`, and `op` only has
+            // to differ from that of a document's change.
+            let is_in_chunk = false;
             let change = Change {
                 op: "t",
                 after: None,
                 event: Some(event),
-                ..Change::read(from, time, event, false)
+                ..Change::read(from, time, event, is_in_chunk)
             };
             self.events.add(&change, records)?;
         }

@@ -105,13 +105,16 @@ impl Reader for VendorSource {
             ))
     }
 
+    /// Translates the settings of MongoDB's connector into those of Klamm's own source, and builds that.
     fn new(config: &Config) -> Result<Self, Error> {
+        // `given` is `None` for an empty value, and `chosen` returns its value in lower case.
         let database = given(config, "database")?;
         let collection = given(config, "collection")?;
         let mode = chosen(config, "startup.mode")?;
         let full_document = chosen(config, FULL_DOCUMENT)?;
         let copies = mode == "copy_existing" || (mode.is_empty() && config.get("copy.existing")?);
 
+        // The prefix is a placeholder for a required setting. `Form` names the topics and makes the tombstones.
         let mut own = Server::from_vendor(config)?;
         own.extend([
             ("topic.prefix", "mongodb".to_owned()),
@@ -135,6 +138,7 @@ impl Reader for VendorSource {
                 return Err(Error::config("collection needs database"));
             }
             watched = format!("{watched}.{collection}");
+            // The list has patterns that ignore case. This one matches only the exact name.
             own.push((
                 "collection.include.list",
                 format!("(?-i:{})", literal(&watched)),
@@ -142,16 +146,19 @@ impl Reader for VendorSource {
         }
 
         let mut source = Source::new(&translated(config, &Self::config(), Source::config(), own)?)?;
+        // Under this class name, `prefix` names the source partition of the offsets.
         source.prefix = given(config, "offset.partition.name")?
             .unwrap_or(format!("{}/{watched}", source.server.origin));
 
         let form = Form::new(config)?;
         source.full_document = match full_document.as_str() {
+            // Without the lookup, an update would have no document to publish.
             _ if form.has_only_documents => Some(LOOK_UP),
             "updatelookup" => Some(LOOK_UP),
             "whenavailable" | "required" => Some(POST_IMAGE),
             _ => None,
         };
+        // The server is asked for `whenAvailable` in both modes, and the task itself enforces `required`.
         source.has_post_images = full_document == "required" && !form.has_only_documents;
         source.has_pre_images = chosen(config, PRE_IMAGE)? == "whenavailable";
         source.form = super::Form::Vendor(form);
@@ -211,6 +218,7 @@ impl Form {
             None => return Ok(None),
         };
 
+        // An event without a document, such as a drop, always has its resume token as the key.
         let key = match event.get_document("documentKey") {
             Ok(key) if self.has_document_keys => text(key)?,
             _ => {

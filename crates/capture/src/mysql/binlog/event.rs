@@ -1,4 +1,7 @@
 //! A binlog event, and the bodies of those that begin a transaction, hold a statement or hold rows.
+//!
+//! A `Cursor` has the unread bytes in its field `.0`. `little(n)` and `big(n)` read an integer of `n` bytes in that
+//! byte order. `packed` and `varying` read MySQL's two kinds of variable-length integers.
 
 use std::io::Read;
 
@@ -113,6 +116,8 @@ impl Event {
 
     /// Returns the plain form of an event that MariaDB has compressed, and any other as it is.
     pub(crate) fn inflated(self) -> Result<Self, Malformed> {
+        // Only the statement's text or the rows are compressed. Parsing the event as a plain one finds their start,
+        // and `rest` is moved there.
         let mut rest = Cursor(&self.body);
         let kind = match self.kind {
             kind::COMPRESSED_QUERY => {
@@ -124,6 +129,7 @@ impl Event {
                 kind::QUERY
             }
             kind::COMPRESSED_WRITE_1..=kind::COMPRESSED_DELETE_1 => {
+                // Both ranges have the order write, update, delete.
                 let kind = self.kind - kind::COMPRESSED_WRITE_1 + kind::WRITE_1;
                 rest = RowsEvent::parse(kind, &self.body)?.rows;
                 kind
@@ -131,8 +137,8 @@ impl Event {
             _ => return Ok(self),
         };
 
-        // The head stays as it is. The compressed part starts with the width of its plain length,
-        // and that length.
+        // The head stays as it is. The compressed part starts with a byte whose low three bits are the width of the
+        // plain length, and then that length.
         let mut body = self.body[..self.body.len() - rest.0.len()].to_vec();
         let width = rest.byte()? & 7;
         let length = rest.big(width.into())?.min(PACKET_BYTES_MAX as u64);
@@ -171,13 +177,15 @@ impl Begin {
         let mut body = Cursor(&event.body);
         Ok(Some(match event.kind {
             kind::GTID | kind::ANONYMOUS_GTID => {
-                body.byte()?;
+                let _flags = body.byte()?;
+                // The origin is the server's UUID and a tag, which is empty in this event.
                 let gtid = Gtid::MySql {
                     origin: (body.array()?, String::new()),
                     number: body.little(8)?,
                 };
 
-                // MySQL 5.7 has no times. The highest bit says that the original time follows.
+                // The commit time on this server has seven bytes. Its highest bit says that the time on the original
+                // server follows. MySQL 5.7 has neither, so a short event is no error. A time of 0 is unknown.
                 let time = body.take(LOGICAL_CLOCK_BYTES).and_then(|_| body.little(7));
                 let time = time.and_then(|time| {
                     if time >> 55 == 1 {
@@ -220,12 +228,15 @@ impl Begin {
                         *byte = body.varying()? as u8;
                     }
                 }
+                // The number is signed, and has its sign in the lowest bit.
                 2 => number = body.varying()? >> 1,
                 3 => {
                     let length = body.varying()?;
                     tag = text(body.take(length as usize)?);
                 }
+                // A time has 55 bits. The original one comes second, so it wins if the event has it.
                 6 | 7 => time_us = Some((body.varying()? & ((1 << 55) - 1)) as i64),
+                // No later field is needed.
                 8.. => break,
                 _ => drop(body.varying()?),
             }
@@ -297,7 +308,7 @@ impl<'a> Query<'a> {
 
         let mut status = Cursor(body.take(status_length as usize)?);
         let database = body.take(database_length.into())?;
-        body.byte()?;
+        let _terminator = body.byte()?;
 
         let mut query = Self {
             thread,
@@ -368,6 +379,7 @@ impl<'a> RowsEvent<'a> {
         }
 
         let column_count = body.packed()?;
+        // An update has a before and an after image. Each image has a bitmap of the columns that it contains.
         let image_count = if matches!(change, RowChange::Insert | RowChange::Delete) {
             1
         } else {

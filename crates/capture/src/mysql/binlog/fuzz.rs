@@ -116,7 +116,8 @@ impl Tables {
         tables
     }
 
-    /// Returns the number of row images in the event.
+    /// Returns the number of row images in the event. Some results are dropped, since their calls only have to run
+    /// without a panic.
     fn read(
         &mut self,
         event: &Event,

@@ -65,6 +65,8 @@ pub(crate) struct GtidSet {
 }
 
 impl GtidSet {
+    /// Parses a list of MySQL's `UUID:1-5:7:TAG:1-3` or of MariaDB's `DOMAIN-SERVER-NUMBER`. `None` if it is
+    /// malformed.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut set = Self::default();
         for item in text
@@ -74,6 +76,7 @@ impl GtidSet {
         {
             let Some((id, parts)) = item.split_once(':') else {
                 let (domain, (server, number)) = parse_mariadb(item)?;
+                // If several servers are listed for a domain, the highest number counts.
                 if set
                     .domains
                     .get(&domain)

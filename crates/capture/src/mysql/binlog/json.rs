@@ -73,7 +73,9 @@ impl Writer {
         }
     }
 
-    /// A container lists its keys and then its values, each with an offset of `width` bytes.
+    /// Writes an object or an array. `bytes` start with its count and its size, then an entry for each key (an offset
+    /// and a length of two bytes), and one for each value (a type and an offset). The count, the size and the offsets
+    /// are little-endian and have `width` bytes.
     fn container(
         &mut self,
         is_object: bool,

@@ -78,7 +78,7 @@ pub(super) struct Log {
     pub(super) connection: Connection,
     /// The end of the last event.
     pub(super) place: FilePosition,
-    /// The position and fingerprint of the last event of the file.
+    /// The position and fingerprint of the last event of the file. Both are 0 until one is read.
     pub(super) last: (u64, i64),
     has_checksums: bool,
     /// The rest of a compressed transaction, and its start.
@@ -94,10 +94,13 @@ impl Log {
         reading: Reading,
     ) -> Result<Self, Error> {
         let [checksum] = connection.first("SELECT @@global.binlog_checksum").await?;
+        // The session declares that it reads checksums, and asks for a heartbeat every 500 ms (in nanoseconds), each
+        // under its old and its new name. The capability 4 tells MariaDB that it reads GTID events.
         let mut session = format!(
             "SET @master_binlog_checksum = '{checksum}', @source_binlog_checksum = '{checksum}', \
              @master_heartbeat_period = 500000000, @source_heartbeat_period = 500000000, @mariadb_slave_capability = 4"
         );
+        // MariaDB takes the GTIDs from the session, and MySQL from the request.
         if let Some(gtids) = gtids.filter(|_| connection.is_mariadb) {
             session += &format!(", @slave_connect_state = '{gtids}', @slave_gtid_strict_mode = 1");
         }
@@ -165,7 +168,8 @@ impl Log {
             .filter(|covered| *covered > KIND_OFFSET)
             .ok_or(Malformed)?;
         if kind == kind::FORMAT {
-            // The server changes this event's flags after it has computed the checksum.
+            // The byte before the checksum names the file's algorithm, and 1 is CRC-32. This event itself is not
+            // verified, since the server changes its flags after it has computed the checksum.
             self.has_checksums = bytes[covered - 1] == 1;
         } else if self.has_checksums {
             let mut checksum = flate2::Crc::new();
@@ -192,11 +196,15 @@ impl Log {
                 file: text(body.0),
             };
         } else if end > 0 {
-            // Headers count in 32 bits, and one large transaction can take a file beyond that.
+            // Headers count in 32 bits, and one large transaction can take a file beyond that. An end that is more
+            // than 2 GiB behind the position has wrapped around.
             let has_wrapped = end + (1 << 31) < self.place.pos & 0xffff_ffff;
             let end = ((self.place.pos >> 32) + u64::from(has_wrapped)) << 32 | end;
+            // The server may repeat the head of a file, which must not move the position back.
             self.place.pos = self.place.pos.max(end);
             event.start = end.saturating_sub(length);
+            // A restart checks that the event `last` is still at its position. So events that the server makes up or
+            // alters while it sends them do not count.
             event.is_in_file = flags & ARTIFICIAL == 0
                 && ![kind::HEARTBEAT, kind::HEARTBEAT_2, kind::FORMAT].contains(&kind);
             if event.is_in_file {
@@ -259,11 +267,13 @@ fn request(
             let set = gtids.encode();
             let flags = (flags | THROUGH_GTID).to_le_bytes();
             let size = (set.len() as u32).to_le_bytes();
+            // The four zeros are the length of an empty file name, since the GTIDs choose the file.
             return Ok((
                 DUMP_GTID,
                 [&flags[..], &id, &[0; 4], &FIRST.to_le_bytes(), &size, &set].concat(),
             ));
         }
+        // MariaDB has got the GTIDs through the session, and ignores the file and the position.
         Some(_) => ("", FIRST),
         None => (place.file.as_str(), place.pos.max(FIRST)),
     };

@@ -1,4 +1,7 @@
 //! The forms in which rows of the binlog hold their values.
+//!
+//! A `Cursor` has the unread bytes in its field `.0`. `little(n)` and `big(n)` read an integer of `n` bytes in that
+//! byte order, and `prefixed(n)` reads bytes that follow a length of `n` bytes.
 
 use klamm_connect_api::data::Decimal;
 
@@ -51,6 +54,7 @@ pub(crate) enum Storage {
 impl Storage {
     /// Reads a column's part of a table map's metadata. `None` for a type that is not known here.
     pub(crate) fn parse(kind: u8, metadata: &mut Cursor<'_>) -> Result<Option<Self>, Malformed> {
+        // Reads one byte, which must not exceed the servers' limit for that size or number of digits.
         let mut up_to = |max: u8| {
             metadata.byte().and_then(|byte| {
                 if byte <= max {
@@ -67,12 +71,14 @@ impl Storage {
             code::INT24 => Self::Integer { width: 3 },
             code::LONG => Self::Integer { width: 4 },
             code::LONGLONG => Self::Integer { width: 8 },
+            // The metadata of FLOAT and DOUBLE is their size, which is skipped.
             code::FLOAT => up_to(8).map(|_| Self::Float)?,
             code::DOUBLE => up_to(8).map(|_| Self::Double)?,
             code::DECIMAL => Self::Decimal {
                 precision: up_to(65)?,
                 scale: up_to(38)?,
             },
+            // The leftover bits come first, and then the number of whole bytes.
             code::BIT => Self::Bits {
                 count: u16::from(up_to(7)?) + 8 * u16::from(up_to(8)?),
             },
@@ -91,6 +97,7 @@ impl Storage {
                 code: kind,
                 width: up_to(4)?,
             },
+            // CHAR, ENUM and SET share this code, and the first byte has the real type.
             code::STRING => match metadata.array()? {
                 [code::ENUM, width @ ..=2] => Self::Enum { width },
                 [code::SET, width @ ..=8] => Self::Set { width },
@@ -103,6 +110,8 @@ impl Storage {
         }))
     }
 
+    /// Reads one value that is not NULL. A `Civil` is built from year, month, day, hour, minute and second, and a
+    /// `Cell::time` from a sign, hours, minutes and seconds. The last argument of both is the microseconds.
     pub(crate) fn read<'a>(
         self,
         row: &mut Cursor<'a>,
@@ -124,6 +133,7 @@ impl Storage {
                     .map(|year| if year == 0 { 0 } else { 1900 + i64::from(year) })?,
             ),
             Self::Date => {
+                // The day has the lowest five bits, the month the next four, and the year the rest.
                 let bits = row.little(3)? as i64;
                 Cell::Civil(Civil::new(
                     [bits >> 9, bits >> 5 & 15, bits & 31, 0, 0, 0],
@@ -137,7 +147,9 @@ impl Storage {
                 Cell::Instant(row.big(4)? as i64 * 1_000_000 + fraction_us(row, digits)?)
             }
             Self::Time(digits) => {
-                // The seconds and their fraction are one number, so a negative fraction borrows from them.
+                // The seconds and their fraction are one number, so a negative fraction borrows from them. It is
+                // stored with half its range added. Above the fraction are 10 bits of hours, 6 of minutes and 6 of
+                // seconds.
                 let width = usize::from(digits).div_ceil(2);
                 let number = row.big(3 + width)? as i64 - (0x80_0000 << (8 * width));
                 let bits = number.abs() >> (8 * width);
@@ -150,6 +162,7 @@ impl Storage {
             }
             Self::OldTimestamp => Cell::Instant(row.little(4)? as i64 * 1_000_000),
             Self::OldTime => {
+                // The decimal digits are HHMMSS.
                 let number = row.signed(3)?;
                 Cell::time(
                     number < 0,
@@ -162,6 +175,7 @@ impl Storage {
                 )
             }
             Self::OldDateTime => {
+                // The decimal digits are YYYYMMDDhhmmss.
                 let number = (row.little(8)? % 10u64.pow(14)) as i64;
                 let mut parts = [10, 8, 6, 4, 2, 0].map(|power| number / 10i64.pow(power));
                 for part in &mut parts[1..] {
@@ -188,6 +202,7 @@ pub(super) fn decimal(
     precision: u8,
     scale: u8,
 ) -> Result<Decimal, Malformed> {
+    // The bytes of a group, by its number of digits.
     const WIDTHS: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
     let whole = usize::from(precision.checked_sub(scale).ok_or(Malformed)?);
     let fraction = usize::from(scale);
@@ -200,6 +215,7 @@ pub(super) fn decimal(
     // Up to 38 digits fit into an `i128`. Longer numbers are collected as text.
     let mut small = 0i128;
     let mut large = String::new();
+    // A positive number has this bit set. Only the first group has it, so `take` leaves 0 for the others.
     let mut sign_bit = 0x80;
     for digits in groups.filter(|digits| *digits > 0) {
         let bits = 8 * WIDTHS[digits];

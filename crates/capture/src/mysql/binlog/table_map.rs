@@ -2,6 +2,9 @@
 //!
 //! It always has the types. MySQL 8 adds signs and character sets, and `binlog_row_metadata=FULL` adds the names,
 //! the options of ENUM and SET, and the primary key.
+//!
+//! A `Cursor` has the unread bytes in its field `.0`. `packed` reads a length-encoded integer, and `counted` reads
+//! bytes that follow such a length.
 
 use super::Storage;
 use crate::engine::Name;
@@ -95,6 +98,7 @@ impl TableMap {
 
     /// Reads an optional field. It has an item for each column of certain types.
     fn add(&mut self, field: u8, mut items: Cursor<'_>, is_mariadb: bool) -> Result<(), Malformed> {
+        // Whether the server writes an item of this field for such a column. Unknown fields match no column.
         let is_meant = |storage: Storage| match (field, storage) {
             (
                 SIGNEDNESS,
@@ -145,6 +149,7 @@ impl TableMap {
         for (index, column) in columns.iter_mut().enumerate() {
             match field {
                 SIGNEDNESS => {
+                    // This is a bitmap with the highest bit first.
                     column.is_unsigned = items
                         .0
                         .get(index / 8)
@@ -157,7 +162,9 @@ impl TableMap {
                     column.collation = Some(items.packed()? as u16)
                 }
                 COLUMN_NAME => column.name = Some(text(items.counted()?)),
+                // The geometry type 1 is POINT.
                 GEOMETRY_TYPE => column.is_point = items.packed()? == 1,
+                // Only `SET_OPTIONS` and `ENUM_OPTIONS` are left.
                 _ => {
                     column.options = (0..items.packed()?)
                         .map(|_| items.counted().map(Vec::from))
@@ -171,6 +178,7 @@ impl TableMap {
         let is_key = matches!(field, SIMPLE_KEY | KEY_WITH_PREFIX);
         while (is_key || has_default) && !items.is_empty() {
             let index = items.packed()?;
+            // The second number is a collation, or the length of a key's prefix, which is not needed.
             let second = if field == SIMPLE_KEY {
                 0
             } else {

@@ -1,4 +1,6 @@
 //! The clauses of ALTER TABLE, and what they make of a definition.
+//!
+//! `eat` consumes keywords if they come next, and `is_at` only looks at them.
 
 use super::column::{self, Declared, Key, NO_COLUMN, Position};
 use super::tokens::Tokens;
@@ -63,6 +65,7 @@ pub(super) fn clause(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Optio
     } else if tokens.eat("DROP") {
         changes.extend(drop(tokens)?);
     } else if tokens.is_at(&["CHANGE", "MODIFY"]) {
+        // This consumes either keyword. Only CHANGE has an old and a new name.
         let renames = tokens.eat("CHANGE") || !tokens.eat("MODIFY");
         tokens.eat("COLUMN");
         let if_exists = tokens.eat("IF EXISTS");
@@ -82,6 +85,7 @@ pub(super) fn clause(mut tokens: Tokens<'_>, changes: &mut Vec<Change>) -> Optio
         changes.push(rename(tokens)?);
     } else if tokens.eat_any(&["ALTER COLUMN", "ALTER"]) {
         let old = tokens.identifier()?;
+        // Other clauses, such as `ALTER INDEX` or `SET VISIBLE`, do not change the definition.
         if tokens.eat_any(&["SET DEFAULT", "DROP DEFAULT"]) {
             changes.push(Change::Default {
                 old,
@@ -198,6 +202,7 @@ impl Definition {
         database_charset: Option<&String>,
     ) -> Option<Self> {
         let mut table = self.clone();
+        // The table's character set and the old key come first, since the columns and a new key depend on them.
         for change in changes {
             match change {
                 Change::Charset { name, .. } if name == "default" => {
@@ -225,6 +230,7 @@ impl Definition {
             table.columns.insert(at, table.completed(declared));
         }
 
+        // New keys and `CONVERT TO` apply to the new columns too, so they come last.
         for change in changes {
             match change {
                 Change::AddKey(key)
@@ -266,7 +272,8 @@ impl Definition {
         Some(table)
     }
 
-    /// Drops and changes the old columns, and returns the columns that are still to be placed.
+    /// Drops and changes the old columns, and returns the columns that are still to be placed. `None` if a clause
+    /// names a column that the table lacks.
     fn change_columns<'c>(&mut self, changes: &'c [Change]) -> Option<Vec<&'c Declared>> {
         // Both lists keep the old indexes. A moved column is `None` in `columns`, but keeps its
         // name for the key.
@@ -321,6 +328,7 @@ impl Definition {
             }
         }
 
+        // The key follows the renames of its columns, and loses the dropped ones.
         self.key = self
             .key
             .iter()

@@ -1,4 +1,7 @@
 //! Reads the definition of a column or of a key.
+//!
+//! `eat` consumes keywords if they come next, and `is_at` only looks at them. `group` consumes a part in parentheses,
+//! and `list` splits it at its commas.
 
 use super::tokens::{Token, Tokens};
 use crate::mysql::definition::{Column, Family};
@@ -105,6 +108,7 @@ pub(super) fn column(mut tokens: Tokens<'_>) -> Option<Declared> {
     Some(declared)
 }
 
+/// Reads a type with its arguments, and resolves its aliases as the server does. `None` if it is not understood.
 fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
     let mut column = Column {
         name,
@@ -114,6 +118,7 @@ fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
     let is_national = tokens.eat("NATIONAL") || tokens.is_at(&["NCHAR", "NVARCHAR"]);
     column.charset = is_national.then(|| "utf8".to_owned());
 
+    // In MariaDB's Oracle mode the names of types have other meanings, so no type is understood.
     let written = tokens
         .identifier()
         .filter(|_| !tokens.session.is_oracle())?
@@ -134,6 +139,7 @@ fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
     };
     column.type_name = type_name.to_owned();
     column.is_unsigned = written == "SERIAL";
+    // Skips the rest of `DOUBLE PRECISION`, `LONG VARCHAR` and `LONG CHAR VARYING`.
     tokens.eat_any(&["PRECISION", "VARCHAR", "CHAR VARYING"]);
 
     let mut arguments = tokens
@@ -147,6 +153,7 @@ fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
             .and_then(|mut argument| argument.identifier()?.parse::<u32>().ok())
     };
 
+    // As in the server, options lose their trailing blanks, and the defaults are `DECIMAL(10,0)` and `BIT(1)`.
     match column.family() {
         Some(Family::Enum | Family::Set) => {
             let option =
@@ -177,6 +184,7 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
     };
 
     if let Some(charset) = tokens.charset() {
+        // The first `CHARACTER SET` or `COLLATE` decides. The name is empty for a collation of several sets.
         column.charset = column
             .charset
             .take()
@@ -201,6 +209,7 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
         column.is_unsigned = true;
         column.is_zerofill = true;
     } else if tokens.eat("REFERENCES") {
+        // The table's name is skipped, so that it is not taken for a keyword.
         tokens.table()?;
     } else if tokens.eat_any(&[
         "SET NULL",
@@ -213,7 +222,7 @@ fn attribute(tokens: &mut Tokens<'_>, declared: &mut Declared) -> Option<()> {
         "COLUMN_FORMAT DEFAULT",
         "STORAGE DEFAULT",
     ]) {
-        // These hold words that would mean something by themselves.
+        // These are skipped whole, or their `DEFAULT` or `ON UPDATE` would be read as an attribute.
     } else if tokens.eat_any(&["AUTO_INCREMENT", "ON UPDATE"]) {
         column.is_automatic = true;
     } else if tokens.eat("FIRST") {
@@ -242,7 +251,8 @@ fn make_serial(declared: &mut Declared) {
     });
 }
 
-/// Reads what follows DEFAULT. `None` for NULL and for an expression.
+/// Reads what follows DEFAULT. `None` for NULL and for an expression. Binary constants are returned as `b'101'` or
+/// `x'ff'`, also if they are written as `0b101` or `0xff`.
 pub(super) fn default(tokens: &mut Tokens<'_>) -> Option<String> {
     if tokens.eat_any(&["CURRENT_TIMESTAMP", "NOW", "LOCALTIME", "LOCALTIMESTAMP"]) {
         return Some(NOW.to_owned());
@@ -274,6 +284,7 @@ pub(super) fn default(tokens: &mut Tokens<'_>) -> Option<String> {
         return Some(first + &String::from_iter(std::iter::from_fn(|| tokens.text())));
     }
 
+    // A number such as `-1.5` consists of several tokens.
     loop {
         match tokens.rest.first() {
             Some(Token::Sign(sign @ ('-' | '+' | '.'))) => constant.push(*sign),

@@ -2,6 +2,8 @@
 //!
 //! A statement that is not understood is never guessed at: its table loses its definition, which then has to be
 //! proven again (`lookup.rs`).
+//!
+//! `eat` consumes keywords if they come next, and `is_at` only looks at them.
 
 mod alter;
 mod column;
@@ -157,6 +159,7 @@ fn statement(mut tokens: Tokens<'_>) -> Option<Statement> {
     })
 }
 
+/// Reads what follows CREATE. `None` if a name cannot be read.
 fn create(mut tokens: Tokens<'_>) -> Option<Statement> {
     let replaces = tokens.eat("OR REPLACE");
     if tokens.eat_any(&["DATABASE", "SCHEMA"]) {
@@ -173,6 +176,7 @@ fn create(mut tokens: Tokens<'_>) -> Option<Statement> {
 
     let is_unique = tokens.eat("UNIQUE");
     tokens.eat_any(&["FULLTEXT", "SPATIAL", "VECTOR"]);
+    // A new index counts as an ALTER TABLE. Only a unique one changes anything, since it may become the key.
     if tokens.eat_any(&["INDEX IF NOT EXISTS", "INDEX"]) {
         let index = tokens.identifier()?;
         while !tokens.eat("ON") {
@@ -231,8 +235,10 @@ fn has_query(mut tokens: Tokens<'_>) -> bool {
     false
 }
 
+/// Reads what follows ALTER. `None` if the tables that it changes are not known.
 fn alter(mut tokens: Tokens<'_>) -> Option<Statement> {
     if tokens.eat_any(&["DATABASE", "SCHEMA"]) {
+        // Without a name, the statement is about the session's database.
         let is_current = tokens.is_at(&["DEFAULT", "CHARACTER", "CHARSET", "COLLATE"]);
         let name = if is_current {
             tokens.session.database.clone()
@@ -260,8 +266,8 @@ fn alter(mut tokens: Tokens<'_>) -> Option<Statement> {
         is_understood &= alter::clause(clause, &mut changes).is_some();
     }
 
-    // If a statement that renames the table is not understood, no single name can be marked as
-    // unknown.
+    // A statement that is not understood costs only its table the definition. If it also renames the table, the new
+    // name would be lost with `changes`, so the whole statement counts as unreadable.
     let renames = changes
         .iter()
         .any(|change| matches!(change, Change::RenameTable(_)));

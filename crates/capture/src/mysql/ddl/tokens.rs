@@ -53,10 +53,12 @@ pub(super) fn split(mut text: &str, session: &Session) -> Vec<Token> {
 
     while let Some(first) = text.chars().next() {
         let after = |end: &str| text.split_once(end).map_or("", |(_, rest)| rest);
+        // `--` begins a comment only before a blank, a control character or the end.
         let is_dashes = text
             .strip_prefix("--")
             .is_some_and(|rest| !rest.starts_with(|c: char| c > ' '));
-        // The server blanks the mark of a versioned comment that it has not run, so any other was run.
+        // A versioned comment, as in `/*!80016 ... */`, holds SQL for servers from that version on. A server that has
+        // skipped one blanks its `!` in the binlog, so the content of any other is read as SQL.
         let versioned = text
             .strip_prefix("/*!")
             .or(text.strip_prefix("/*M!").filter(|_| session.is_mariadb));
@@ -91,6 +93,7 @@ pub(super) fn split(mut text: &str, session: &Session) -> Vec<Token> {
             if first > ' ' && first != ';' {
                 tokens.push(Token::Sign(first));
             }
+            // All characters beyond ASCII belong to words, so this one has one byte.
             text = &text[1..];
         }
     }

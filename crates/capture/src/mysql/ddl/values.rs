@@ -21,6 +21,7 @@ pub(crate) fn changed_columns(
     };
 
     let is_changed = |column: &&Column| {
+        // `namesake` is the old column with this name, and `origin` is the one whose values this column has.
         let namesake = old.index_of(&column.name);
         let mut origin = namesake;
         for change in changes {
@@ -31,6 +32,7 @@ pub(crate) fn changed_columns(
                 } if column.is_named(&declared.column.name)
                     && !(*if_missing && namesake.is_some()) =>
                 {
+                    // With a namesake, the added column replaces one that the statement drops or renames.
                     return namesake.is_some() || fills_rows(declared);
                 }
                 Change::Replace {
@@ -39,6 +41,7 @@ pub(crate) fn changed_columns(
                     ..
                 } if column.is_named(&declared.column.name) => {
                     if declared.is_generated {
+                        // Its expression may have changed, and definitions do not keep expressions.
                         return true;
                     }
                     origin = old.index_of(name);
@@ -139,6 +142,7 @@ fn holds(new: &Column, old: &Column, is_strict: bool) -> bool {
                 || (to == from && old.is_unsigned == new.is_unsigned)
         }
         (Some(Decimal), Some(Decimal)) => {
+            // The digits before the point, which are the length minus the scale, must not become fewer.
             let has_room = keeps_sign && new_length + old_scale >= old_length + new_scale;
             new_scale >= old_scale && (is_strict || has_room)
         }
@@ -148,6 +152,7 @@ fn holds(new: &Column, old: &Column, is_strict: bool) -> bool {
         | (Some(Binary | VarBinary | Blob), Some(VarBinary | Blob)) => {
             is_strict || capacity(new) >= capacity(old)
         }
+        // The length of these types is their digits after the second.
         (Some(Time), Some(Time))
         | (Some(DateTime), Some(DateTime))
         | (Some(Timestamp), Some(Timestamp)) => new_length >= old_length,
@@ -159,6 +164,7 @@ fn holds(new: &Column, old: &Column, is_strict: bool) -> bool {
                 .all(|option| options.any(|other| other == option))
         }
         (Some(Year), Some(Year)) => true,
+        // Neither type is known here.
         (None, None) => old.type_name == new.type_name,
         (from, to) => {
             from == to && keeps_sign && (old.length, old.scale) == (new.length, new.scale)

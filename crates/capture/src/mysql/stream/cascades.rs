@@ -3,6 +3,9 @@
 //! In MariaDB, and in MySQL before 9.6, the binlog has only the change of the parent. The keys are
 //! those that the server shows today. A stream that is behind may so miss a key that was dropped
 //! since, or whose parent was renamed. Those statements therefore count as changes too.
+//!
+//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated.
+//! `note_cascade` makes a new snapshot of a table due.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -123,6 +126,7 @@ impl Stream<'_> {
             return Ok(());
         }
 
+        // The cached keys from and to these tables may be outdated. `reach` asks the server for them again.
         let redefined = lookup::redefined(statement);
         self.cascades.0.retain(|child, keys| {
             !redefined.contains(&child) && keys.iter().all(|key| !redefined.contains(&&key.parent))
@@ -130,6 +134,7 @@ impl Stream<'_> {
 
         let capture = self.capture;
         let coverage = &capture.common.coverage;
+        // Only a dropped key or a rename can hide earlier cascades. Then the tables below are read again too.
         match statement {
             Statement::Alter { name, .. } if ddl::may_drop_foreign_key(text) => {
                 coverage.note_cascade(&dotted(name));

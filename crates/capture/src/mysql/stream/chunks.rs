@@ -1,4 +1,17 @@
 //! Snapshots beside the stream: signals, and the query of each chunk. [`Window`] says why the rows are right.
+//!
+//! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. The
+//! *backlog* is the stored queue of *jobs*, each of which reads one table. A *description* is a job that reads no row
+//! and only sends the definition. In a copy, a table without a key is *numbered*: its row numbers serve as keys, and
+//! one query reads it into a *spool* (a temporary file), whose pages are the chunks.
+//!
+//! A *gap* is a stored note that a table has changed without events, which `coverage` keeps. A requested snapshot
+//! closes gaps: the worker *marks* the topic's end before it (`begin_closing`, `begin_numbering`), and afterwards
+//! deletes the keys without a record behind the mark (`end_closing`). A *stopped* table is one whose changes are left
+//! out after a failure.
+//!
+//! A chunk stays *open* until the stream reaches the end that the binlog had after its query. Rows that the stream
+//! changes meanwhile are taken out of it, so that it overwrites no newer change.
 
 use std::time::Duration;
 
@@ -289,7 +302,8 @@ impl Stream<'_> {
                 .coverage
                 .begin_closing(job, common.output(&job.table))
             {
-                // Only now has the stream passed the gap, so the mark is set here and the chunk is read again.
+                // The mark must follow the gap, which the stream has passed only now, and the rows must be read after
+                // the mark. So this chunk is dropped, and read again.
                 return self.flush().await;
             }
             if chunk.after.is_none() {
@@ -297,6 +311,7 @@ impl Stream<'_> {
             }
         }
 
+        // In a copy, a job's last chunk also sends the table's definition.
         if let Some(job) = self
             .chunks
             .backlog
@@ -321,6 +336,7 @@ impl Stream<'_> {
                 after: Some(row),
                 source,
             };
+            // A row of a snapshot has no `transaction` block.
             chunk.table.events.records(
                 &self.capture.common,
                 change,
@@ -345,12 +361,13 @@ impl Stream<'_> {
         let subject = format!("snapshot of {name}");
         let coverage = &self.capture.common.coverage;
         if !coverage.may_read(job) {
-            // A job behind this one may need no budget.
+            // The copy has used up its hourly budget of rows. A description behind this job needs none.
             self.chunks.backlog.postpone();
             self.chunks.retry_at = Some(Instant::now() + RETRY);
             return Ok(());
         }
         if self.catalog.tables.contains_key(&job.table) {
+            // This halts the task or stops the table if another table has its topic.
             self.claim_topic(&job.table)?;
         }
 
@@ -366,7 +383,8 @@ impl Stream<'_> {
         } else {
             Err(Error::data("it is stopped or no longer captured"))
         };
-        // The next statement resets the error code.
+        // A code other than 0 means that the server has refused a query, as after a lock timeout. The next statement
+        // resets it.
         let was_refused = self.database.connection.error_code != 0;
         self.database.connection.query("ROLLBACK").await?;
         self.database
@@ -374,6 +392,7 @@ impl Stream<'_> {
             .query("SET SESSION lock_wait_timeout = DEFAULT")
             .await?;
 
+        // A copy shows the failure in the table's state, and `None` clears it.
         let failure = read
             .as_ref()
             .err()
@@ -388,6 +407,7 @@ impl Stream<'_> {
             }
             Err(error) if error.is_data() => {
                 let message = format!("the snapshot of {name} is given up: {error}");
+                // A warning is needed only if neither a gap nor the state of a copy's table shows the reason.
                 if is_wanted {
                     warnings.clear(&subject);
                     self.capture.common.coverage.open_gap_now(&name, &message);
@@ -396,6 +416,7 @@ impl Stream<'_> {
                 } else {
                     warnings.set(&subject, &message);
                 }
+                // `None` ends the job.
                 self.chunks.backlog.advance(None);
                 self.batch.has_new_backlog = true;
             }
@@ -414,13 +435,16 @@ impl Stream<'_> {
         Ok(())
     }
 
+    /// Runs the query of a job's next chunk. A data error gives the job up, and a retriable one postpones it.
     async fn read_chunk(&mut self, job: &Job) -> Result<Chunk, Error> {
+        // The definition is compared with the server's. After a correction, the stream's cached readers are stale.
         let is_corrected = self.check(&job.table).await?;
         self.forget_mappings(is_corrected);
         let definition = self.current_definition(&job.table).await?;
         let definition = definition.ok_or_else(|| {
             Error::retriable("the stream has not reached the table's last change")
         })?;
+        // This halts the task if a rename would publish a masked or excluded column.
         self.check_hidden(&job.table, &definition).await?;
         let table = self.database.table(&job.table, &definition).await?;
         let is_numbered = table.events.is_numbered();
@@ -430,9 +454,11 @@ impl Stream<'_> {
             ));
         }
 
+        // A copy's status shows the expected rows. A numbered table gets their exact count in `read_page`.
         if job.filter.is_none() && !is_numbered {
             self.database.estimate(&job.table).await?;
         }
+        // This waits until queries see all streamed changes. The query ends at `last_key` if there is one.
         let Range { query, last_key } = self.see_stream(&table, job).await?;
         if is_numbered && !job.is_description() {
             return self.read_page(job, table, definition, &query).await;
@@ -441,6 +467,7 @@ impl Stream<'_> {
         let limit = self.capture.common.requests.chunk_rows;
         let connection = &mut self.database.connection;
         let rows = Rows::select(connection, &format!("{query} LIMIT {limit}")).await?;
+        // `places` maps the query's columns to the table's. It also holds the first error.
         let mut places = table.places(&rows);
         let mut found = Vec::new();
         let mut bytes = 0;
@@ -463,6 +490,7 @@ impl Stream<'_> {
         // The server's table may be newer than the stream's, or the user may yet fix the value.
         let places = places.map_err(|error| Error::retriable(error.to_string()))?;
 
+        // After a full chunk the job continues behind its last row, and otherwise behind the query's range.
         let mut after = last_key;
         if let Some(last) = last.filter(|_| found.len() == limit || bytes >= EVENT_BATCH_BYTES) {
             let key = table.key_text(&rows, &places, &last);
@@ -490,6 +518,7 @@ impl Stream<'_> {
     ) -> Result<Chunk, Error> {
         let postponed = |error: Error| Error::retriable(error.to_string());
         let connection = &mut self.database.connection;
+        // It is `None` if an earlier page has filled the spool.
         let mut spool = self.chunks.spools.begin(job, definition);
 
         // A later page needs only the types of the query's columns.
@@ -509,7 +538,7 @@ impl Stream<'_> {
         let coverage = &self.capture.common.coverage;
         coverage.note_estimate(&job.table, page.table_rows);
 
-        // No change of the stream names a row without a key.
+        // No change of the stream names a row without a key, so any distinct keys will do for the window.
         let mut found = Vec::new();
         for (index, packet) in page.rows.iter().enumerate() {
             let row = table.row(self.capture, &rows, &places, packet);

@@ -3,6 +3,9 @@
 //! A misread statement may give a definition whose types still fit the binlog. So each definition is compared with
 //! the server's before its first row, and a proven one replaces it. If the stream is too far behind for a proof,
 //! that waits until it has caught up, and a difference is then a gap.
+//!
+//! A *proof* takes today's definition, reads the binlog ahead to its end, and undoes the statements on the way. It
+//! fails if one of them cannot be undone. A *gap* is a stored note that a table's events are missing or wrong.
 
 use std::collections::BTreeSet;
 
@@ -50,11 +53,13 @@ impl Stream<'_> {
             return Ok(Some(known.clone()));
         }
 
+        // MariaDB logs the state of a sequence as the row of a table, which the catalog does not list.
         let is_sequence =
             is_mariadb && !self.catalog.tables.contains_key(name) && map.is_like_a_sequence();
         let proven = self.prove(name).await;
         if proven.is_err() && DENIED.contains(&self.database.connection.error_code) {
             let reason = "the user lacks the right SELECT on the whole table";
+            // This halts the task, unless the settings say to stop only the table.
             self.capture.common.refuse(&dotted(name), reason)?;
             // The snapshot could not see the table either. It is added, since a request for a new
             // snapshot finds only the tables of the catalog.
@@ -134,6 +139,7 @@ impl Stream<'_> {
             return Ok(false);
         }
         let was_deferred = self.checks.deferred.remove(name);
+        // Without a definition there is nothing to compare. The same holds for a table that the server does not show.
         let Some(known) = self.catalog.definition(name).cloned() else {
             return Ok(false);
         };
@@ -144,6 +150,7 @@ impl Stream<'_> {
         };
         let mut correction = None;
         if shown.is_some_and(|shown| !known.agrees_with(&shown)) {
+            // The difference may come from a statement that the stream has not reached. Only a proof can tell.
             let end = self.database.end().await?;
             let place = &self.log.place;
             let is_near =
@@ -176,9 +183,11 @@ impl Stream<'_> {
             self.open_gap(&dotted(name), reason);
         }
 
+        // `corrected_by` keeps what the server does not show, such as `BOOLEAN` types and column ids.
         self.catalog
             .put(self.capture, name.clone(), Some(known.corrected_by(proven)))?;
         self.batch.has_new_definitions = true;
+        // A waiting chunk of an incremental snapshot may have been read with the wrong definition.
         self.chunks.read_again();
         Ok(true)
     }

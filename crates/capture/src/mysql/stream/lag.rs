@@ -36,6 +36,7 @@ impl Lag {
             database.files().await?
         };
 
+        // Sums the sizes of the current and all later files. `rank().0` is a file's number.
         let bytes: u64 = ends
             .iter()
             .filter(|end| end.rank().0 >= place.rank().0)

@@ -1,5 +1,9 @@
 //! Finds the statements that add, remove or change rows without events, and those that give two
 //! tables one topic.
+//!
+//! A *gap* is a stored note that a table has changed without events, which `coverage` keeps. A `Name` is the pair of
+//! a database and a table. A *copy* in `on_renamed_to` is the altered table that gh-ost or pt-online-schema-change
+//! fills and swaps in.
 
 use klamm_connect_api::Error;
 
@@ -66,6 +70,7 @@ impl Stream<'_> {
             }
             _ => {}
         }
+        // A table that a migration tool moves aside for its copy is retired, and has lost no rows.
         for name in &gone {
             if self.catalog.tables.contains_key(name)
                 && self.capture.includes(name)?
@@ -117,6 +122,7 @@ impl Stream<'_> {
         let Statement::Alter { name, changes } = statement else {
             return Ok(());
         };
+        // `changes` is `None` if the parser has not understood the clauses.
         let Some(changes) = changes else {
             return self.note_loss(
                 name,
@@ -199,12 +205,15 @@ impl Stream<'_> {
     /// may have missed some: it does not see the rows that were copied after it began.
     fn on_renamed_to(&mut self, statement: &Statement, name: &Name) -> Result<(), Error> {
         let common = &self.capture.common;
+        // `snapshot_end` is the end that the binlog had after the first snapshot.
         let is_in_snapshot = self
             .position
             .snapshot_end
             .is_some_and(|end| self.log.place.rank() <= end);
         if is_in_snapshot && self.capture.includes(name)? && common.is_in_first_snapshot(name)? {
-            self.chunks.backlog.add(name.clone(), None);
+            // Queues an incremental snapshot of all its rows.
+            let no_filter = None;
+            self.chunks.backlog.add(name.clone(), no_filter);
             self.batch.has_new_backlog = true;
         }
 

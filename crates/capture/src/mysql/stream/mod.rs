@@ -5,6 +5,10 @@
 //! and `xa.rs` transactions that are decided later. `definitions.rs` finds the columns of rows, and `losses.rs` the
 //! rows that come or go without events. `chunks.rs` and `visibility.rs` read the snapshots beside the stream.
 //! `cascades.rs` follows the foreign keys of a copy.
+//!
+//! The *backlog* is the stored queue of incremental snapshots, which are read in *chunks* while the stream runs. A
+//! *gap* is a stored note that a table has changed without events, which `coverage` keeps. The `rank` of a binlog
+//! position is its file's number and its offset, by which positions are ordered.
 
 mod cascades;
 mod chunks;
@@ -138,7 +142,8 @@ impl<'c> Stream<'c> {
         let capture = database.capture;
         let now = Instant::now();
 
-        // A change of gtid_mode begins a new file. A start by GTIDs would skip earlier files whose transactions have none.
+        // A position without GTIDs adopts them only from the newest file on (`pass`). A change of gtid_mode begins a
+        // new file, and a start by GTIDs would skip earlier files whose transactions have none.
         let lacks_gtids = position.gtids.is_none() && database.has_gtids();
         let gtids_from = if lacks_gtids {
             Some(database.end().await?.rank().0)
@@ -181,10 +186,12 @@ impl<'c> Stream<'c> {
     }
 
     pub(super) async fn run(mut self) -> Result<(), Error> {
+        // Queues the snapshots that the settings request, and checks that no two tables share a topic.
         self.obey_settings()?;
         self.claim_topics()?;
 
         loop {
+            // Chunks are read and sent only between transactions.
             if self.transaction.is_none() {
                 self.advance_chunks().await?;
             }
@@ -192,8 +199,10 @@ impl<'c> Stream<'c> {
             let event = if self.log.has_event() {
                 self.log.next().await
             } else {
+                // The next read would wait, so the periodic work is done now. The ping notices a server's shutdown.
                 self.database.ping().await?;
                 self.beat().await?;
+                // The records of an open transaction are held back up to a limit, since it may still roll back.
                 if !self.is_holding_back() {
                     self.flush().await?;
                 }
@@ -206,6 +215,7 @@ impl<'c> Stream<'c> {
             };
 
             if event.as_ref().is_err_and(identity::is_about_anonymous) {
+                // With `gtid_mode=ON`, the server refuses to send an earlier transaction that has no GTID.
                 return Err(halt(identity::ANONYMOUS));
             }
             let event = event.context("the binlog cannot be read")?;
@@ -213,7 +223,8 @@ impl<'c> Stream<'c> {
                 .on_event(event.ok_or_else(|| Error::new("the database has ended the binlog"))?)
                 .await
             {
-                // No restart follows, so the changes before the fault are delivered now.
+                // No restart follows, so the changes before the fault are delivered now. An open transaction of which
+                // nothing was sent is left out, since it might roll back.
                 Err(error) if error.is_halt() => {
                     self.drop_unsent_transaction();
                     return self.flush().await.and(Err(error));
@@ -222,7 +233,7 @@ impl<'c> Stream<'c> {
             }
 
             self.flush_if_full().await?;
-            // A compressed transaction has many events that need no waiting.
+            // A compressed transaction has many events that need no waiting, so this lets other tasks run.
             tokio::task::coop::consume_budget().await;
         }
     }
@@ -233,6 +244,7 @@ impl<'c> Stream<'c> {
         } else if matches!(event.kind, kind::QUERY | kind::LOAD_QUERY) {
             self.on_query(&event).await?;
         } else if event.kind == kind::XID {
+            // This event is the binlog's commit marker.
             self.commit(&event);
         } else if event.kind == kind::XA_PREPARE {
             self.on_prepare(&event).await?;
@@ -251,6 +263,7 @@ impl<'c> Stream<'c> {
                 None => self.on_row_event(&event).await?,
             }
         } else if !event.is_harmless {
+            // An unknown event may change rows, unless the server has flagged it as ignorable.
             return Err(halt(&format!(
                 "the binlog has an event of the unknown type {} before {}",
                 event.kind, self.log.place
@@ -263,10 +276,12 @@ impl<'c> Stream<'c> {
                     .common
                     .coverage
                     .set_read_until(jiff::Timestamp::now().as_millisecond());
+                // Compares with the server the definitions that could not be checked while the stream was behind.
                 Box::pin(self.check_deferred()).await?;
             }
         }
 
+        // Debezium's offsets count the events since BEGIN. Heartbeats are not in the binlog, so they do not count.
         if let Some(transaction) = self.transaction.as_mut().filter(|open| open.is_open) {
             transaction.events +=
                 u64::from(![kind::HEARTBEAT, kind::HEARTBEAT_2].contains(&event.kind));
@@ -441,6 +456,7 @@ impl<'c> Stream<'c> {
         self.lag
             .measure(&mut self.database, &self.log.place)
             .await?;
+        // Changed gaps are stored before the position that has passed them.
         batch.records.extend(common.coverage.take_record());
         if batch.records.is_empty()
             && !is_due
@@ -459,6 +475,7 @@ impl<'c> Stream<'c> {
                 .or_default();
             for (table, read) in &transaction.rows {
                 let count = delivered.entry(table.clone()).or_default();
+                // After a restart, an earlier task may have delivered more rows than were read again so far.
                 *count = (*count).max(*read);
             }
         }

@@ -2,6 +2,8 @@
 //!
 //! The binlog has such rows if their transaction also made a temporary table or changed one of MyISAM. So the records
 //! of a transaction stay in the batch until it ends, up to a limit. A rollback of records that were sent is a gap.
+//!
+//! A *gap* is a stored note that a table's topic no longer matches it.
 
 use super::Stream;
 use crate::engine::TransactionCounts;
@@ -47,6 +49,7 @@ impl Stream<'_> {
     /// Returns to a savepoint, or without one to the transaction's start.
     pub(super) fn on_rollback(&mut self, event: &Event, savepoint: Option<&str>) {
         let transaction = self.transaction(event);
+        // An XA transaction has no records yet. Its tables are refused if it commits with this flag.
         if let Some(held) = &mut transaction.held {
             held.has_rollback = true;
             return;
@@ -57,6 +60,7 @@ impl Stream<'_> {
             None => transaction.start.clone(),
         };
 
+        // A table has undone rows if its row count has changed since the mark.
         let is_undone = |(table, count): &(&String, &u64)| {
             mark.as_ref().and_then(|mark| mark.rows.get(*table)) != Some(count)
         };
@@ -71,13 +75,14 @@ impl Stream<'_> {
             return;
         }
 
-        // The open chunk has given up its copies of the changed rows.
+        // A waiting chunk of an incremental snapshot has dropped the changed rows in favour of the stream's. These
+        // changes are undone now, so the chunk must be read again.
         self.chunks.read_again();
         if let Some(mark) = mark.filter(|mark| self.is_unsent(mark)) {
             self.batch.records.truncate(mark.records);
             let transaction = self.transaction(event);
             transaction.counts = mark.counts;
-            // The record BEGIN is gone too, so no END may follow.
+            // A rollback to the start has removed the metadata record BEGIN too, so no END may follow.
             transaction.is_open = savepoint.is_some();
             return;
         }

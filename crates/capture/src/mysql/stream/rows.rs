@@ -1,4 +1,8 @@
 //! Turns the rows of the binlog into records, each with the definition that its table had then.
+//!
+//! `Capture::includes` chooses the tables that have topics, and `Capture::reads` the signal table too. A row that is
+//! inserted there is a *signal*: a command such as a request for a snapshot. At a change that cannot be captured,
+//! `stop` halts the task. If the settings say so, it only *stops* the table, whose changes are then left out.
 
 use std::sync::Arc;
 
@@ -21,6 +25,7 @@ pub(super) struct Mapping {
     description: Vec<u8>,
     /// `None` if the rows are skipped.
     reader: Option<Arc<Reader>>,
+    /// The tables that cascading foreign keys change along with this one, without events.
     reach: Reach,
 }
 
@@ -54,6 +59,8 @@ impl Stream<'_> {
         }
     }
 
+    /// Notes which table an id stands for in the following rows. Each statement repeats its maps, so a known one is
+    /// skipped.
     async fn on_table_map(&mut self, event: &Event) -> Result<(), Error> {
         let (id, description) = TableMap::split(&event.body)?;
         if self
@@ -66,16 +73,18 @@ impl Stream<'_> {
 
         let mut rest = Cursor(description);
         let (database, table) = TableMap::name(&mut rest)?;
+        // `folded` gives lower case if the server ignores the case of names.
         let name = (self.database.folded(database), self.database.folded(table));
         let mut reader = None;
         if self.capture.reads(&name)? && !self.position.stopped.contains_key(&dotted(&name)) {
-            // The future is large and rare.
+            // This future is large and rarely needed, so the box keeps it out of the future of every event.
             match Box::pin(self.reader(&name, rest)).await {
                 Err(error) if error.is_data() => self.stop(&dotted(&name), &error.to_string())?,
                 made => reader = made?.map(Arc::new),
             }
         }
 
+        // A table that is not captured may still cascade into captured ones.
         let reach = Box::pin(self.reach(&name)).await?;
         self.mappings.insert(
             id,
@@ -95,12 +104,13 @@ impl Stream<'_> {
         }
     }
 
-    /// `None` if the rows are those of no table.
+    /// Prepares the conversion of a table's rows. `None` for a MariaDB sequence that no longer exists.
     async fn reader(&mut self, name: &Name, map: Cursor<'_>) -> Result<Option<Reader>, Error> {
         self.capture.claim_topic(&mut self.topics, name)?;
         let map = TableMap::parse(map, self.database.is_mariadb())?;
         let map =
             map.ok_or_else(|| Error::data("a column is compressed or has an unknown type"))?;
+        // `Definition::of_map` needs the character sets in which the map has the options of ENUM and SET.
         for column in map
             .columns
             .iter()
@@ -116,6 +126,7 @@ impl Stream<'_> {
         let Some(mut definition) = self.definition(name, &map).await? else {
             return Ok(None);
         };
+        // With full metadata the map has the exact options, whereas the server shows `?` for some characters.
         if let Some(logged) = Definition::of_map(&map, &self.database.charsets) {
             for (column, logged) in definition.columns.iter_mut().zip(logged.columns) {
                 column.options = logged.options;
@@ -124,6 +135,7 @@ impl Stream<'_> {
         }
 
         if self.capture.includes(name)? {
+            // This halts the task if a rename would publish a masked or excluded column.
             self.check_hidden(name, &definition).await?;
         }
         Ok(Some(Reader {
@@ -146,6 +158,7 @@ impl Stream<'_> {
             return Ok(());
         }
 
+        // This begins a transaction if none is open, as after an offset of Debezium that lies within one.
         self.transaction(event);
         self.batch.bytes += event.body.len();
         let read = if rows.change == RowChange::PartialUpdate {
@@ -181,10 +194,13 @@ impl Stream<'_> {
         let capture = self.capture;
         let table = &reader.table;
         let records = &mut self.batch.records;
+        // `on_rows` has made sure that there is one.
         let Some(transaction) = &mut self.transaction else {
             return Ok(Vec::new());
         };
 
+        // `earlier` counts the table's rows in the transaction's previous events, and `delivered` those that were
+        // sent before a restart.
         let count = |counts: &super::RowCounts| counts.get(&table.dotted).copied().unwrap_or(0);
         let earlier = count(&transaction.rows);
         let delivered = transaction.delivered.as_ref().map_or(0, count);
@@ -194,6 +210,7 @@ impl Stream<'_> {
             RowChange::Update | RowChange::PartialUpdate => Op::Update,
         };
 
+        // `origin` borrows the transaction, so the counts for its metadata are moved out meanwhile.
         let mut counts = std::mem::take(&mut transaction.counts);
         let origin = transaction.origin(event, &self.log.place.file);
         let mut signals = Vec::new();
@@ -208,6 +225,7 @@ impl Stream<'_> {
             let before = image(op != Op::Create)?;
             let after = image(op != Op::Delete)?;
 
+            // `inherited` is the event and the row at which Debezium has stopped in this transaction.
             let is_delivered =
                 earlier + row < delivered || (transaction.events, row) < transaction.inherited;
             let keys = self
@@ -241,7 +259,8 @@ impl Stream<'_> {
                     records,
                 );
 
-                // If the settings skip a change, only the chunk still brings its row.
+                // A waiting chunk of an incremental snapshot drops its version of the row, which may be older. If the
+                // settings skip the change, the chunk keeps the row unless it is deleted.
                 if records.len() > length || op == Op::Delete {
                     self.chunks.touch(&keys);
                 }
@@ -253,6 +272,7 @@ impl Stream<'_> {
             }
 
             row += 1;
+            // A row without columns has no bytes, so it must end the loop.
             Ok::<_, Error>(!rows.rows.is_empty() && !reader.storages.is_empty())
         };
         let read = loop {

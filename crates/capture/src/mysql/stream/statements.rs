@@ -1,4 +1,7 @@
 //! The statements of the binlog: the frames of transactions, changes of tables, and changes that have no rows.
+//!
+//! A `Name` is the pair of a database and a table. At a change that cannot be captured, `stop` halts the task. If the
+//! settings say so, it only *stops* the table, whose changes are then left out.
 
 use klamm_connect_api::Error;
 use klamm_connect_api::data::Value;
@@ -19,10 +22,12 @@ impl Stream<'_> {
         let after = |words: &str| query.text.strip_prefix(words.as_bytes()).map(text);
         if query.text == b"BEGIN" || query.text.starts_with(b"XA START ") {
             self.transaction(event).thread = Some(query.thread);
-            self.open_transaction(event, query.text != b"BEGIN");
+            let is_xa = query.text != b"BEGIN";
+            self.open_transaction(event, is_xa);
         } else if query.text == b"COMMIT" {
             self.commit(event);
         } else if query.text == b"ROLLBACK" {
+            // Without a savepoint all rows are undone. `commit` then only moves the position past the transaction.
             self.on_rollback(event, None);
             self.commit(event);
         } else if let Some(name) = after("SAVEPOINT ") {
@@ -30,17 +35,22 @@ impl Stream<'_> {
         } else if let Some(name) = after("ROLLBACK TO ") {
             self.on_rollback(event, Some(&name));
         } else if let Some(id) = after("XA END ") {
+            // The rows of an XA transaction are held under this id until it commits or rolls back.
             if let Some(held) = &mut self.transaction(event).held {
                 held.id = id;
             }
         } else if let Some(id) = after("XA COMMIT ") {
-            Box::pin(self.on_decision(event, &id, true)).await?;
+            let is_commit = true;
+            Box::pin(self.on_decision(event, &id, is_commit)).await?;
         } else if let Some(id) = after("XA ROLLBACK ") {
-            Box::pin(self.on_decision(event, &id, false)).await?;
+            let is_commit = false;
+            Box::pin(self.on_decision(event, &id, is_commit)).await?;
         } else {
+            // A notice is MariaDB's announcement or withdrawal of an ALTER TABLE, which changes nothing.
             if !self.transaction(event).is_notice {
                 Box::pin(self.on_statement(event, &query)).await?;
             }
+            // A statement without BEGIN is a transaction of its own.
             if !self.transaction(event).is_open {
                 self.commit(event);
             }
@@ -133,11 +143,13 @@ impl Stream<'_> {
 
     async fn on_truncate(&mut self, event: &Event, name: &Name) -> Result<(), Error> {
         let capture = self.capture;
+        // A waiting chunk of an incremental snapshot may have rows that are gone now.
         self.chunks.read_again();
         if !capture.includes(name)? || self.position.stopped.contains_key(&dotted(name)) {
             return Ok(());
         }
         if capture.common.skips(Op::Truncate) {
+            // The status then shows that the topic keeps rows which the table has lost.
             capture
                 .common
                 .note_skipped_truncate(&dotted(name), &self.gap_place());
@@ -162,6 +174,7 @@ impl Stream<'_> {
                     after: None,
                     source,
                 };
+                // The event has no `transaction` block.
                 table.events.records(
                     &capture.common,
                     change,
@@ -170,12 +183,15 @@ impl Stream<'_> {
                 );
             }
             (Err(error), _) if error.is_data() => self.stop(&dotted(name), &error.to_string())?,
+            // Only other errors get here, since `on_query` has begun a transaction.
             (other, _) => drop(other?),
         }
         Ok(())
     }
 
+    /// Adds Debezium's schema change events for a statement that the definitions have already followed.
     fn announce(&mut self, event: &Event, text: &str, statement: &Statement) -> Result<(), Error> {
+        // The caller has begun a transaction, so this never returns early.
         let (capture, Some(transaction)) = (self.capture, &self.transaction) else {
             return Ok(());
         };
@@ -192,6 +208,7 @@ impl Stream<'_> {
             | Statement::DropDatabase(name)
                 if capture.includes_database(name)? =>
             {
+                // An event about a database has an empty table name.
                 let source = capture.source(&(name.clone(), String::new()), Phase::Stream, origin);
                 self.batch
                     .records

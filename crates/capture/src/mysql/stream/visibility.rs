@@ -4,6 +4,8 @@
 //! without a lock: first with the changes that are not committed yet, and then without them. A row that is the same
 //! both times has all that was streamed. Any other has a writer, which keeps all others out until it ends. So the row
 //! has caught up once its committed state changes, or both reads agree on it.
+//!
+//! A *job* is the incremental snapshot of one table, and a *chunk* is the rows of one of its queries.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -33,6 +35,8 @@ type Hashes = HashMap<KeyText, u64>;
 impl Stream<'_> {
     /// Returns the next rows of a job, once a query on this connection sees all their streamed changes.
     pub(super) async fn see_stream(&mut self, table: &Table, job: &Job) -> Result<Range, Error> {
+        // These are the end and the GTID of the last streamed transaction. That GTID stands in while the position has
+        // no set of them.
         let (place, last) = &self.chunks.committed;
         let gtids = self
             .position
@@ -42,15 +46,18 @@ impl Stream<'_> {
             .or(last.as_ref().map(ToString::to_string));
 
         let has_seen = match gtids {
+            // This job only sends the table's definition, and reads no row.
             _ if job.is_description() => true,
             _ if self.database.is_mariadb() => {
+                // This begins the chunk's transaction, and returns the binlog position that it sees.
                 cut::begin_on_mariadb(&mut self.database).await?.rank() >= place.rank()
             }
             Some(gtids) => {
+                // The server waits up to a second, and answers 0 if it has committed them all.
                 let wait = format!("SELECT WAIT_FOR_EXECUTED_GTID_SET('{gtids}', 1)");
                 self.database.connection.first(&wait).await? == ["0"]
             }
-            // Such a table is read once more after its last change.
+            // A numbered table has no key by which to compare rows. It is read once more after its last change.
             None if table.events.is_numbered() => true,
             None => {
                 let connection = &mut self.database.connection;

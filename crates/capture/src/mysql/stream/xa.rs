@@ -2,6 +2,10 @@
 //!
 //! Small ones wait in memory. The others, and those that were prepared before the task started, are read from the
 //! binlog again, so the offsets need not know of them.
+//!
+//! The `rank` of a binlog position is its file's number and its offset, by which positions are ordered. At a change
+//! that cannot be captured, `stop` halts the task. If the settings say so, it only *stops* the table, whose changes
+//! are then left out.
 
 use std::collections::HashMap;
 
@@ -94,12 +98,16 @@ impl Stream<'_> {
 
     /// Handles the held rows as those of the open transaction.
     async fn release(&mut self, event: &Event, held: Held) -> Result<(), Error> {
-        self.open_transaction(event, false);
+        // The commit is decided, so the rows are not held again.
+        let is_xa = false;
+        self.open_transaction(event, is_xa);
         if let Some(events) = &held.events {
             for event in events {
                 self.on_row_event(event).await?;
             }
         } else {
+            // A second reader starts at the file position, without GTIDs. With the replica id 0 it does not displace
+            // the stream's own connection.
             let mut log = self
                 .database
                 .log(
@@ -125,6 +133,7 @@ impl Stream<'_> {
             }
         }
 
+        // The held events do not say which rows were undone, so no table of the transaction can be trusted.
         if held.has_rollback {
             for table in Vec::from_iter(self.transaction(event).rows.keys().cloned()) {
                 self.stop(
@@ -150,6 +159,7 @@ impl Stream<'_> {
         {
             let first = FilePosition { pos: FIRST, ..end };
             let mut log = self.database.log(&first, None, Reading::default()).await?;
+            // A file is read forwards, up to the stream's position. An id may be reused, so the last match counts.
             let mut start = FIRST;
             let mut has_rollback = false;
             let mut found = None;

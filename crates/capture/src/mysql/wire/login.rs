@@ -103,6 +103,7 @@ impl Server {
     pub(crate) fn new(config: &Config) -> Result<Self, Error> {
         let mode = chosen(config, "database.ssl.mode")?;
         let checks_name = mode == "verify_identity" || mode == "verify-full";
+        // The TLS connector takes Kafka's `ssl.*` settings, so these are translated.
         let mut settings = SecuritySettings::from_iter([(
             "ssl.endpoint.identification.algorithm",
             if checks_name { "https" } else { "" },
@@ -150,8 +151,10 @@ impl Server {
 
     async fn log_in(&self) -> Result<Connection, Error> {
         let mut stream = self.address.dial().await?;
+        // The header has three bytes of length and a sequence number. A greeting is small, so two bytes are enough.
         let mut greeting = vec![0; stream.read_u32_le().await? as usize & 0xffff];
         stream.read_exact(&mut greeting).await?;
+        // A server that refuses the connection sends an error packet, which starts with 0xff.
         if greeting.first() == Some(&0xff) {
             return Err(Connection::new(Box::new(stream)).refusal(&greeting));
         }
@@ -170,6 +173,7 @@ impl Server {
 
         let has_tls = offers_tls && self.address.tls.is_some();
         let capabilities = CAPABILITIES | if has_tls { SSL } else { 0 };
+        // The login starts with this head, whose last 23 bytes are reserved. Sent alone, it asks for TLS.
         let head = [
             &capabilities.to_le_bytes()[..],
             &(PACKET_BYTES_MAX as u32).to_le_bytes(),
@@ -189,11 +193,14 @@ impl Server {
         } else {
             Box::new(stream)
         });
+        // The greeting has the sequence number 0, and the request for TLS has 1.
         connection.sequence = 1 + u8::from(has_tls);
         connection.is_mariadb = is_mariadb;
 
+        // If the user has another plug-in, the server asks for that in `authenticate`.
         let plugin = if plugin == CACHING { CACHING } else { NATIVE };
         let proof = self.proof(plugin, &salt, has_tls)?;
+        // The user and the plug-in each end with a zero byte, and the proof follows its length.
         connection
             .send(
                 &[
@@ -209,6 +216,7 @@ impl Server {
             .await?;
         self.authenticate(&mut connection, salt, has_tls).await?;
 
+        // The query of a snapshot may run for long, so the server's time limit is turned off.
         let limit = if is_mariadb {
             "max_statement_time"
         } else {

@@ -127,6 +127,8 @@ impl Connection {
     async fn packet(&mut self) -> Result<Bytes, Error> {
         loop {
             while !self.has_packet() {
+                // The buffer grows only when it is nearly full, which avoids both tiny reads and an allocation for
+                // each.
                 if self.input.capacity() - self.input.len() < READ_BYTES / 8 {
                     self.input.reserve(READ_BYTES);
                 }
@@ -135,6 +137,7 @@ impl Connection {
                 }
             }
 
+            // The header has three bytes of length, and a sequence number that the answer continues.
             let length = self.input.get_uint_le(3) as usize;
             self.sequence = self.input.get_u8().wrapping_add(1);
             let mut packet = self.input.split_to(length);
@@ -149,6 +152,7 @@ impl Connection {
                 packet = std::mem::take(&mut self.pieces);
             }
 
+            // An error packet starts with 0xff.
             return if packet.first() == Some(&0xff) {
                 Err(self.refusal(&packet))
             } else {
