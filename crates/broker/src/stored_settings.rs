@@ -54,13 +54,14 @@ pub(crate) fn of_group(image: &MetadataImage, group_id: &str) -> Result<GroupCon
     })
 }
 
-/// Returns what the group coordinator needs of them. A group whose settings cannot be read keeps its members,
+/// Returns a group's settings for the group coordinator. A group whose settings cannot be read keeps its members,
 /// with the broker's intervals.
 pub(crate) fn group_overrides(image: &MetadataImage, group_id: &str) -> GroupOverrides {
     let Ok(own) = of_group(image, group_id) else {
         return GroupOverrides::default();
     };
 
+    // The defaults of the assignment intervals can change at run time, so their values for all brokers are read too.
     let for_all = |name| {
         let text = image.configs.get(&ConfigResource::all_brokers(), name)?;
         match table::find(Scope::Broker, name)?.parse(text) {
@@ -81,6 +82,7 @@ pub(crate) fn group_overrides(image: &MetadataImage, group_id: &str) -> GroupOve
             .share_assignment_interval_ms
             .or_else(|| for_all("group.share.assignment.interval.ms")),
         streams_session_timeout_ms: own.streams_session_timeout_ms,
+        // `klamm.streams.session.timeout.ms` is not held to the broker's bounds, and 0 turns it off.
         streams_short_session_timeout_ms: Some(own.streams_short_session_timeout_ms)
             .filter(|ms| *ms > 0),
         streams_heartbeat_interval_ms: own.streams_heartbeat_interval_ms,

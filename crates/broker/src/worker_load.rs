@@ -88,10 +88,13 @@ impl WorkerLoad {
 }
 
 impl Judge {
+    /// Takes the workers' counters at the end of a window, and returns the verdict. The busy times are summed, so the
+    /// percentages are those of one worker that did all the work.
     fn is_light(&mut self, now_ms: u64, samples: Vec<Sample>) -> bool {
         let window = Duration::from_millis(now_ms - self.looked_ms);
         let busy = self.samples.iter().zip(&samples).map(|(before, after)| {
-            // A worker that hangs in the disk adds nothing to its busy time.
+            // The busy time lacks the work in progress. So a worker that has been awake since the last look, as when it
+            // hangs in the disk, counts as busy for the whole window.
             let has_not_slept = after.changes == before.changes && after.changes.is_multiple_of(2);
             if has_not_slept {
                 window
@@ -106,6 +109,7 @@ impl Judge {
         let period_ms = now_ms - self.period_start_ms;
         self.period_busy += busy;
         if is_burst || period_ms >= PERIOD_MS {
+            // The two limits keep a load near one of them from changing the verdict in each period.
             let limit = if self.is_heavy {
                 LIGHT_PERCENT
             } else {

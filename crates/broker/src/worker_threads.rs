@@ -57,6 +57,8 @@ impl WorkerThreads {
         let (stopping, _) = tokio::sync::watch::channel(false);
         let mut threads = Vec::new();
         let mut start = |name: String| start_thread(name, &stopping, &mut threads);
+        // Disk work uses the blocking pool of the control thread's runtime. The watch checks the node's health, and has
+        // its own pool, since the other may hang in a disk.
         let (control, blocking) = start("klamm-control".into())?;
         let (heavy, _) = start("klamm-heavy".into())?;
         let (watch, watching) = start("klamm-watch".into())?;
@@ -223,6 +225,7 @@ pub(crate) fn worker_pool() -> BufferPool {
     POOL.with(BufferPool::clone)
 }
 
+/// Starts a thread that runs the tasks which it is sent until `stopping`. Returns the sender and its runtime.
 fn start_thread(
     name: String,
     stopping: &tokio::sync::watch::Sender<bool>,
@@ -234,11 +237,13 @@ fn start_thread(
 
     // A runtime for tasks that stay on their thread has to be built on it.
     threads.push(std::thread::Builder::new().name(name).spawn(move || {
+        // If violated invariants are set to abort the process, a panic on this thread does so too.
         klamm_invariants::watch_this_thread();
         let runtime = Builder::new_current_thread()
             .enable_all()
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .thread_keep_alive(Duration::from_millis(BLOCKING_THREAD_IDLE_MS))
+            // This names the threads of the blocking pool.
             .thread_name("klamm-disk")
             .on_thread_start(klamm_invariants::watch_this_thread)
             .build_local(LocalOptions::default());
@@ -259,6 +264,7 @@ fn start_thread(
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
         });
+        // A plain drop would wait for ever for a helper that hangs in a disk.
         runtime.shutdown_timeout(Duration::from_millis(STOP_MS_MAX));
     })?);
 

@@ -195,7 +195,8 @@ impl<'c> RequestContext<'c> {
         })
     }
 
-    /// The same for a decision that may replace leaders. It is announced to them first, and made again a moment later.
+    /// Like `decide`, for a decision that may replace leaders. Metadata records first announce it to those leaders,
+    /// which let their followers catch up, so that no record with `acks=1` is lost.
     pub(crate) fn decide_after_announcing<M: Encode + Send + 'static>(
         &self,
         decide: impl Fn(&Controller) -> Decision<M> + Send + Sync + 'static,
@@ -205,6 +206,7 @@ impl<'c> RequestContext<'c> {
         let decide = Arc::new(decide);
         let plan = decide.clone();
 
+        // A decision that replaces no leader is committed at once. Otherwise only its announcements are.
         let announce = move |controller: &mut Controller, _: &mut Step<'_>| {
             let Decision { records, response } = plan(controller);
             match controller.announcements(&records) {
@@ -225,6 +227,7 @@ impl<'c> RequestContext<'c> {
                 return Ok(response);
             }
 
+            // The metadata may change while the followers catch up, so the decision is made again.
             tokio::time::sleep(Duration::from_millis(ANNOUNCEMENT_MS)).await;
             let decided = controller.decide_because(cause, move |controller, _| decide(controller));
             decided.await.map_err(|_| RequestError::NotController)

@@ -25,6 +25,7 @@ pub(crate) fn raise(response: &mut Response, version: i16, wait_ms: i32) -> Opti
     let start = frame::PREFIX_LEN + reader.position();
     let body = &mut response.bytes[start..];
 
+    // A response that does not begin with the field is decoded and encoded again.
     macro_rules! rewrite {
         ($response:ident) => {{
             let mut message = $response::decode(&mut Reader::new(body), version).ok()?;
@@ -32,7 +33,7 @@ pub(crate) fn raise(response: &mut Response, version: i16, wait_ms: i32) -> Opti
             message.throttle_time_ms = raised;
             let mut writer = Writer::new();
             message.encode(&mut writer, version).ok()?;
-            // A newer controller may have sent tagged fields, which decoding drops.
+            // A newer controller may have sent tagged fields, which decoding drops. Such a response stays as it is.
             if writer.as_bytes().len() == body.len() {
                 body.copy_from_slice(writer.as_bytes());
             }

@@ -189,7 +189,8 @@ impl Session {
         true
     }
 
-    /// Takes a message of the login; `None` where the client is not logging in.
+    /// Takes a message of the login. `None` if the client is not logging in, or its listener has been removed. The
+    /// error is the message for the client.
     pub(crate) fn authenticate(
         &self,
         security: &Security,
@@ -221,6 +222,7 @@ impl Session {
             Err(refusal) => Err(refusal),
         };
 
+        // A refused bearer token gets a challenge before its error, so `respond` leaves the reason in `credentials`.
         let failure = credentials
             .token_refusal
             .take()
@@ -263,7 +265,7 @@ impl Session {
 }
 
 impl Login {
-    /// Returns the client, and how long its session may last.
+    /// Returns the client, and how many milliseconds its session may last; 0 without a limit.
     fn finish(
         &self,
         identity: Identity,
@@ -294,6 +296,7 @@ impl Login {
             }
         }
 
+        // The session ends with its credential or after `connections.max.reauth.ms`, whichever is first.
         let of_credential = identity
             .expires_ms
             .map(|expires_ms| (expires_ms - now_ms).max(0));

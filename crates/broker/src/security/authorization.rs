@@ -135,6 +135,7 @@ impl Security {
         }
     }
 
+    /// Returns whether the client has the right. `audited` is the request's API if the audit log gets the decision.
     fn decide(
         &self,
         peer: &Peer,
@@ -158,17 +159,20 @@ impl Security {
             resource.name(),
         );
 
+        // `Default` means that the resource has no ACL, and `NoEntry` that none of its ACLs allows the operation.
         match decision.rule {
-            // Before the first image no resource has an ACL. Only elections cannot wait for it.
+            // Before the first metadata image no resource has an ACL, so `allow.everyone.if.no.acl.found` would allow
+            // everything. Only the quorum's elections cannot wait for that image.
             Rule::Default if decision.allowed => {
-                let has_acls = self
+                let has_metadata = self
                     .node()
                     .image()
                     .features
                     .metadata_version_if_set()
                     .is_some();
-                decision.allowed = has_acls || operation == Operation::ClusterAction;
+                decision.allowed = has_metadata || operation == Operation::ClusterAction;
             }
+            // Nodes and the built-in partition balancer need no ACL for their own work, which is not audited.
             Rule::Default | Rule::NoEntry
                 if self.is_right_of_node(peer, &client, operation, resource)
                     || self.is_right_of_balancer(peer, audited, operation, resource) =>

@@ -53,7 +53,7 @@ impl ConnectionRates {
         *self.limits.lock() = limits.collect();
     }
 
-    /// Counts a connection unless its address is over its quota; then returns how long to hold it.
+    /// Counts a connection and returns 0. If its address is over its quota, returns how long to hold it instead.
     fn count_address(&self, address: IpAddr, now_ms: i64) -> i64 {
         let limits = self.limits.lock();
         let Some(&limit) = limits.get(&Some(address)).or(limits.get(&None)) else {
@@ -117,6 +117,7 @@ impl Pacer {
             wait_ms = rates.count(&mut rates.of_broker.lock(), limit.into(), now_ms);
         }
 
+        // The listener's own bound has the listener in its name, so it is read from the settings' texts.
         if let Some(limit) = security
             .node()
             .layers()

@@ -140,7 +140,7 @@ impl ListenerUse {
 }
 
 impl ListenerSecurity {
-    /// Reads the settings and the stores. Waits for the disk.
+    /// Reads the settings and the stores. A reload passes the security `before` it. Waits for the disk.
     pub(super) fn new(
         layers: &Layers,
         listener: &ListenerUse,
@@ -149,11 +149,12 @@ impl ListenerSecurity {
         let protocol = listener.protocol;
         let own = listener.own_settings(layers)?;
         if protocol != SecurityProtocol::Plaintext {
+            // This fails if the setting names a Java plugin, which Klamm cannot load.
             klamm_login::built_in_class(&own, "principal.builder.class")?;
         }
 
         let tls = (listener.listens && protocol.has_tls())
-            .then(|| ListenerTls::new(listener.settings(layers, None)));
+            .then(|| ListenerTls::new(listener.settings(layers, /* mechanism */ None)));
         let tls = tls.transpose()?;
         let logins = if listener.listens && protocol.has_sasl() {
             Logins::new(layers, listener, before.map(|before| &before.logins))?
@@ -168,6 +169,8 @@ impl ListenerSecurity {
         };
 
         let outgoing = outgoing(listener, &own, &logins.mechanisms)?;
+
+        // If nodes dial this listener, a handshake in memory shows whether it accepts a client with its own stores.
         let dialled = tls.as_ref().filter(|_| outgoing.tls.is_some());
         let own_refusal = dialled.and_then(|tls| tls.acceptor.check_accepts(&tls.settings).err());
         Ok(Self {
@@ -255,6 +258,8 @@ impl ListenerSecurity {
             return Ok(());
         };
 
+        // These are the certificates' names and times. An unchanged certificate may be out of date, so that it blocks
+        // no other change.
         let new = tls.acceptor.names();
         let old = before.acceptor.names();
         let refuse = |reason: String| Err(SettingError::new(KEY_STORE, reason));
@@ -280,6 +285,7 @@ impl ListenerSecurity {
             ));
         }
 
+        // A failed handshake between nodes counts against the change only if it succeeded before.
         match (&self.own_refusal, was_refused) {
             (Some(error), false) => Err(error.clone()),
             _ => Ok(()),
@@ -331,6 +337,7 @@ fn check_revocation_lists(settings: &SecuritySettings) -> Result<(), SettingErro
     Ok(())
 }
 
+/// Returns the TLS and the login with which this node dials others on the listener; neither if it does not dial.
 fn outgoing(
     listener: &ListenerUse,
     own: &SecuritySettings,

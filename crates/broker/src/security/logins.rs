@@ -57,8 +57,9 @@ impl Logins {
 
         for mechanism in logins.mechanisms.clone() {
             let settings = listener.sasl_settings(layers, mechanism)?;
+            // This fails if the setting names a Java plugin, which Klamm cannot load.
             built_in_class(&settings, HANDLER)?;
-            let limit_ms = settings.number("connections.max.reauth.ms", 0)?;
+            let limit_ms = settings.number("connections.max.reauth.ms", /* default */ 0)?;
             if limit_ms > 0 {
                 logins.session_ms_max.insert(mechanism, limit_ms);
             }
@@ -72,10 +73,12 @@ impl Logins {
                     logins.groups_claim = settings.get(GROUPS_CLAIM).map(str::to_owned);
                 }
                 Mechanism::Gssapi => logins.kerberos = Some(kerberos_service(&settings)?),
+                // SCRAM has its credentials in the metadata.
                 Mechanism::Scram(_) => {}
             }
         }
 
+        // A reload does not repeat the warnings.
         if before.is_none() {
             logins.warn_of_surprises(layers, listener);
         }
@@ -211,12 +214,17 @@ fn kerberos_service(
     Ok((service, rules))
 }
 
+/// Returns how bearer tokens are checked: by their signatures if the settings name a JWKS URL, or else as unsecured
+/// tokens. Fails if the settings name a Java plugin.
 fn token_policy(
     config: &SecurityConfig,
     settings: &SecuritySettings,
     before: Option<&Logins>,
 ) -> Result<TokenPolicy, SettingError> {
     built_in_class(settings, "sasl.oauthbearer.jwt.validator.class")?;
+
+    // The task that fetches the keys starts only with the listener. So a reload keeps the keys, and can neither add the
+    // mechanism nor change their provider.
     let keys = match before {
         None => SigningKeys::new(settings)?.map(Arc::new),
         Some(before) if before.tokens.is_some() => before.signing_keys().cloned(),
@@ -273,7 +281,8 @@ fn signed_policy(
     config: &SecurityConfig,
     settings: &SecuritySettings,
 ) -> Result<SignedPolicy, SettingError> {
-    // These texts are set only by the translation of Strimzi's options.
+    // `settings` has these names only if they were translated from Strimzi's JAAS options. They then override Kafka's
+    // settings in `config`.
     let translated = |name: &str| {
         settings
             .get(&format!("sasl.oauthbearer.{name}"))

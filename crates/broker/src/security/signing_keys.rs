@@ -38,12 +38,14 @@ pub(super) fn provider(
 }
 
 pub(super) struct SigningKeys {
+    /// The settings by which the keys are fetched. A reload must not change them.
     pub(super) provider: SecuritySettings,
     /// How long keys count after the last fetch. Only Strimzi's options limit that.
     expiry: Duration,
     fetched_at: Mutex<Instant>,
     endpoint: Endpoint,
     keys: ArcSwap<Jwks>,
+    /// Asks for a fetch before `refresh` has passed.
     outdated: Notify,
     refresh: Duration,
     backoff: Duration,
@@ -63,6 +65,7 @@ impl SigningKeys {
                 .number(name, default)
                 .map(|ms: u64| Duration::from_millis(ms.max(1)))
         };
+        // By default, a local file is read as often as key stores are, and a server is asked once an hour.
         let refresh_ms = if endpoint.is_file() {
             STORE_CHECK_MS
         } else {

@@ -79,6 +79,8 @@ impl Transport {
         config: &BrokerConfig,
     ) -> Result<Self, ListenerSecurityError> {
         let mut listeners = BTreeMap::new();
+        // A controller that is the only static voter may be the whole cluster, so a certificate that other nodes would
+        // refuse does not stop its start.
         let has_peers = !node.roles.controller || node.voters.len() != 1;
         for listener in uses(node) {
             listeners.insert(
@@ -87,6 +89,7 @@ impl Transport {
             );
         }
 
+        // The name of the mechanism's setting tells the listener for brokers from that for controllers.
         let dialer = |setting| {
             let is_dialled = |listener: &ListenerUse| {
                 listener.dials && listener.mechanism_setting == Some(setting)
@@ -164,6 +167,7 @@ impl Transport {
         let changes_listeners = names
             .iter()
             .any(|name| stored_listeners::NAMES.contains(name));
+        // `None` means that all listeners stay. The caller has refused a change that conflicts with the node's file.
         let wanted = changes_listeners
             .then(|| stored_listeners::node(after).ok())
             .flatten()
@@ -185,6 +189,7 @@ impl Transport {
             }
         }
 
+        // A new listener is loaded here only to find its errors.
         for listener in wanted.into_iter().flatten() {
             if self.listener(&listener.name).is_none() {
                 Reloadable::added(after, listener)?;
@@ -229,6 +234,7 @@ impl Transport {
         self.settings_changed();
     }
 
+    /// Returns the listeners with TLS or SASL.
     fn secured(&self) -> std::vec::IntoIter<Arc<Reloadable>> {
         let mut listeners: Vec<_> = self.listeners.read().values().cloned().collect();
         listeners.retain(|found| found.listener.protocol != SecurityProtocol::Plaintext);
@@ -417,7 +423,8 @@ impl Reloadable {
         Ok(())
     }
 
-    /// Returns the event, if there is anything to tell.
+    /// Replaces the security if its settings or files have changed, or if that `is_asked` for. Returns the event of a
+    /// reload or a failure. A repeated failure has one only if the reload was asked for.
     fn reload(&self, layers: &Layers, now_ms: i64, is_asked: bool) -> Option<Event> {
         let mut loaded = self.loaded.lock();
         let name = &self.listener.name;
@@ -432,7 +439,9 @@ impl Reloadable {
                         // Revocations hold whatever else is refused, even that of the node's own certificate.
                         self.current
                             .load()
-                            .reload_revocations(&self.listener.settings(&layers, None))
+                            .reload_revocations(
+                                &self.listener.settings(&layers, /* mechanism */ None),
+                            )
                             .and(Err(error))
                     });
                     self.current.store(Arc::new(next?));
@@ -468,6 +477,7 @@ impl Reloadable {
             return Some(Event::new(EventKind::Reload, name, &text).warning_if(true));
         }
 
+        // Without a reason, nothing was reloaded.
         let text = format!(
             "listener {name} has reloaded its certificates and credentials, because {}",
             reason?
@@ -507,6 +517,7 @@ impl Inputs {
 
 /// Returns the listeners that a node listens or dials on.
 fn uses(node: &NodeConfig) -> Vec<ListenerUse> {
+    // Nodes dial the controllers on the first of `controller.listener.names`.
     let first = node
         .controller_listener_names
         .first()
@@ -539,6 +550,7 @@ fn uses(node: &NodeConfig) -> Vec<ListenerUse> {
         .controller_listeners
         .iter()
         .map(|listener| controllers(&listener.name, listener.protocol, true));
+    // A node that is only a broker has no such listener, but needs its settings to dial.
     let only_dials = node
         .controller_listeners
         .iter()

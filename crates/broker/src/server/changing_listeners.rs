@@ -2,6 +2,9 @@
 //!
 //! A listener has its security before it accepts a connection, and until it accepts no more. It is
 //! advertised only while it is open. One that cannot be opened is tried again, and stops no other.
+//!
+//! "The file" is the node's properties file, and "stored" settings are those that were set at run time. A listener that
+//! the file advertises is always open.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -43,8 +46,8 @@ struct Open {
     accepting: Accepting,
 }
 
-/// Accepts clients on the listeners in force, and follows their changes from now on. `bound` has the
-/// sockets of the file's listeners for clients. Returns the addresses by name.
+/// Accepts clients on the listeners in force, and follows their changes from now on. `bound` has the sockets of the
+/// file's listeners for clients, in their order. Returns the addresses by name.
 pub(super) async fn start(
     broker: &Arc<Broker>,
     registration: Arc<Registration>,
@@ -63,7 +66,7 @@ pub(super) async fn start(
     listeners.read_settings();
 
     // No client may get in by the file's settings if the stored ones are stricter.
-    transport::reload(broker.security(), false).await;
+    transport::reload(broker.security(), /* is_asked */ false).await;
 
     let mut addresses = Vec::new();
     for (socket, listener) in bound.into_iter().zip(&file.broker_listeners) {
@@ -73,6 +76,7 @@ pub(super) async fn start(
         } else if listeners.wanted.broker_listeners.contains(listener) {
             listeners.accept(listener, socket);
         } else {
+            // The stored settings have removed or changed this listener. Dropping its socket frees the port.
             broker.security().transport().remove(&listener.name);
         }
     }
@@ -131,6 +135,7 @@ impl ChangingListeners {
         }
     }
 
+    /// Closes and opens listeners until they are as wanted, and has the broker's registration follow.
     async fn adjust(&mut self) {
         // Closing comes first, since a new listener may want the same port.
         for open in std::mem::take(&mut self.open) {
@@ -158,6 +163,7 @@ impl ChangingListeners {
             self.warn(failure);
         }
 
+        // The port is taken from the socket, since the setting may say 0.
         let advertised = self
             .open
             .iter()

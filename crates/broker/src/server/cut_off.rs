@@ -65,6 +65,7 @@ pub(super) async fn watch(broker: Arc<Broker>, mut answers: watch::Receiver<()>)
 /// Waits until neither the active controller nor most other brokers can be dialled.
 async fn isolated(broker: &Broker) {
     loop {
+        // This is notified again and again while no other broker has been heard for most of the time-out.
         broker.condition().isolation.notified().await;
         let limit = Duration::from_millis(broker.config().klamm_cut_off_timeout_ms as u64) / 3;
 
@@ -74,6 +75,7 @@ async fn isolated(broker: &Broker) {
             .brokers()
             .filter(|other| other.id != broker.node_id());
         let others = others.filter_map(|other| broker.peer_address(other.id));
+        // `reach` only opens a connection, so any broker that accepts one counts as confirming.
         let witnesses = join_all(others.map(|(host, port)| async move {
             match reach(broker.environment(), &host, port, limit).await {
                 Reach::Accepts => Witness::Confirms,
@@ -82,12 +84,14 @@ async fn isolated(broker: &Broker) {
             }
         }));
 
+        // The sleep keeps the verdict behind the controller's, also if all dials fail at once.
         let ((witnesses, reaches_controller), ()) = join(
             join(witnesses, reaches_controller(broker, limit)),
             sleep(limit),
         )
         .await;
 
+        // The active controller does not dial itself. Another broker may also have been heard during the dials.
         let leads_quorum = broker.controller().leader_id() == broker.node_id();
         if is_cut_off(&witnesses)
             && !reaches_controller

@@ -238,6 +238,7 @@ pub fn format_with_users(
     let dirs = open(environment, node)?;
     check_owner(&dirs, node, options)?;
 
+    // If this node is an initial voter, its metadata directory must get the id that the voter set names.
     let own_voter = voters.as_ref().and_then(|voters| voters.get(node.node_id));
     let own_directory = own_voter.and_then(|voter| voter.key.directory_id);
     let voters = voters.as_ref().map(VoterSet::to_record);
@@ -261,6 +262,8 @@ pub fn format_with_users(
 
         if directory.meta().is_none() {
             if is_metadata {
+                // The ledger is a hidden file that says how far the metadata log has reached. One that has outlived `rm
+                // *` would make the new log look truncated.
                 metadata_start::remove_ledger(&*environment.disk, directory.path())?;
             }
             if is_metadata && node.roles.controller {
@@ -395,12 +398,9 @@ fn initial_voters(
         InitialControllers::Configured | InitialControllers::Nobody => Ok(None),
         InitialControllers::Standalone if !node.roles.controller => Err(FormatError::NoController),
         InitialControllers::Standalone => {
-            let local = metadata_start::local_voter(
-                environment,
-                node,
-                &BTreeMap::new(),
-                random_uuid(environment),
-            );
+            let bound_ports = BTreeMap::new();
+            let directory_id = random_uuid(environment);
+            let local = metadata_start::local_voter(environment, node, &bound_ports, directory_id);
             Ok(Some(VoterSet::new([local])))
         }
         InitialControllers::Named(named) => named_voters(node, named).map(Some),

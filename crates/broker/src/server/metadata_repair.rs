@@ -3,6 +3,13 @@
 //! The folder is judged before anything in it changes, since the log's own recovery cuts off all that follows a bad
 //! batch. Damaged files are kept aside, and the folder keeps their usable part. If that lacks records, the quorum gets the
 //! [`Loss`] and fetches them again. The only voter has nobody to fetch from, so its start is refused.
+//!
+//! A `Survey` reads the folder without changing it. It has the `end` of the usable part, the `tail` (bad bytes behind
+//! that end, which may be a torn write), and the first `damage` that no torn write explains.
+//!
+//! The `Ledger` is a file beside the folder. It has the last flushed end of the log, a copy of the election state, and
+//! the number of voters, which is 0 on an observer. Only a voter among several syncs it at each flush. Apache Kafka
+//! ignores it, so it may be missing or older than the folder.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -81,11 +88,13 @@ impl Opening<'_> {
             (_, Some(tail)) if !is_torn => Some(tail.clone()),
             (damage, _) => damage.clone(),
         };
+
         // Missing records matter more than the election state, which a removed folder takes with it.
         let shortness = lost_end.map(|_| shortness(&dir, &survey));
         let state_file = dir.join(QUORUM_STATE_FILE);
         let of_election = election.damage.as_ref();
         let of_election = of_election.map(|what| Damage::new(&state_file, what));
+        // The finding is reported. It counts as damage, for which the folder is rebuilt, only if a file is bad.
         let mut finding = damage.clone().or(shortness).or(of_election.clone());
         let damage = damage.or(of_election).and(finding.clone());
 
@@ -99,7 +108,8 @@ impl Opening<'_> {
             .into());
         }
 
-        // A node without a controller has promised nothing.
+        // A controller that has lost both folder and ledger may have forgotten a vote. A node without a controller has
+        // neither voted nor counted towards a commit, so the quorum need not know of its loss.
         let is_all_gone = stored.is_none() && survey.is_blank() && lost_end.is_some();
         let loss = Loss {
             end: lost_end.filter(|_| self.node.roles.controller),
@@ -180,6 +190,7 @@ impl Opening<'_> {
             match ledger.end {
                 Some(end) if survey.end >= end => {}
                 Some(end) if !is_ledger_stale => return Some(LostEnd::At { end, voter_count }),
+                // The ledger does not know the end, or the log may have grown since the ledger was written.
                 _ => return Some(LostEnd::Unknown),
             }
         }
@@ -187,6 +198,7 @@ impl Opening<'_> {
         if self.lacks_beginning(survey) {
             return Some(LostEnd::Unknown);
         }
+        // This ledger was synced, and the log has all that it names.
         if ledger.is_some_and(|ledger| ledger.voter_count > 1) && !is_ledger_stale {
             return None;
         }
@@ -196,10 +208,13 @@ impl Opening<'_> {
         let is_below_checkpoint =
             end_offset < self.checkpointed("recovery-point-offset-checkpoint");
         let is_cut = match (ledger, &survey.tail) {
+            // The log reaches the ledger's end, and ends with a whole batch.
             (Some(_), None) => false,
+            // A clean stop leaves no torn write, so a bad tail was once intact.
             (None, Some(_)) => is_below_checkpoint || self.directory.was_clean(),
             _ => is_below_checkpoint,
         };
+        // The names of the segments and snapshots show that the log has reached `named_offset`.
         (is_cut || end_offset < survey.named_offset).then_some(LostEnd::Unknown)
     }
 
@@ -290,7 +305,8 @@ impl Opening<'_> {
         let name = metadata_name();
         let now_ms = self.environment.clock.now_ms();
         let snapshot_end = survey.snapshot_id().map_or(0, |id| id.end_offset);
-        // A log start behind the snapshot would delete records that nothing replaces.
+        // A log start after the snapshot's end would delete records that nothing replaces. So the log's entries are
+        // removed from the directory's checkpoints.
         if self.checkpointed("log-start-offset-checkpoint") > snapshot_end {
             self.dirs.forget_separate(self.directory, &name)?;
         }
@@ -299,6 +315,7 @@ impl Opening<'_> {
         let (log, report) = self
             .dirs
             .open_separately(self.directory, &name, config, now_ms)?;
+        // A rebuild has a report of its own.
         if !report.is_empty() && !is_rebuilt {
             tracing::warn!("{name} was recovered: {report}");
         }
@@ -307,6 +324,8 @@ impl Opening<'_> {
         let ledger = self.ledger_file(ledger, loss);
         let log = MetadataLog::new(disk, self.dirs.clone(), log, ledger, now_ms)?;
 
+        // The open log trusts its indexes and checkpoints, while the survey has read the batches. If they differ, one
+        // of those derived files is wrong.
         let state = log.state()?;
         let has_epochs = is_rebuilt || survey.has_epochs_of(&state);
         if state.end() != survey.end || state.start_offset > snapshot_end || !has_epochs {
@@ -318,7 +337,8 @@ impl Opening<'_> {
 }
 
 impl Election {
-    /// Judges a file that is missing, or that can be parsed. A wrong bit may leave it so.
+    /// Compares `quorum-state` with the ledger's copy; `file` is `None` if it is missing. The file has no checksum, so
+    /// it may be wrong although it can be parsed.
     fn of_file(file: Option<ElectionState>, ledger: Option<&Ledger>, local: ReplicaKey) -> Self {
         let Some(ledger) = ledger else {
             return Self {
@@ -330,6 +350,7 @@ impl Election {
         let copy = &ledger.election;
         let file = match file {
             Some(file) => file,
+            // A node that has never seen an election needs no file.
             None if *copy == ElectionState::default() => copy.clone(),
             None => return Self::without_file("it is gone".to_owned(), Some(ledger)),
         };
@@ -345,14 +366,15 @@ impl Election {
             return agreed;
         }
 
-        // The file is written first, so it may be the newer one. Which is right does not matter to a node that is bound
-        // by both: it has voted in the later epoch, if only for itself.
+        // The file is written first, so it may be the newer one. A voter is safe whichever is right if it takes the
+        // later epoch and gives no new vote in it. So it keeps a known vote, or counts as having voted for itself.
         let latest = [copy, &file]
             .into_iter()
             .filter(|state| state.epoch == epoch);
         let voted = latest.filter_map(|state| state.voted).next();
         let state = if ledger.voter_count == 0 && voted.is_none() {
-            // An observer cannot raise the quorum's epoch to a wrong one of its own, and would wait for ever.
+            // An observer forgets its state. With too high an epoch it would wait for ever, since it cannot raise
+            // the quorum's.
             ElectionState::default()
         } else {
             ElectionState {

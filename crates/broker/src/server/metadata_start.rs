@@ -28,6 +28,8 @@ use crate::server::storage::DirectoryError;
 
 /// The levels of `kraft.version` that this node supports.
 pub(crate) const KRAFT_VERSIONS: (i16, i16) = (0, 1);
+/// The offset of a voter set that comes from the settings or from the formatting snapshot.
+const NOT_IN_LOG: i64 = -1;
 
 /// What the folder holds, and the quorum that runs on it.
 pub(crate) struct Metadata {
@@ -107,6 +109,7 @@ fn remove(disk: &dyn Disk, path: PathBuf) -> Result<(), DriverError> {
 }
 
 /// Reads the folder and starts the quorum.
+/// `ports` has the listeners' bound ports, and `checked` the result of the log's check and repair.
 pub(super) fn open(
     environment: &Environment,
     log: &MetadataLog,
@@ -126,11 +129,13 @@ pub(super) fn open(
     } = checked;
     let snapshots = log.snapshots()?;
     let latest = snapshots.last().copied().unwrap_or(SnapshotId::BOOTSTRAP);
-    let is_formatting = latest == SnapshotId::BOOTSTRAP;
-    let has_begun = !is_formatting || last_change(&batches, committed_offset).is_some();
+    let is_bootstrap = latest == SnapshotId::BOOTSTRAP;
+    // `last_change` finds the last committed batch with metadata records other than no-ops.
+    let has_begun = !is_bootstrap || last_change(&batches, committed_offset).is_some();
     let bootstrap = bootstrap_records(log, &snapshots, has_begun)?;
     let (image, quorum_records) = load(log, &snapshots, latest)?;
 
+    // The quorum never truncates below its `committed_offset`. The batches after the last change need no such guard.
     let last_change = last_change(&batches, committed_offset);
     let mut start = QuorumStart {
         election: election.clone(),
@@ -140,15 +145,14 @@ pub(super) fn open(
         kraft_version: quorum_records.kraft_version,
         older_kraft_version: None,
         voters: configured_voters(node),
-        voters_offset: -1,
+        voters_offset: NOT_IN_LOG,
         older_voters: Vec::new(),
     };
     if let Some(record) = &quorum_records.voters {
         start.voters = VoterSet::from_record(record);
-        // Those of the formatting snapshot are in no log yet; those of a later one are as old as its last
-        // record.
-        start.voters_offset = if is_formatting {
-            -1
+        // The voters of a later snapshot count as written at its last offset.
+        start.voters_offset = if is_bootstrap {
+            NOT_IN_LOG
         } else {
             latest.end_offset - 1
         };
@@ -158,7 +162,8 @@ pub(super) fn open(
     }
 
     let local = local_voter(environment, node, ports, directory_id);
-    // A damaged log may have lost the voters. Their leader finds this node.
+    // A node that is no voter and knows no other controller would wait for ever. A damaged log is excused: it may have
+    // lost the voter set, whose leader will contact this node.
     let is_alone = loss.is_none() && !finds_others(node, ports, &start.voters);
     if is_alone && !start.voters.contains(local.key) {
         let path = log.log().dir();
@@ -173,6 +178,7 @@ pub(super) fn open(
 
     let config = quorum_config(environment, node, broker, local);
     let (quorum, mut outputs) = Quorum::open(config, start, environment.clock.monotonic_ms());
+    // A repaired election state is stored before anything that the quorum does with it.
     if is_election_unsaved {
         outputs.insert(0, Output::PersistElectionState(election));
     }

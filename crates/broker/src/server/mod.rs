@@ -154,6 +154,7 @@ pub async fn start_with_progress(
         broker: config,
         ..
     } = loaded;
+    // Without a store, this also turns tiered storage off in the settings' `layers`.
     let tier = if node.roles.broker {
         TierState::configured(&mut layers, store, environment.executors.workers())
     } else {
@@ -165,21 +166,17 @@ pub async fn start_with_progress(
     let sockets = sockets::open(&environment, &node, &config).await?;
     let metrics_socket = sockets::open_metrics(&environment, &node, &config).await?;
 
+    // Loading the logs waits for the disk, so a helper thread does it. An error gets advice for the operator.
     let opened = {
         let opening = environment.clone();
         let node = node.clone();
-        let settings = (layers.clone(), config.clone());
+        let layers = layers.clone();
+        let config = config.clone();
         let ports = sockets::ports(&sockets);
         let progress = progress.clone();
         let open = move || {
-            storage::open(
-                &opening,
-                &node,
-                (&settings.0, &settings.1),
-                &ports,
-                &progress,
-            )
-            .map_err(|error| advice::add(&*opening.disk, &node, error))
+            storage::open(&opening, &node, (&layers, &config), &ports, &progress)
+                .map_err(|error| advice::add(&*opening.disk, &node, error))
         };
         environment.blocking(open).await??
     };
@@ -211,6 +208,7 @@ struct Starting {
 }
 
 impl Starting {
+    /// Builds the broker, starts its tasks, joins the cluster, and then accepts clients.
     async fn finish(
         self,
         tier: Option<Arc<TierState>>,
@@ -233,6 +231,7 @@ impl Starting {
             layers.clone(),
             config,
         ));
+        // Nodes log in to each other before any metadata is published, so the first SCRAM credentials come from disk.
         let metadata_start::Metadata {
             image,
             batches,
@@ -253,6 +252,8 @@ impl Starting {
             tier,
         ));
 
+        // These apply `cordoned.log.dirs`, take the replicas of a failing directory out of service, and keep
+        // certificates and signing keys current.
         offline_directories::cordon(broker.replicas());
         offline_directories::watch(broker.replicas(), broker.clone());
         transport::watch(broker.security());
@@ -265,6 +266,7 @@ impl Starting {
             environment.spawn(TaskThread::Watch, move || metrics::serve(asked, socket));
         }
 
+        // The active controller fences a dead or unreachable broker without waiting for the end of its session.
         if broker.roles().controller {
             let looking = broker.controller_client().clone();
             environment.spawn(TaskThread::Control, move || {
@@ -282,6 +284,7 @@ impl Starting {
             });
         }
 
+        // Every node runs the metadata driver. One that is only a broker follows the quorum as an observer.
         let mut ended = run_controller(
             &broker,
             &node,
@@ -321,6 +324,7 @@ impl Starting {
         if broker.roles().broker {
             start_broker_tasks(&broker, registration.clone());
         }
+        // The watch reports this node's sick disks, stuck threads and lost connections to the controller.
         watch::start(&broker, opened.metadata_dir.clone());
         token_expiry::start(broker.security(), broker.controller().clone());
         log_maintenance::start(broker.replicas(), opened.metadata_dirs.clone());
@@ -368,6 +372,7 @@ fn run_controller(
     let config = broker.config();
     let now_ms = broker.environment().clock.monotonic_ms();
     let snapshots = SnapshotPolicy::new(&config, &log, &metadata.image, now_ms);
+    // The metadata log was repaired before there was a broker to keep the event.
     if let Some(repair) = &metadata.repair {
         broker.tell(Event::new(EventKind::Repair, node.node_id, repair).warning_if(true));
     }
@@ -407,6 +412,7 @@ fn run_controller(
         stopping: broker.stopping(),
     };
 
+    // The publisher applies each committed image to this node's replicas.
     let publisher = MetadataPublisher::new(broker.replicas().clone(), broker.clone());
     let (report, ended) = channel(None);
     broker

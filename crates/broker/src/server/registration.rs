@@ -142,6 +142,7 @@ impl Registration {
                     });
                 }
                 Err(unavailable) => {
+                    // If the node knows what keeps it out of the quorum, that says more than the failed request.
                     let obstacle = broker.controller().status().obstacle();
                     obstacle.unwrap_or_else(|| unavailable.to_string())
                 }
@@ -200,7 +201,7 @@ impl Registration {
                 () = departures.next(&broker) => {}
             }
 
-            // A wish to serve would unfence a broker that led nothing when it left.
+            // `leave` has begun. A wish to serve would unfence a broker that led nothing when it left.
             if broker.condition().hand_over().is_for_good() {
                 return std::future::pending().await;
             }
@@ -304,6 +305,7 @@ impl Registration {
             features: features.collect(),
             rack: self.node.rack.clone().map(Into::into),
             is_migrating_zk_broker: false,
+            // These are all directories with a known id, online or not.
             log_dirs: offline_directories::known(broker.replicas()),
             previous_broker_epoch: self.previous_broker_epoch,
         }
@@ -457,9 +459,11 @@ async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatRespons
         want_fence: wish == Wish::StayFenced,
         want_shut_down: wish == Wish::ShutDown,
         offline_log_dirs: offline.clone(),
+        // A broker that is still catching up may not know its stored `cordoned.log.dirs`. `None` changes nothing.
         cordoned_log_dirs: (wish != Wish::StayFenced)
             .then(|| offline_directories::cordoned(broker.replicas()))
             .flatten(),
+        // Klamm's own fields describe damaged logs and those of leaderless partitions, for the controller's elections.
         klamm_reports_logs: true,
         klamm_logs: repair::log_reports(broker.replicas()),
     };
@@ -478,6 +482,7 @@ async fn heartbeat(broker: &Broker, wish: Wish) -> Option<BrokerHeartbeatRespons
         .ok()?;
 
     if !answer.error_code.is_error() {
+        // The controller now knows that these directories have failed.
         broker.replicas().offline_directories().reported(&offline);
     }
     Some(answer)
@@ -491,6 +496,7 @@ pub(crate) async fn leave(broker: &Broker) {
         .cluster
         .brokers()
         .any(|other| other.id != broker.node_id() && !other.fenced);
+    // The only broker has no successor to wait for, but the controller needs time to write a record for each partition.
     let records_ms =
         (broker.image().topics.partition_count() / CONTROLLED_SHUTDOWN_PARTITIONS_PER_MS) as u64;
     let grace = if is_alone {
@@ -499,10 +505,12 @@ pub(crate) async fn leave(broker: &Broker) {
         session(broker)
     };
 
-    // It lasts until the process ends, since this broker may never hear of its successors.
+    // From here on only committed records are acknowledged, also with `acks=1`, since a new leader would truncate the
+    // others. That lasts until the process ends, since this broker may never hear of its successors.
     broker.condition().hand_over().hold_for_good();
     let leaving = async {
         let partitions = broker.replicas().hosted().partitions().cloned().collect();
+        // Followers that do not get all acknowledged records in time leave the ISR, so that they are not elected.
         leave_only_complete_followers(broker.replicas(), partitions).await;
         while let Some(response) = heartbeat(broker, Wish::ShutDown).await {
             if response.should_shut_down || response.error_code.is_error() {

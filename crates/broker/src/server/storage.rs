@@ -131,6 +131,7 @@ pub(crate) fn open(
         dirs.check_same_node_as(metadata_dirs)?;
     }
 
+    // On a full disk this removes deleted replicas, and then indexes other than the metadata log's.
     dirs.make_room(&metadata_name());
     let metadata_dir = of_metadata
         .directories()
@@ -153,8 +154,10 @@ pub(crate) fn open(
         ports,
         progress,
     )?;
+    // This formats only the directories that have no id yet, such as a new disk.
     dirs.format(&cluster_id, node.node_id, || random_uuid(environment))?;
 
+    // The metadata log is checked, repaired and opened first, since it has the settings of the other logs.
     let name = metadata_name();
     let opening = Opening {
         environment,
@@ -178,6 +181,7 @@ pub(crate) fn open(
         directory_id,
         checked,
     )?;
+    // The metadata log may change from here on, so the marker of the last clean stop no longer counts.
     of_metadata.begin(&metadata_dir)?;
 
     let settings = StoredSettings::new(
@@ -188,6 +192,7 @@ pub(crate) fn open(
     );
     let loading = Loading {
         config_of: &|partition| {
+            // Each log asks for its settings when it is loaded, which is counted as progress.
             progress.reach_log();
             settings.of(&partition.topic)
         },
@@ -197,7 +202,8 @@ pub(crate) fn open(
     };
     load_partitions(&dirs, &loading)?;
 
-    // Loading can take directories offline too.
+    // Loading can take directories offline too. The start fails if the metadata directory is offline, or all log
+    // directories are. `errors` is `None` while any of those is online.
     let errors: Option<Vec<_>> = dirs
         .directories()
         .iter()
@@ -219,6 +225,7 @@ pub(crate) fn open(
     })
 }
 
+/// Returns a disk on which a write of the metadata log takes room from a reserve file when the disk is full.
 fn with_reserve(environment: &Environment, node: &NodeConfig) -> Arc<dyn Disk> {
     Arc::new(ReserveDisk::new(
         environment.disk.clone(),
@@ -287,6 +294,7 @@ fn identify(
         });
     }
 
+    // Each node of a cluster of several would begin a cluster of its own.
     if !metadata_start::stands_alone(node, ports) {
         return Err(DirectoryError::Unformatted {
             path: metadata_dir.path().to_owned(),
@@ -399,6 +407,7 @@ fn check(disk: &dyn Disk, node: &NodeConfig, found: &[Found<'_>]) -> Result<(), 
             let path = formatted.directory.path().to_owned();
             Err(DirectoryError::MetadataMissing { path, metadata_dir }.into())
         }
+        // A folder with only the first snapshot is left from an unfinished formatting, and may be formatted again.
         None if has_records(disk, metadata)? => {
             let folder = metadata_name().to_string();
             Err(DirectoryError::NotFormatted {
@@ -446,13 +455,14 @@ impl StoredSettings {
         node_id: i32,
         (snapshot, batches): (&MetadataImage, &[LogBatch]),
     ) -> Self {
+        // Only the settings are needed, so the records about partitions are skipped.
         let mut image = snapshot.clone();
         for batch in batches {
             let BatchContents::Metadata(records) = &batch.contents else {
                 continue;
             };
             for record in records.iter().filter(|record| !is_about_partition(record)) {
-                // What does not fit is reported when the metadata is published.
+                // A record that cannot be applied is reported later, when the metadata is published.
                 let _ = image.replay(record, &mut MetadataDelta::default());
             }
         }
@@ -466,6 +476,8 @@ impl StoredSettings {
         };
         let cluster = dynamic(ConfigResource::all_brokers());
         let own = dynamic(ConfigResource::broker(node_id));
+        // Bad dynamic values must not stop the start: invalid ones are left out, and the file's settings are the
+        // fallback.
         let (layers, _) = layers.with_dynamic(&cluster, &own);
         let config = BrokerConfig::new(&layers).unwrap_or_else(|_| config.clone());
 

@@ -5,6 +5,8 @@
 //! A group with `klamm.share.dead.letters.lossless` keeps the record instead, and tries again until it is written.
 //!
 //! A letter that the topic refuses for its own size or content holds no other back, and takes no other with it.
+//!
+//! A letter is the record that is written to that topic. A `DeadLetter` is a range of offsets that need letters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -164,7 +166,10 @@ impl SharedPartition {
             attempt.unwritten.push(Unwritten { range, error });
         }
 
+        // A group with invalid settings may be lossless, so its records are kept.
         let is_dropped = settings.is_ok_and(|settings| !settings.keeps_dead_letters);
+        // `dead_lettered` lets the group go on without a range. It gets the stretches between the records that are
+        // kept.
         let mut done = range;
         for Unwritten { range, error } in attempt.unwritten {
             self.warn(shares, &range, &error, is_dropped);
@@ -195,6 +200,8 @@ impl SharedPartition {
         takes_letters
     }
 
+    /// Logs that letters are not written. Each drop is logged, but kept records fail again and again, so their warnings
+    /// are limited.
     fn warn(
         &self,
         shares: &SharedPartitions,
@@ -296,6 +303,7 @@ impl SharedPartition {
         // The next letters are on top.
         let mut stack = vec![letters];
         while let Some(mut letters) = stack.pop() {
+            // Letters that are too large together before compression are halved without an attempt.
             if letters.count() > 1 && letters.plain_size() > destination.size_max {
                 let later = letters.split_off();
                 stack.extend([later, letters]);
@@ -305,6 +313,7 @@ impl SharedPartition {
             let (mut letters, batch) = encode(shares, letters, destination.size_max).await?;
             let last_offset = letters.last_offset();
             match self.send(shares, destination, &batch).await {
+                // Only a single letter is ever stripped.
                 Ok(()) if letters.is_stripped() => self.counts.letters_stripped.add(1),
                 Ok(()) => self.counts.letters_written.add(letters.count() as u64),
                 Err(error) if !error.is_of_letter() => return Err(error),
@@ -314,7 +323,8 @@ impl SharedPartition {
                     continue;
                 }
                 Err(error) => {
-                    // As in Kafka, a letter without its value still says where the record is.
+                    // As in Kafka, a letter without its value still says where the record is. `strip` removes the
+                    // value, the next time the key, and then returns false.
                     if !is_lossless && letters.strip() {
                         stack.push(letters);
                         continue;
@@ -368,13 +378,15 @@ async fn encode(
     }
 }
 
-/// Returns the size of the largest batch that the topic takes.
+/// Checks that the topic takes dead letters, and creates it if the settings allow that. Returns the size of its largest
+/// batch.
 async fn check_topic(shares: &SharedPartitions, topic: &str) -> Result<usize, BuryError> {
     let prefix = shares
         .node()
         .config()
         .errors_deadletterqueue_topic_name_prefix
         .clone();
+    // The names of internal topics are refused whatever the prefix is.
     if !topic.starts_with(&prefix) || topic.starts_with("__") {
         return Err(BuryError::Prefix(prefix));
     }
@@ -429,6 +441,7 @@ async fn produce(
     let (request, endpoint) = {
         let image = shares.node().image();
         let known = image.topics.by_name(topic).ok_or(BuryError::NoTopic)?;
+        // All letters of one source partition go to the same partition.
         let index = source_index % (known.partition_count() as i32).max(1);
         let leader = known
             .partition(index)

@@ -1,4 +1,6 @@
 //! Reading the log for a member of a share group.
+//!
+//! The machine is the `SharePartition`, which has the delivery state of each record and does no I/O.
 
 use std::sync::Arc;
 
@@ -142,9 +144,11 @@ impl SharedPartition {
                 break Taken::default();
             }
 
+            // The lock is held, so the read must not wait for the disk. One that would have to comes back `is_cold`.
             let fetched = without_waiting(|| self.read(offset, available.take(), wish, settings));
             if fetched.is_cold {
-                // Another member has moved the offset, or aborted records have. The request reads again.
+                // Another member or aborted records have moved the offset since `available` was read. The request is
+                // woken to read again without the lock.
                 wish.woken.notify_one();
                 break Taken::default();
             }
@@ -155,6 +159,8 @@ impl SharedPartition {
                 break taken;
             }
         };
+
+        // New record locks may have moved the timer's next deadline.
         self.end_step(machine);
         taken
     }
@@ -207,6 +213,8 @@ impl SharedPartition {
             }
         };
 
+        // `serve` fills in the records if a read from tiered storage has them ready. Otherwise it starts that read,
+        // which wakes the request. A `room` of `None` takes a batch of any size.
         if fetched.is_remote {
             let wanted = self.wanted(fetch_offset, wish.request_bytes_max);
             let room = (!wish.min_one_batch).then_some(wish.bytes_max);
@@ -244,10 +252,13 @@ impl SharedPartition {
             }
             error_code => return Taken::failed(error_code),
         }
+        // Nothing is readable yet, or the records have yet to come from tiered storage.
         let Some(mut slice) = fetched.slice else {
             return Taken::default();
         };
 
+        // Only the heads of the batches that can be acquired are read. The redelivery of old records may have a last
+        // offset, so that its response does not bring along all that has finished since.
         let records_max = wish
             .acquisition
             .records_max
@@ -285,7 +296,8 @@ impl SharedPartition {
         if acquired.is_empty() {
             return Taken::default();
         }
-        // librdkafka never acknowledges a response that has only transaction markers.
+        // librdkafka never acknowledges a response that has only transaction markers, so the machine may finish them
+        // itself. The write goes on without its receiver.
         if let Some(write) = machine.pass_markers(&acquired, &batches, now_ms) {
             drop(self.store(wish.shares, write));
             return Taken::default();

@@ -134,19 +134,22 @@ impl SharedPartitions {
         else {
             return Err(ErrorCode::UNKNOWN_SERVER_ERROR);
         };
+        // The state exists, but has no start offset yet.
         if start_offset < 0 {
             return Ok(None);
         }
 
         let settings =
             ShareSettings::of(&key.group_id, &self.node().image(), &self.node().config())?;
+        // An unknown delivery state, or batches that contradict each other, mean that the stored state is damaged.
         let batches: Option<Vec<_>> = batches.iter().map(read_state).collect();
         let epochs = (leader_epoch, state_epoch);
         let loaded = batches.and_then(|batches| {
             SharePartition::load(settings.records, epochs, start_offset, &batches).ok()
         });
-        let (mut machine, _) = loaded.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
+        let (mut machine, _dead_letters) = loaded.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
 
+        // The back-off waits of records are not stored. They go on as this broker remembers them, or else begin again.
         machine.resume_waits(self.kept_waits.lock().get(key, &machine), self.now_ms());
         Ok(Some(machine))
     }

@@ -1,4 +1,7 @@
 //! The dead letters of records, and their batches.
+//!
+//! A lossless group has `klamm.share.dead.letters.lossless`, and its letters carry the whole record. Other groups get a
+//! letter for each offset, without the record's own headers.
 
 use klamm_records::{BatchBuilder, Compression, Header, NewRecord};
 use klamm_replica::share::{DeadLetter, DeadLetterCause};
@@ -31,11 +34,12 @@ impl SharedPartition {
         let mut records = Vec::new();
         for offset in range.first_offset..=originals.last_offset {
             let original = read.next_if(|original| original.offset == offset);
-            // The lock of a range also covers its transaction markers and compacted offsets, which are no jobs.
+            // A range also covers transaction markers and compacted offsets, which have no record to keep.
             if is_lossless && original.is_none() && !originals.are_deleted {
                 continue;
             }
 
+            // The letter of a record that is deleted or was not read only says where the record was.
             let mut letter = original.unwrap_or(Original {
                 offset,
                 key: None,

@@ -36,6 +36,7 @@ pub(super) fn log_batches(slice: &mut FileSlice, reach: Reach) -> io::Result<Vec
     let mut wanted = reach.records_max;
 
     while position < slice.length && wanted > 0 && offset <= reach.last_offset {
+        // The window is read again if it may lack a part of this batch's head.
         if window_start + window.len() < slice.length.min(position + HEAD_BYTES) {
             window = read_part(slice, position, WINDOW_BYTES)?;
             window_start = position;
@@ -54,6 +55,7 @@ pub(super) fn log_batches(slice: &mut FileSlice, reach: Reach) -> io::Result<Vec
         batches.push(LogBatch { position, ..batch });
         position += size;
         offset = batch.last_offset + 1;
+        // Only offsets that were never delivered count, since the earlier ones may be finished or locked.
         wanted -= (offset - batch.base_offset.max(reach.next_offset)).max(0);
     }
 

@@ -126,7 +126,8 @@ impl SharedPartitions {
         self.partitions.lock().get(&key(group_id, at)).cloned()
     }
 
-    /// The same, but starts loading it if it is not known.
+    /// Returns a group's share partition. If it is not known in this leader epoch, starts loading it from the share
+    /// coordinator, and does not wait for that.
     ///
     /// # Errors
     /// If this broker does not lead the partition.
@@ -154,6 +155,7 @@ impl SharedPartitions {
         );
         let shared = Arc::new(shared);
         if let Some(earlier) = partitions.insert(key, shared.clone()) {
+            // It is of another leader epoch. Its waiting fetches are woken with this error.
             earlier.end(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         drop(partitions);

@@ -88,6 +88,7 @@ impl SharedPartition {
         shares.node().environment().helped(Help::Read, copy).await?
     }
 
+    /// Returns at least one batch from `offset` on. Waits for a helper thread or for tiered storage if need be.
     async fn read_batches(
         &self,
         shares: &SharedPartitions,
@@ -103,6 +104,9 @@ impl SharedPartition {
         let fetched = loop {
             let mut fetched = self.partition.fetch_with_help(wanted, reader).await?;
             if fetched.is_remote {
+                // `serve` starts a read from tiered storage, or takes its result, of any size. The answer stays
+                // `is_remote` while that read runs, and is `is_cold` if this thread would have had to wait for the
+                // disk.
                 let wish = RemoteWish {
                     wanted,
                     reader,
@@ -140,9 +144,12 @@ impl Originals {
         let mut read_up_to = None;
         let mut compression = Compression::None;
 
+        // The copy ends before a batch that is cut off or damaged. The caller's next read begins there.
         for batch in any_batches(&bytes).map_while(Result::ok) {
+            // `unpack` bounds the memory: only one large batch is decompressed at a time.
             let copies = klamm_log::unpack(|limits| copy_records(&batch, &offsets, room, limits))?;
             room = room.saturating_sub(copies.iter().map(Original::size).sum());
+            // Unless the room has run out, the read also covers the batch's offsets that have no record.
             let last_offset = match copies.last() {
                 Some(last) if room == 0 => last.offset,
                 _ => batch.last_offset().clamp(*offsets.start(), *offsets.end()),

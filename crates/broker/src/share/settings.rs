@@ -38,6 +38,7 @@ impl ShareSettings {
     ) -> Result<Self, ErrorCode> {
         let own =
             stored_settings::of_group(image, group_id).map_err(|_| ErrorCode::INVALID_CONFIG)?;
+        // The group's value is clamped to the broker's bounds, which may have changed since it was set.
         let number = |own, default, min, max| Ranged { default, min, max }.with_override(own);
         let has_dead_letters = image.features.level(SHARE_VERSION.name) >= DEAD_LETTERS_SINCE;
         if own.keeps_dead_letters && !has_dead_letters {
@@ -75,6 +76,7 @@ impl ShareSettings {
             // A lossless group without a topic keeps its dead letters until it gets one.
             has_dead_letter_topic: dead_letter_topic.is_some() || own.keeps_dead_letters,
             keeps_dead_letters: own.keeps_dead_letters,
+            // Without a first wait there is no back-off. A first wait above the maximum raises the maximum.
             backoff: (own.share_retry_backoff_ms > 0).then_some(Backoff {
                 first_ms: own.share_retry_backoff_ms,
                 max_ms: own

@@ -1,4 +1,7 @@
 //! One partition for one share group: its machine, its lock, and the fetches that wait for records.
+//!
+//! The machine is the `SharePartition`, which has the delivery state of each record and does no I/O. A wait is the
+//! back-off of a record before its next delivery. `bury` starts a task that writes records to the dead-letter topic.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
@@ -158,6 +161,8 @@ impl SharedPartition {
         }
     }
 
+    /// Builds the machine from the stored state, and returns the records that still need dead letters. `start_offset`
+    /// is negative if the group has none yet.
     async fn begin(
         &self,
         shares: &Arc<SharedPartitions>,
@@ -193,11 +198,14 @@ impl SharedPartition {
             return Err(ErrorCode::UNKNOWN_SERVER_ERROR);
         };
 
+        // Waits are not stored. They go on as this broker remembers them from an earlier load, or else begin again.
         let known = shares.kept_waits.lock().take(&self.key, &machine);
         machine.resume_waits(
             known.as_deref(),
             shares.node().environment().clock.monotonic_ms(),
         );
+
+        // The partition may have been ended while it was loaded, and then stays so.
         let mut phase = self.phase.lock();
         if matches!(*phase, Phase::Loading) {
             self.end_step(&machine);
@@ -257,6 +265,7 @@ impl SharedPartition {
                         let searched = Arc::clone(&log);
                         let search = move || searched.offset_for_timestamp(timestamp);
                         let found = shares.node().environment().helped(Help::Read, search).await;
+                        // The helper thread is missing only if the broker is stopping.
                         let found = found.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
                         Ok(found.map_err(|error| self.partition.search_error(&error))?)
                     }
@@ -268,6 +277,7 @@ impl SharedPartition {
             }
         };
 
+        // The group begins at the end for `latest`, and if no committed record is recent enough.
         let end_offset = log.high_watermark();
         Ok(found.map_or(end_offset, |found| found.offset.min(end_offset)))
     }
@@ -386,6 +396,7 @@ impl SharedPartition {
                 }
 
                 shared.changed.wake_all();
+                // A caller that does not wait for the outcome has dropped the receiver.
                 let _ = sender.send(outcome);
                 shared.bury(&shares, letters);
                 shared.end_task(&shares);
@@ -393,6 +404,7 @@ impl SharedPartition {
         receiver
     }
 
+    /// Tells the machine the outcome of a write, and returns the records that now need dead letters.
     fn written(&self, id: u64, is_stored: bool) -> Vec<DeadLetter> {
         match &mut *self.phase.lock() {
             Phase::Active(machine) => {

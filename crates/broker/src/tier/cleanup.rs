@@ -2,6 +2,10 @@
 //!
 //! Both need a record in this cluster's metadata topic that names the partition. A folder that the catalog has
 //! never heard of stays, even under this cluster's id: clusters from one template share their id.
+//!
+//! The metadata topic is `__remote_log_metadata`, and the catalog is its replay in memory. A partition's home is the
+//! partition of that topic that has its records. `recognize_store` fails if this broker's store is not the cluster's,
+//! as an empty mount point is not.
 
 use std::time::Duration;
 
@@ -17,7 +21,8 @@ impl Tier {
     /// A deleted partition has no leader, so the leader of its records in the metadata topic cleans up.
     pub(super) async fn remove_deleted_topics(self) {
         let deleted: Vec<_> = {
-            // A deleted topic reaches the trash after its image is published. Its objects stay while it is there.
+            // A deleted topic's objects stay while its replicas are in the local trash. They get there only after the
+            // image is published, so this waits until no image is being applied.
             let _following = self.replicas.hold_metadata().await;
             let replay = self.state.replay.lock();
             let image = self.replicas.node().image();
@@ -43,6 +48,7 @@ impl Tier {
                 .collect()
         };
 
+        // In another store every removal would succeed, and the real objects would stay for ever.
         if !deleted.is_empty()
             && let Err(error) = self.recognize_store().await
         {
@@ -105,6 +111,7 @@ impl Tier {
         }
     }
 
+    /// Sweeps the partitions' `folders` in the store, and then trims the metadata topic. Other folders are left alone.
     async fn sweep(&self, folders: Vec<String>) {
         // A replay that is behind only finds fewer orphans.
         let _ = self.catch_up_all().await;
@@ -141,9 +148,12 @@ impl Tier {
         self.trim_metadata_topic();
     }
 
+    /// Removes the orphans in a partition's folder: objects whose segment has expired or was abandoned, and is no
+    /// longer in the catalog.
     async fn sweep_partition(&self, folder: &str, id: TopicIdPartition) -> Result<(), TierError> {
         let store = &self.state.store;
         let replay = &self.state.replay;
+        // A deleted partition loses its home when its removal is recorded. Anything in its folder has arrived since.
         let was_removed = {
             let catalog = &replay.lock().catalog;
             catalog.home(id).is_none() && catalog.is_deleted(id, &self.replicas.node().image())
@@ -152,6 +162,7 @@ impl Tier {
             return Ok(store.remove_folder(folder).await?);
         }
 
+        // Only its leader sweeps a partition that exists.
         let Some(log_start) =
             led(&self.replicas.hosted(), id).map(|partition| partition.log_start_offset())
         else {
@@ -159,14 +170,14 @@ impl Tier {
         };
 
         let is_orphan = |name: &String| {
-            let is_orphan = |(last, segment)| {
+            let is_deleted = |(last_offset, segment_id)| {
                 replay
                     .lock()
                     .catalog
                     .log(id)
-                    .is_orphan(segment, last, log_start)
+                    .is_orphan(segment_id, last_offset, log_start)
             };
-            parse_segment_folder(name).is_some_and(is_orphan)
+            parse_segment_folder(name).is_some_and(is_deleted)
         };
 
         let names = store.folders(folder).await?;

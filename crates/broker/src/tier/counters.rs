@@ -119,6 +119,7 @@ impl TierState {
     /// Returns the counters, and the gauges of the partitions that are led here.
     pub(crate) fn figures(&self, hosted: &HostedTopics) -> Figures {
         let mut figures = self.counters.lock().counted.clone();
+        // A `Backlog` is collected from the sizes of segments, and has their count and their sum.
         let mut add = |partition: &Partition, (segments, bytes), backlog: Backlog| {
             figures.add(partition.topic(), segments, backlog.segments);
             figures.add(partition.topic(), bytes, backlog.bytes);
@@ -129,6 +130,7 @@ impl TierState {
             let Some(partition) = led(hosted, id) else {
                 continue;
             };
+            // The closed segments after the offset wait for their upload. Without an offset, the lag is reported as 0.
             let waiting = offset
                 .into_iter()
                 .flat_map(|offset| partition.log().closed_sizes_from(offset));
@@ -139,6 +141,7 @@ impl TierState {
             );
         }
 
+        // The catalog has the remote segments of all partitions. Only the leader reports them, so each counts once.
         for (id, remote) in self.replay.lock().catalog.logs() {
             let Some(partition) = led(hosted, id) else {
                 continue;
@@ -155,6 +158,7 @@ impl TierState {
                 (Figure::Segments, Figure::SizeBytes),
                 sum(&[SegmentState::Copied]),
             );
+            // The objects of these segments have yet to be removed.
             let doomed = sum(&[SegmentState::Abandoned, SegmentState::Expired]);
             add(
                 partition,

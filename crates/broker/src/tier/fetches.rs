@@ -106,6 +106,7 @@ impl RemoteWish<'_> {
             is_read_committed,
         };
 
+        // No read begins if the reader may not see the offset yet, or the response is full.
         let outcome = match self.tier {
             _ if key.offset >= end_offset || self.room == Some(0) => None,
             Some(tier) => self.claim(tier.clone(), partition, key, end_offset),
@@ -119,6 +120,8 @@ impl RemoteWish<'_> {
             Some(Outcome::Records(slice, aborted)) => {
                 partition.take_remote(slice, is_read_committed.then_some(&aborted[..]), fetched);
             }
+            // Compaction has left the store no batch for this fetch, so it goes on after the gap. An epoch of -1 skips
+            // the check for divergence, which was meant for the original offset.
             Some(Outcome::NothingBelow(fetch_offset)) => {
                 let wanted = Wanted {
                     fetch_offset,
@@ -126,7 +129,8 @@ impl RemoteWish<'_> {
                     ..self.wanted
                 };
                 let bytes_max = self.room.unwrap_or(usize::MAX).min(key.bytes_max as usize);
-                *fetched = partition.fetch(&wanted, bytes_max, self.room.is_none(), self.reader);
+                let min_one_batch = self.room.is_none();
+                *fetched = partition.fetch(&wanted, bytes_max, min_one_batch, self.reader);
             }
         }
     }
@@ -145,6 +149,7 @@ impl RemoteWish<'_> {
         let mut fetches = state.fetches.lock();
         match fetches.reads.get_mut(&key) {
             Some(Read::Running(waiters)) => {
+                // This drops the requests that have ended, and keeps one that asks again from being listed twice.
                 waiters.retain(|other| {
                     other.strong_count() > 0 && waiter.as_ref().is_none_or(|own| !own.ptr_eq(other))
                 });
@@ -154,12 +159,15 @@ impl RemoteWish<'_> {
             Some(Read::Done(_, Outcome::Records(slice, _)))
                 if self.room.is_some_and(|room| room < slice.length) => {}
             Some(Read::Done(..)) => {
+                // The entry was just seen under the same lock, so this always matches.
                 let Read::Done(_, outcome) = fetches.reads.remove(&key)? else {
                     return None;
                 };
                 return Some(outcome);
             }
             None => {
+                // At the limit, unclaimed results are dropped early. If that frees no place, no read begins until the
+                // client asks again.
                 let reads_max = state.config().pending_reads_max as usize;
                 if fetches.reads.len() >= reads_max {
                     fetches.drop_unclaimed(TIER_RETRY_MS);
@@ -168,6 +176,7 @@ impl RemoteWish<'_> {
                     fetches
                         .reads
                         .insert(key, Read::Running(waiter.into_iter().collect()));
+                    // The index wraps around, so the workers get the reads in turn.
                     fetches.started += 1;
                     let place = TaskThread::Worker(fetches.started);
                     let partition = partition.clone();
@@ -181,6 +190,7 @@ impl RemoteWish<'_> {
 }
 
 impl Tier {
+    /// Reads from the store, leaves the outcome for `claim`, and then loads the next blocks into the cache.
     async fn run_read(self, partition: Arc<Partition>, key: Key, end_offset: i64) {
         self.count(&partition, Figure::FetchRequests, 1);
         let (outcome, ahead) = match self.read_for(&partition, key, end_offset).await {
@@ -193,12 +203,14 @@ impl Tier {
             }
         };
 
-        // The request goes on in the local log, and would lose this outcome if it had to wait for the disk there.
+        // The request goes on in the local log, and would lose this outcome if it had to wait for the disk there. So
+        // the same fetch is made here first, only to fill the page cache.
         if let Outcome::NothingBelow(fetch_offset) = outcome {
             let wanted = Wanted {
                 fetch_offset,
                 max_bytes: key.bytes_max,
                 current_leader_epoch: key.leader_epoch,
+                // These three are unset, as in a consumer's fetch.
                 last_fetched_epoch: -1,
                 log_start_offset: -1,
                 high_watermark: i64::MAX,
@@ -231,6 +243,7 @@ impl Tier {
         join_all(ahead).await;
     }
 
+    /// Returns the outcome of a read, and the blocks of the store that its reader will need next.
     async fn read_for(
         &self,
         partition: &Partition,
@@ -251,6 +264,7 @@ impl Tier {
         } else {
             Vec::new()
         };
+        // The slots bound the reads of the store, so none is held during the wait for the quota.
         drop(slot);
 
         let length: usize = batches.pieces.iter().map(Bytes::len).sum();

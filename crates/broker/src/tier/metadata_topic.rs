@@ -3,6 +3,9 @@
 //!
 //! A leader never names an end offset below one that was named before. So a replay that has reached that end
 //! has every record that this broker has ever acted on.
+//!
+//! The replay builds the catalog of remote segments, whose position is the next offset to replay. The home of a tiered
+//! partition is the partition of this topic that has its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -210,17 +213,20 @@ impl Tier {
         result.inspect_err(|_| _ = self.state.replay.lock().caught_up.remove(&index))
     }
 
-    /// Several of these may run at once: the catalog skips records that it has.
+    /// Replays one partition to its high watermark. Several calls may run at once: the catalog skips records that it
+    /// has.
     async fn replay_to_end(&self, index: i32) -> Result<(), TierError> {
         let home = self.home(index)?;
         let mut position = self.state.replay.lock().catalog.position(index);
         let end_offset = self.offset_of(&home, LATEST).await?;
+        // The topic has lost records that the catalog has.
         if position > end_offset {
             position = self.start_over(&home).await?;
         }
 
         while position < end_offset {
             let bytes = match self.read(&home, position).await {
+                // The records at the position have been deleted.
                 Err(Metadata(ErrorCode::OFFSET_OUT_OF_RANGE)) => {
                     position = self.start_over(&home).await?;
                     self.read(&home, position).await?
@@ -229,10 +235,12 @@ impl Tier {
             };
 
             let mut replay = self.state.replay.lock();
+            // Another call has found a new topic or started over during the read, so these bytes would leave a gap.
             if replay.topic_id != home.topic_id || replay.catalog.position(index) < position {
                 return Err(TierError::Outdated);
             }
             replay.apply(index, &bytes, end_offset).map_err(Metadata)?;
+            // A read without progress would be repeated for ever.
             if replay.catalog.position(index) == position && position < end_offset {
                 return Err(Metadata(ErrorCode::OFFSET_NOT_AVAILABLE));
             }
@@ -240,6 +248,7 @@ impl Tier {
         }
 
         let mut replay = self.state.replay.lock();
+        // Another call may have started over since the last read.
         if replay.topic_id == home.topic_id && replay.catalog.position(index) >= end_offset {
             replay.caught_up.insert(index);
             replay.replayed.insert(index);
@@ -247,6 +256,7 @@ impl Tier {
         Ok(())
     }
 
+    /// Has the catalog replay a partition again from its log start, and returns that offset.
     async fn start_over(&self, home: &Home) -> Result<i64, TierError> {
         let start = self.offset_of(home, EARLIEST).await?;
         let mut replay = self.state.replay.lock();
@@ -429,8 +439,10 @@ impl Tier {
             .to_vec())
     }
 
+    /// Appends a batch, and waits until it is committed.
     async fn append(&self, home: &Home, batch: BatchBuilder) -> Result<(), TierError> {
         if let Some(led) = &home.led {
+            // The first append after a start reads from the disk, which a helper thread does here.
             led.prepare_appends().await;
             let appended =
                 led.append_own(batch.finish(), TransactionRules::default(), self.now_ms());

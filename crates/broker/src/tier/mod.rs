@@ -60,6 +60,7 @@ pub(crate) struct TierState {
     fetches: Mutex<fetches::Fetches>,
     counters: Mutex<Counters>,
     running: Mutex<BTreeSet<Job>>,
+    /// Asks for the next round before the interval has passed.
     round_due: Notify,
     disk_jobs: Semaphore,
     copies: Slots,
@@ -198,6 +199,7 @@ pub(crate) struct Tier {
 
 /// Starts the rounds. Without tiered storage, it logs an error for each tiered topic.
 pub(crate) fn start(replicas: &Replicas, tier: Option<Tier>) {
+    // Tiering is a setting of the topic, so one partition tells for all.
     let Some(tier) = tier else {
         for topic in replicas
             .hosted()
@@ -213,6 +215,7 @@ pub(crate) fn start(replicas: &Replicas, tier: Option<Tier>) {
         return;
     };
 
+    // The sweep removes objects that have reached the store after their segment was deleted.
     tier.spawn(Job::Sweep, Tier::sweep_for_ever);
     replicas
         .node()
@@ -222,6 +225,7 @@ pub(crate) fn start(replicas: &Replicas, tier: Option<Tier>) {
                 let interval = Duration::from_millis(tier.config().task_interval_ms as u64);
                 let pause = interval.min(Duration::from_millis(TIER_RETRY_MS));
                 tier.round().await;
+                // `round_due` cuts the interval short, but not this pause, so that failing rounds do not spin.
                 tokio::time::sleep(pause).await;
                 let _ =
                     tokio::time::timeout(interval - pause, tier.state.round_due.notified()).await;
@@ -244,6 +248,7 @@ impl Tier {
 
     async fn round(&self) {
         let hosted = self.replicas.hosted().clone();
+        // Tiering is a setting of the topic, so one partition tells for all.
         let tiered = hosted
             .topics()
             .filter(|topic| topic.partitions().take(1).any(is_tiered));
@@ -251,9 +256,11 @@ impl Tier {
             .flat_map(|topic| topic.partitions().cloned())
             .collect();
 
+        // The metadata topic is created for the first tiered replica. The call returns whether it exists.
         if !due.is_empty() && !self.create_metadata_topic().await {
             return;
         }
+        // The round goes on after a failed replay, since each task checks that its own partition's records were read.
         if let Err(error) = self.catch_up_all().await {
             tracing::debug!("tiered storage waits for {METADATA_TOPIC}: {error}");
             self.state.round_due.notify_one();
@@ -280,6 +287,8 @@ impl Tier {
         }
         self.spawn(Job::DeletedTopics, Self::remove_deleted_topics);
 
+        // This frees the remote reads that no client has come back for, and the state of replicas that are no longer
+        // due.
         self.state
             .fetches
             .lock()

@@ -51,16 +51,19 @@ impl Tier {
         );
     }
 
+    /// Replaces the follower's log by an empty one that begins at the end of a remote segment. Returns that offset.
     async fn start_behind_segment(
         &self,
         partition: Arc<Partition>,
         asked: Position,
     ) -> Result<i64, TierError> {
+        // This counts against the limit of concurrent reads from the store.
         let _slot = self.state.reads.take().await;
         let log_start = self.leader_offset(&partition, asked, EARLIEST).await?;
         let local_start = self
             .leader_offset(&partition, asked, EARLIEST_LOCAL)
             .await?;
+        // The leader's log has changed since its answer, and the follower's next fetch finds out how.
         if !(log_start..local_start).contains(&asked.fetch_offset) {
             return Err(TierError::Outdated);
         }
@@ -76,6 +79,7 @@ impl Tier {
         let started = self
             .on_disk(move || partition.start_from_tier(asked, &start))
             .await?;
+        // Any other error than that of the disk means that the replica no longer follows at `asked`.
         started.map_err(|error| {
             error
                 .storage()

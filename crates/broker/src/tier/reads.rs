@@ -1,6 +1,10 @@
 //! Finds batches, aborted transactions and timestamps in the remote part of a log.
 //!
 //! An offset that no segment holds is an error. A reader is never moved past it silently.
+//!
+//! The catalog lists the remote segments. A span is a range of offsets with the segment to read them from. The lineage
+//! is this replica's leader epochs, which leave out the segments of another history. A block is the piece of an object
+//! that is fetched and cached at once.
 
 use std::io;
 use std::ops::Range;
@@ -36,6 +40,7 @@ impl Tier {
             let end = span.offsets.end.min(offsets.end);
             let mut reader = SegmentReader::new(&objects, &self.state.cache);
             if let Some(batches) = reader.batches(offsets.start..end, bytes_max).await? {
+                // The read-ahead goes on into the next segment if the reader will need that from its first byte.
                 let next = self.look(partition, |remote, lineage| {
                     remote.spans(end, lineage).next()
                 });
@@ -47,7 +52,7 @@ impl Tier {
                 let ahead = blocks(&objects, RemoteFile::Log, batches.end_position);
                 let ahead = ahead.chain(
                     next.iter()
-                        .flat_map(|next| blocks(next, RemoteFile::Log, 0)),
+                        .flat_map(|next| blocks(next, RemoteFile::Log, /* position */ 0)),
                 );
                 return Ok(Ok((
                     batches,
@@ -82,6 +87,8 @@ impl Tier {
             start = span.offsets.end;
             let objects = self.objects(partition, &span.segment);
             let mut reader = SegmentReader::new(&objects, &self.state.cache);
+            // This adds the transactions that began below `end` and have their markers in the span. It breaks once the
+            // last stable offset has reached `end`, since no later segment can have another.
             if reader
                 .collect_aborted(span.offsets, end, &mut found)
                 .await?
@@ -91,6 +98,7 @@ impl Tier {
             }
         }
 
+        // The last offset is that of the marker, and so identifies a transaction that both tiers have.
         found.sort_by_key(|aborted| aborted.last_offset);
         found.dedup_by_key(|aborted| aborted.last_offset);
         Ok(found)
@@ -102,6 +110,8 @@ impl Tier {
         partition: &Partition,
         timestamp: i64,
     ) -> Result<Option<RecordPosition>, TierError> {
+        // The local log is searched first, so that a segment that is evicted meanwhile is not missed. A remote match
+        // has the lower offset, and wins.
         let log = partition.log().clone();
         let local = self
             .on_disk(move || log.offset_for_timestamp(timestamp))
@@ -122,6 +132,7 @@ impl Tier {
                 })
                 .await?;
             offset = span.offsets.end;
+            // The segment may go on after the span, with records of another history.
             if found.is_some_and(|found| found.offset < offset) {
                 return Ok(found);
             }
@@ -223,6 +234,7 @@ impl Tier {
                     .inspect(|span| reached = span.offsets.end)
                     .find(&is_wanted)
             });
+            // The spans end at the first gap, so they must reach the local log unless one is wanted.
             if found.is_some() || reached >= local_start {
                 Ok(found)
             } else {
@@ -237,12 +249,13 @@ impl Tier {
         // The catalog may be behind, so a gap counts only after a replay.
         let caught_up = self.catch_up(id_of(partition)).await;
         find().map_err(|missing| {
-            // After a restart the log start may be stale. The next plan corrects it.
+            // After a restart the log start may be stale. The next round of tiered storage corrects it.
             self.state.round_due.notify_one();
             caught_up.err().unwrap_or(missing)
         })
     }
 
+    /// Calls `look` with the partition's remote segments and its lineage, under the catalog's lock.
     pub(super) fn look<T>(
         &self,
         partition: &Partition,

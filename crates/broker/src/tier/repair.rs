@@ -1,6 +1,9 @@
 //! Fills the holes of a suspect replica with the batches that the remote store has.
 //!
 //! Invariant: the repair of a tiered partition gives no offsets up before this has found that the store lacks them.
+//!
+//! A hole is a range of offsets that the local log has lost to damage. A span is a range of offsets with the remote
+//! segment that has them. An `Offer` has batches for a hole, which the log checks before it takes them.
 
 use std::sync::Arc;
 
@@ -58,14 +61,15 @@ impl Tier {
         Ok(lacking_to.map(|end_offset| end_offset.min(span.offsets.end)))
     }
 
-    /// Does that from one span. The offset that it returns may lie behind the span.
+    /// Fills the start of a hole from one span, and returns `None`. If the span cannot, returns the offset up to which
+    /// it lacks the records, which may lie after its end.
     async fn fill(
         &self,
         partition: &Partition,
         hole: Hole,
         span: &Span,
     ) -> Result<Option<i64>, TierError> {
-        // An empty mount point has no objects either.
+        // A missing object proves a loss only in the cluster's own store, and not in an empty mount point.
         self.recognize_store().await?;
         let offer = match self.offer(partition, &hole, span).await {
             Ok(Some(offer)) => offer,
@@ -82,6 +86,7 @@ impl Tier {
         let filled = self
             .on_disk(move || log.fill(&hole, &offer, now_ms))
             .await?;
+        // The log's invariants are checked even after a failure.
         partition.check_log();
         match filled? {
             Filled::Repaired(offsets) => {
@@ -90,6 +95,7 @@ impl Tier {
             }
             Filled::Outdated => Err(TierError::Outdated),
             Filled::Lacking(end_offset) => Ok(Some(end_offset)),
+            // The batches are of another history, or could bring back a deleted key or an aborted record.
             Filled::Diverged | Filled::Unsafe => Ok(Some(span.offsets.end)),
         }
     }
@@ -128,13 +134,15 @@ impl Tier {
             };
             return Ok(Some(Offer {
                 is_lacking: true,
+                // At least the first offset is lacking, whatever the damaged bytes say.
                 end_offset: lacking_to.max(hole.offsets.start + 1),
                 ..Offer::default()
             }));
         }
         batches.truncate(length);
 
-        // A span is of this log's history, and has only committed records.
+        // The log compares the witness's leader epoch (-1 for none) with its own, to detect another history. A span is
+        // of this log's history and has only committed records, so the witness is taken from the log itself.
         let log = partition.log();
         let witness_offset = hole.offsets.end.min(log.log_end_offset() - 1);
         Ok(Some(Offer {

@@ -1,4 +1,8 @@
 //! Carries out the plans for one replica: evicts local segments, and as the leader copies and removes.
+//!
+//! A `Plan` is the replica's next step. It is computed from the local log and the catalog, which is the replay of
+//! `__remote_log_metadata`. `claim_store` fails unless this broker's store is the cluster's, and marks the first store
+//! as that. A replica's trouble is the text that the node's health report shows.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -76,7 +80,8 @@ async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
             .lock()
             .copied_to
             .insert(id_of(partition), plan.copied_to);
-        // A repair changes the segments, so the plan is made again.
+        // Holes that damage has left in the log are filled from the store, once lost leader epochs are restored. A
+        // repair changes the segments, so the plan is made again. Its error waits until the other work is done.
         if plan.earlier_epochs.is_empty() && !is_repair_tried && !step.log.holes().is_empty() {
             is_repair_tried = true;
             repaired = tier.repair(partition).await;
@@ -93,6 +98,7 @@ async fn work(tier: &Tier, partition: &Partition) -> Result<(), TierError> {
             tracing::error!("{}: {gap}", partition.name());
         }
 
+        // The same plan twice means that carrying it out has changed nothing.
         let is_done = plan.is_idle() || plan == previous;
         let mut setback = None;
         if !is_done
@@ -135,9 +141,11 @@ struct Step<'a> {
 }
 
 impl<'a> Step<'a> {
+    /// Looks at the replica and makes its next plan. Fails as outdated if the catalog is not caught up.
     async fn decide(tier: &'a Tier, partition: &'a Partition) -> Result<(Self, Plan), TierError> {
         let (leadership, policy, metadata_offset) = {
-            // Partitions follow an image before it is published. The offset must be that of the leadership.
+            // Partitions follow an image before it is published. New images are held back here, so that the metadata
+            // offset is that of the leadership.
             let _following = tier.replicas.hold_metadata().await;
             (
                 partition.leadership(),
@@ -171,6 +179,7 @@ impl<'a> Step<'a> {
             seen,
             local,
         };
+        // The leadership or the settings may have changed during the wait for the disk.
         step.check_unchanged()?;
 
         let replay = tier.state.replay.lock();
@@ -198,6 +207,7 @@ impl<'a> Step<'a> {
     /// Returns the error of an eviction or a removal, if a segment was copied in spite of it.
     async fn carry_out(&self, plan: &Plan) -> Result<Option<TierError>, TierError> {
         let name = self.partition.name();
+        // The remote segments know leader epochs from before the first one of the local log.
         if !plan.earlier_epochs.is_empty() {
             let epochs = plan
                 .earlier_epochs
@@ -231,6 +241,7 @@ impl<'a> Step<'a> {
             self.evict(offset).await?;
         }
 
+        // The segments' new states are written to the metadata topic before any objects are removed.
         self.check_unchanged()?;
         self.write(&plan.changes).await?;
         let freed = found.and(self.remove(&plan.remove).await);
@@ -277,6 +288,7 @@ impl<'a> Step<'a> {
         let evicted = self
             .on_log(move |log, seen, now_ms| log.evict(seen, offset, now_ms))
             .await?;
+        // This checks only the log's invariants.
         self.partition.check_log();
         tracing::debug!(
             "{name}: {} segments below {offset} left the local disk",
@@ -386,23 +398,27 @@ impl<'a> Step<'a> {
         Ok(result?)
     }
 
+    /// Copies a closed segment to the store. `follows` is the remote segment before it.
     async fn copy(
         &self,
         local: &LocalSegment,
         follows: Option<&RemoteSegment>,
     ) -> Result<(), TierError> {
         let tier = self.tier;
+        // Only a few partitions whose uploads have failed may copy at once, so such a partition may wait here.
         let uploads = tier.state.uploads.of_segment(id_of(self.partition)).await;
         let _slot = tier.state.copies.take().await;
         self.count(Figure::CopyRequests, 1);
 
         tier.claim_store().await?;
+        // A store that lacks the previous segment is another store, even if it is marked as the cluster's.
         if let Some(before) = follows {
             tier.find_segment(&tier.objects(self.partition, before))
                 .await?;
         }
         self.check_unchanged()?;
 
+        // The segment is flushed and checked first. It is `None` if it has changed or gone since the plan.
         let log = self.log.clone();
         let seen = self.seen.clone();
         let offsets = local.offsets.clone();
@@ -417,8 +433,10 @@ impl<'a> Step<'a> {
             max_timestamp: local.max_timestamp,
             epochs: self.local.lineage().within(&local.offsets),
             stamp: Stamp {
+                // Only a leader copies, so the offset is set.
                 metadata_offset: self.local.leads_at.unwrap_or_default(),
                 log_start_offset: self.local.log_start_offset,
+                // The size of objects is rounded down to a power of two.
                 object_bytes: 1 << tier.config().object_bytes.ilog2(),
                 sizes: closed.sizes,
             },
@@ -438,6 +456,7 @@ impl<'a> Step<'a> {
             .await?;
         uploads.finish();
 
+        // The segment may have been damaged, truncated or deleted during the upload.
         if !tier.on_disk(move || closed.check_again()).await?? {
             return Err(TierError::Outdated);
         }
@@ -453,6 +472,7 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
+    /// Uploads a range of one of the segment's files as an object. It waits for a free upload slot and for the quota.
     async fn upload(
         &self,
         uploads: &SegmentUploads<'_>,
@@ -471,6 +491,7 @@ impl<'a> Step<'a> {
 
         let executors = self.tier.replicas.node().environment().executors.clone();
         let bytes = range.end - range.start;
+        // The read returns `None` if the segment has left the log.
         let read = move || {
             let mut content = Ok(None);
             executors.run_at_low_priority(&mut || content = closed.read(file, range.clone()));
@@ -479,10 +500,13 @@ impl<'a> Step<'a> {
 
         let upload = async {
             self.check_unchanged()?;
+            // Reads hang with their disk, so one copy may take only some of the helper threads.
             let turn_to_read = uploads.turn_to_read().await;
             let content = self.tier.on_disk(read).await??.ok_or(TierError::Outdated)?;
             drop(turn_to_read);
 
+            // Failures and durations decide how many partitions may copy at once after a failed upload. Indexes are
+            // quick on any network, so only records count as proof of speed.
             let began_ms = clock.monotonic_ms();
             state
                 .store
@@ -493,6 +517,8 @@ impl<'a> Step<'a> {
             uploads.note_success(took, file == RemoteFile::Log);
             Ok(())
         };
+
+        // A large upload keeps a core busy, so it waits until one is free.
         state.upload_cores.run(bytes, upload).await
     }
 

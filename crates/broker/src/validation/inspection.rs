@@ -172,6 +172,8 @@ impl<'i> Inspection<'i> {
         true
     }
 
+    /// Checks a key or value against the registry's answer for its schema id, and returns the reason of a refusal. If
+    /// it cannot tell yet, it returns `Ok`, and notes a question or an obstacle for the verdict.
     fn check(
         &mut self,
         is_key: bool,
@@ -194,11 +196,13 @@ impl<'i> Inspection<'i> {
             id,
         };
 
+        // The answers that this request has waited for come before the broker's cache.
         let own = self
             .answers
             .and_then(|answers| answers.get(&question))
             .cloned();
         match own.or_else(|| self.validation.remembered(&question)) {
+            // The schema has no check of the content, so further records with this id take the fast path.
             Some(Answer::Registered(None)) => self.plain[usize::from(is_key)] = Some(id),
             Some(Answer::Registered(Some(check)))
                 if self.validation.now_ms() < self.deadline_ms =>
@@ -216,6 +220,7 @@ impl<'i> Inspection<'i> {
                     format!("the schema registry is not available: {reason}")
                 });
             }
+            // A question beyond the limit is asked when the producer tries again.
             None if self.unknown.len() >= SCHEMA_LOOKUPS_MAX
                 || self.unknown.contains(&question) => {}
             None => self.unknown.push(question),

@@ -1,4 +1,7 @@
 //! The surviving copies of the metadata log, and the choice among them.
+//!
+//! A copy is one node's folder of the metadata log, and its `Survey` finds the usable part. The `Ledger` is a file
+//! beside the folder, with the last flushed end, the committed offset and a second record of the election state.
 
 use std::path::{Path, PathBuf};
 
@@ -45,6 +48,7 @@ impl MetadataCopy {
     ) -> Result<Self, RecoveryError> {
         let dir = folder_of(disk, path);
         let log_dir = dir.parent().unwrap_or(&dir);
+        // A copy is of use even if its `meta.properties` or its `quorum-state` cannot be read.
         let meta = MetaProperties::read(disk, log_dir).ok().flatten();
         if let Some(meta) = meta.as_ref().filter(|meta| meta.cluster_id != cluster_id) {
             return Err(RecoveryError::OtherCluster {
@@ -63,6 +67,8 @@ impl MetadataCopy {
             election.map(|election| election.epoch),
             ledger.as_ref().map(|ledger| ledger.election.epoch),
         ];
+        // The survey takes a batch with a higher epoch for damage. One file alone may be stale or wrong, so there is a
+        // bound only if both can be read.
         let epoch_max = epochs[0].zip(epochs[1]).map(|(one, other)| one.max(other));
 
         let survey = Survey::of(disk, &dir, epoch_max)?;
@@ -73,6 +79,7 @@ impl MetadataCopy {
                 .into_iter()
                 .flatten()
                 .fold(survey.end.epoch, i32::max),
+            // The names of the segments and snapshots show that the log has reached `named_offset`.
             former_end_offset: former_end
                 .map_or(0, |end| end.offset)
                 .max(survey.named_offset),
@@ -87,6 +94,7 @@ impl MetadataCopy {
         };
         copy.replay()?;
 
+        // The snapshot is committed. Of the committed batches after it, only those count that change the metadata.
         let committed_offset = ledger.map_or(0, |ledger| ledger.committed_offset);
         if let Some(change) = last_change(&copy.batches, committed_offset) {
             copy.committed_offset = change.last_offset + 1;
@@ -139,6 +147,7 @@ impl MetadataCopy {
         folders
     }
 
+    /// Builds the image, the quorum's records and the decoded batches from `contents`.
     fn replay(&mut self) -> Result<(), DriverError> {
         if let Some((id, bytes)) = &self.contents.snapshot {
             let snapshot =

@@ -162,20 +162,22 @@ pub fn recover_quorum(
 ) -> Result<Recovery, RecoveryError> {
     let disk = &*environment.disk;
     let dirs = open(environment, node)?;
+    // Only the metadata directory is open.
     let directory = &dirs.directories()[0];
     let cluster_id = own_cluster(directory, node)?;
 
     let mut copies = vec![MetadataCopy::read(disk, directory.path(), &cluster_id)?];
     for path in from {
         let copy = MetadataCopy::read(disk, path, &cluster_id)?;
-        // A node that has lost its metadata is named with good reason, and a wrong path is not.
+        // An empty copy with a `meta.properties` is a node that has lost its metadata. Without one, the path is wrong.
         if copy.survey.is_blank() && copy.node_id().is_none() {
             return Err(RecoveryError::Blank(path.clone()));
         }
         copies.push(copy);
     }
 
-    // Each copy may be damaged in another place. The best one then ends at its damage, and the others have the rest.
+    // The best copy has the latest epoch, and then the longest log. It ends at its first damage, so it is continued
+    // with the intact batches of the others, and of the folders that repairs have kept aside.
     let chosen = choose(&copies)?;
     let folders: Vec<PathBuf> = copies.iter().flat_map(|copy| copy.folders(disk)).collect();
     let joined_offsets = copies[chosen].complete(disk, &folders)?;
@@ -223,6 +225,7 @@ fn own_cluster(directory: &LogDirectory, node: &NodeConfig) -> Result<String, Re
     }
 }
 
+/// Decides the new epoch and voters. The first of `copies` is the node's own.
 fn plan(
     node: &NodeConfig,
     copies: &[MetadataCopy],
@@ -230,6 +233,7 @@ fn plan(
     joined_offsets: i64,
 ) -> Result<Recovery, RecoveryError> {
     let best = &copies[chosen];
+    // The own copy can be ahead of the chosen one only if it was passed over, as one of another history is.
     let gives_up_own = copies[0].contradicts(best) || copies[0].survey.end > best.survey.end;
 
     let is_static = best.quorum.kraft_version == 0;
@@ -244,7 +248,8 @@ fn plan(
     let rank = voters.iter().position(|id| *id == node.node_id);
     let rank = rank.ok_or(RecoveryError::NoStaticVoter(node.node_id))?;
 
-    // Static voters are recovered one by one, and no two of them may write records in the same epoch.
+    // The new epoch is the next multiple of the step that is more than a whole step above all known ones. Each static
+    // voter adds its rank: they are recovered one by one, and no two may write records in the same epoch.
     let epoch_max = copies.iter().map(|copy| copy.epoch_max).max().unwrap_or(0);
     let epoch = (epoch_max / RECOVERY_EPOCH_STEP + 2).saturating_mul(RECOVERY_EPOCH_STEP);
 
@@ -257,6 +262,7 @@ fn plan(
     let mut unseen: BTreeSet<i32> = brokers.chain(former_voters.iter().copied()).collect();
     unseen.retain(|id| copies.iter().all(|copy| copy.node_id() != Some(*id)));
 
+    // The end of a history that is given up says nothing about the records that the chosen one lacks.
     let compared = &copies[usize::from(gives_up_own)..];
     let former_end_offset = compared.iter().map(|copy| copy.former_end_offset).max();
     Ok(Recovery {
@@ -284,7 +290,7 @@ struct Target<'t> {
 }
 
 impl Target<'_> {
-    /// Returns where the former files are kept.
+    /// Replaces the node's metadata log and `quorum-state`. Returns where the former files are kept.
     fn write(
         &self,
         best: MetadataCopy,
@@ -299,7 +305,8 @@ impl Target<'_> {
             .with_new_epoch(best, recovery)
             .map_err(DriverError::from)?;
 
-        // Until the last write, a node that is started after all does not lead with half of the files.
+        // The ledger is a file beside the log that says how far the log has reached. Without an end it means that
+        // records are lost, so a node that starts after a failure here does not lead with half of the files.
         let unfinished = Ledger {
             end: None,
             voter_count: recovery.voters.len(),
@@ -324,6 +331,7 @@ impl Target<'_> {
             unique,
             "klamm quorum recover has replaced it",
         )?;
+        // The old log's entries in the directory's checkpoints would not fit the new one.
         self.dirs
             .forget_separate(self.directory, &metadata_name())?;
         contents.replace(&**disk, &dir)?;

@@ -4,6 +4,9 @@
 //! from the watch, so a neighbour that is busy still sends them. A broker whose knocks are answered while
 //! neither a knock nor a fetch arrives can send but not receive. One that hears nothing at all may be cut off,
 //! which `cut_off` decides.
+//!
+//! The watch is the thread on which a node checks its own health. The time-out is `klamm.cut.off.timeout.ms`, and the
+//! shorter intervals here are fractions of it.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -25,9 +28,11 @@ use crate::peers::Peers;
 pub(super) struct Contact {
     /// A pool of its own: a connection is served by the thread that opened it.
     peers: Arc<Peers>,
-    /// Each knock holds its broker's value until it is over. The value says whether the last one was answered.
+    /// Whether the last knock was answered, by neighbour. A knock holds a clone of the `Arc` while it is in flight.
     knocking: BTreeMap<i32, Arc<AtomicBool>>,
+    /// Whether a knock was answered since the last tick.
     has_answer: Arc<AtomicBool>,
+    /// Whether such an answer came from a broker that should send requests to this one.
     has_owing_answer: Arc<AtomicBool>,
     knocked_ms: i64,
     hearing: Hearing,
@@ -40,6 +45,7 @@ struct Hearing {
     contact_ms: i64,
     /// When a request last did, or none was to be expected.
     heard_ms: i64,
+    /// When a broker that should send requests last answered a knock during a silence.
     answered_ms: i64,
     /// Since when knocks are answered although no request arrives.
     one_way_since_ms: Option<i64>,
@@ -97,6 +103,7 @@ impl Contact {
             self.knock(broker, Duration::from_millis(timeout_ms as u64));
         }
 
+        // Each of these flags says whether one has arrived since the last tick.
         let (fetch, knock) = condition.take_fetches();
         let answer = self.has_answer.swap(false, Relaxed);
         let owing_answer = self.has_owing_answer.swap(false, Relaxed);
@@ -107,6 +114,8 @@ impl Contact {
                 .partitions()
                 .any(|partition| partition.leadership().has_followers())
         };
+        // No request can be expected while this broker turns connections away, its threads are behind, or it has no
+        // followers. The last test visits all partitions, so it is made only for an answer during a silence.
         let is_excused = condition.is_closed()
             || broker.is_cut_off()
             || threads_waited_ms >= timeout_ms / 6
@@ -127,16 +136,19 @@ impl Contact {
             unknocked_ms,
         );
 
-        // The verdict comes after a silence of at least the time-out.
+        // The silence had lasted for at least the time-out when the verdict came. A broker that is reached reports 0.
         let unreached_ms = self
             .hearing
             .unreachable_since_ms
             .map(|since_ms| now_ms - since_ms + timeout_ms);
         condition.set_unreached_ms(unreached_ms.unwrap_or(0));
+
+        // Shortly before the time-out, a broker that has neighbours and hears nothing has `cut_off` dial the others.
         let is_silent = now_ms - self.hearing.contact_ms >= timeout_ms - timeout_ms / 10;
         condition.set_isolated(is_silent && !self.knocking.is_empty());
     }
 
+    /// Starts a knock at each neighbour that has the inter-broker listener.
     fn knock(&mut self, broker: &Arc<Broker>, timeout: Duration) {
         let image = broker.image();
         let neighbours = neighbours(image.cluster.brokers().map(AsRef::as_ref), broker.node_id());
@@ -147,15 +159,15 @@ impl Contact {
             let Some(endpoint) = neighbour.endpoint(broker.inter_broker_listener()).cloned() else {
                 continue;
             };
-            let running = self.knocking.entry(neighbour.id).or_default();
+            let was_answered = self.knocking.entry(neighbour.id).or_default();
             // The previous knock at this neighbour is still in flight.
-            if Arc::strong_count(running) > 1 {
+            if Arc::strong_count(was_answered) > 1 {
                 continue;
             }
 
             let peers = self.peers.clone();
             let has_answer = self.has_answer.clone();
-            let running = running.clone();
+            let was_answered = was_answered.clone();
             let has_owing_answer =
                 is_owing(broker, neighbour.id).then(|| self.has_owing_answer.clone());
             let replica_state = ReplicaState {
@@ -164,6 +176,7 @@ impl Contact {
             };
             let request = FetchRequest {
                 replica_state,
+                // A knock opens no fetch session.
                 session_epoch: -1,
                 ..FetchRequest::default()
             };
@@ -176,23 +189,27 @@ impl Contact {
                     let mut call =
                         pin!(peers.call(&endpoint.host, endpoint.port, &request, timeout));
                     let prompt = tokio::time::timeout(timeout / 3, &mut call).await.ok();
-                    // One doubt for each silence, or a broker that only this one cannot reach would be doubted for ever.
-                    if !matches!(prompt, Some(Ok(_))) && running.swap(false, Relaxed) {
+                    // Without a prompt answer the neighbour is doubted: it is dialled, and some responses to clients
+                    // wait for the result. That happens once for each silence, or a broker that only this one cannot
+                    // reach would be doubted for ever.
+                    if !matches!(prompt, Some(Ok(_))) && was_answered.swap(false, Relaxed) {
                         doubts::begin(&knocker, neighbour_id);
                     }
 
+                    // A late answer still counts as contact.
                     let is_answered = match prompt {
                         Some(answer) => answer.is_ok(),
                         None => call.await.is_ok(),
                     };
                     if is_answered {
-                        running.store(true, Relaxed);
+                        was_answered.store(true, Relaxed);
                         has_answer.store(true, Relaxed);
                         if let Some(has_owing_answer) = has_owing_answer {
                             has_owing_answer.store(true, Relaxed);
                         }
                     }
-                    drop(running);
+                    // This lets the next knock begin.
+                    drop(was_answered);
                 });
         }
     }
@@ -231,6 +248,7 @@ fn neighbours<'b>(
 }
 
 impl Hearing {
+    /// Updates the verdicts. `unknocked_ms` is the longest silence if no neighbour has ever knocked.
     fn tick(&mut self, now_ms: i64, heard: Heard, timeout_ms: i64, unknocked_ms: i64) {
         let is_reached = heard.fetch || heard.knock;
         self.has_knocker |= heard.knock;
@@ -238,7 +256,8 @@ impl Hearing {
             self.contact_ms = now_ms;
         }
 
-        // A broker without leaders gets no fetches, so without knocks it has to try again by itself.
+        // An unreachable broker gives up its leaderships, and then gets no fetches. If no neighbour knocks either,
+        // nothing would end the verdict, so it expires.
         let is_due = |since_ms: &mut i64| {
             !self.has_knocker && now_ms - *since_ms >= UNREACHABLE_UNCONFIRMED_MS
         };
@@ -246,6 +265,9 @@ impl Hearing {
             .unreachable_since_ms
             .take_if(|since_ms| is_reached || is_due(since_ms))
             .is_some();
+
+        // The suspicion begins with an answer after a silence longer than the pause between knocks. It ends if the
+        // answers stop too, since the other brokers may be down.
         if is_reached || is_back || heard.is_excused {
             self.heard_ms = now_ms;
             self.one_way_since_ms = None;
@@ -256,6 +278,7 @@ impl Hearing {
             self.one_way_since_ms = None;
         }
 
+        // A neighbour that was paused answers before it knocks again, so the suspicion must last for three knocks.
         let is_one_way = self
             .one_way_since_ms
             .is_some_and(|since_ms| now_ms - since_ms >= timeout_ms * 6 / 10);

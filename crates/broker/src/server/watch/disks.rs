@@ -257,6 +257,7 @@ impl Watched {
         let config = broker.config();
         let began_ms = self.began_ms;
         let timeout_ms = i64::from(config.klamm_disk_timeout_ms);
+        // A time-out of 0 turns the judging of speed off, and clears its earlier verdict.
         if timeout_ms == 0 {
             self.speed = Speed::default();
         }
@@ -264,6 +265,8 @@ impl Watched {
         match self.running.as_mut().map(oneshot::Receiver::try_recv) {
             None => false,
             Some(Err(TryRecvError::Empty)) => {
+                // A probe also waits on a disk that is merely busy. Its step and the device's counters of completed
+                // work tell that from a sick disk.
                 let is_writing = !self.probe.is_syncing.load(Relaxed);
                 let work = self.probe.device.get().and_then(Device::work);
                 if timeout_ms > 0 {
@@ -282,6 +285,7 @@ impl Watched {
             Some(ended) => {
                 self.running = None;
                 self.speed.returned(now_ms, began_ms, timeout_ms);
+                // If the probe could not measure the room, the last measurement stays.
                 if let Ok(Some(space)) = ended {
                     self.room
                         .measured(now_ms, space, config.klamm_disk_free_bytes_min as u64);
@@ -320,6 +324,7 @@ impl Watched {
         true
     }
 
+    /// Describes what is wrong with the disk; empty if it is well.
     fn trouble(&self) -> String {
         let room = || {
             let usable_mib = self

@@ -49,9 +49,12 @@ pub(super) fn start(broker: &Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
         .spawn(TaskThread::Watch, move || names::run(naming));
 }
 
+/// Judges the disks, the threads and the contact with other brokers at each tick, and publishes the verdicts, which
+/// other tasks report to the controller.
 async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
     let mut disks = Disks::new(&broker, metadata_dir);
     let mut contact = Contact::new(&broker);
+    // A pulse gives threads an empty task, and measures how long that waits.
     let mut workers =
         Pulse::of((0..broker.environment().executors.workers()).map(TaskThread::Worker));
     let mut control = Pulse::of([TaskThread::Control]);
@@ -64,6 +67,7 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
         disks.tick(&broker, now_ms, is_alone);
         let timeout_ms = i64::from(broker.config().klamm_disk_timeout_ms);
         let is_suspect = disks.is_suspect(now_ms, timeout_ms) || contact.is_suspect();
+        // Idle threads are woken for a pulse only while something is suspect.
         workers.tick(&broker, now_ms, is_suspect);
         control.tick(&broker, now_ms, is_suspect);
         contact.tick(
@@ -76,6 +80,7 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
             directories: disks.sick(now_ms, timeout_ms),
             metadata_disk: disks.metadata_health(now_ms, timeout_ms),
             is_unreachable: contact.is_unreachable(),
+            // A late thread counts as stuck only while a disk is slow or silent too.
             is_worker_stuck: workers.is_stuck(now_ms, timeout_ms, disks.is_any_late()),
             is_control_stuck: control.is_stuck(now_ms, timeout_ms, disks.is_any_late()),
         };
@@ -90,6 +95,7 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
         let began_ms = clock.monotonic_ms();
         tokio::time::sleep(Duration::from_millis(tick_ms as u64)).await;
         let ended_ms = clock.monotonic_ms();
+        // Replication must know of a stall of this node, so that it does not blame the followers for their lag.
         if verdicts.is_stuck() || ended_ms - began_ms >= tick_ms + STALL_MS {
             broker.condition().note_stall(ended_ms);
         }

@@ -17,9 +17,10 @@ use crate::environment::TaskThread;
 use crate::limits::HAND_OVER_CATCH_UP_MS_MAX;
 use crate::replicas::catching_up::wait_for_followers;
 
-/// Gives the followers their time, and returns those that lack acknowledged records where another has them all. A
-/// partition without such a follower has to move all the same. Call it while the hand-over is held.
+/// Lets the followers catch up, and returns those that still lack acknowledged records. Call it during the hand-over of
+/// leaderships, in which this broker acknowledges only committed records.
 pub(super) async fn serve_followers(broker: &Arc<Broker>) -> Vec<LaggingFollowers> {
+    // An uncommitted promise is a record that was acknowledged with `acks=1` and is above the high watermark.
     let hosted = broker.replicas().hosted().clone();
     if !hosted
         .partitions()
@@ -37,6 +38,7 @@ pub(super) async fn serve_followers(broker: &Arc<Broker>) -> Vec<LaggingFollower
         .spawn(TaskThread::Spare, move || async move {
             let _ = done.send(wait_for_followers(&replicas).await);
         });
+    // The wait ends by itself after the time for catching up, unless the spare thread hangs too.
     let lagging = timeout(
         Duration::from_millis(2 * HAND_OVER_CATCH_UP_MS_MAX),
         caught_up,
@@ -44,6 +46,8 @@ pub(super) async fn serve_followers(broker: &Arc<Broker>) -> Vec<LaggingFollower
     .await;
     broker.condition().set_rescuing(false);
 
+    // Followers are named only if another in-sync follower has all records. A partition without such a follower has to
+    // move all the same.
     let mut lagging = lagging.ok().and_then(Result::ok).unwrap_or_default();
     let image = broker.image();
     lagging.retain(
