@@ -79,7 +79,8 @@ enum Credentials {
 
 impl<T: Default> Callers<T> {
     /// `client` leads to the listener at which callers log in; its own credentials are never used. Its
-    /// `sasl.mechanism` may list several. `port` names the port in the audit log.
+    /// `sasl.mechanism` may list several. `name_claim` is the claim of a token that names its user, and `port` names
+    /// the port in the audit log.
     ///
     /// # Errors
     /// If the listener asks for no login, so that any password would be accepted.
@@ -100,6 +101,7 @@ impl<T: Default> Callers<T> {
             ));
         }
 
+        // The plural is librdkafka's name. Only mechanisms for passwords count, since a token always uses OAUTHBEARER.
         let named = [
             client.security.list("sasl.mechanism"),
             client.security.list("sasl.mechanisms"),
@@ -117,12 +119,15 @@ impl<T: Default> Callers<T> {
             named
         };
 
+        // The port's own credentials are cleared, so that no caller can get in by them.
         for name in AdminConfig::names()
             .into_iter()
             .filter(|name| name.starts_with("sasl."))
         {
             client.security.set(name, "");
         }
+
+        // An HTTP request waits for the login, so that fails at once if all brokers refuse connections.
         client.default_api_timeout_ms = client.default_api_timeout_ms.min(LOGIN_TIMEOUT_MS);
         client.refusal_timeout_ms = Some(0);
 
@@ -177,10 +182,12 @@ impl<T: Default> Callers<T> {
                         state: T::default(),
                     })
                 };
+                // A repeated login only proves the credentials. The caller keeps its client and its state.
                 let caller = session.take().map_or_else(new, |old| old.caller);
                 return Ok(session.insert(Session { caller, checked }).caller.clone());
             }
             Some(Err(error)) => Some(error),
+            // The token has expired during the login.
             None => None,
         };
 
@@ -375,6 +382,7 @@ impl Credentials {
         // Clients send UTF-8 or ISO 8859-1.
         let text = String::from_utf8(bytes)
             .unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect());
+        // A control character could add parts too: PLAIN separates them by NUL.
         let (user, password) = text
             .split_once(':')
             .filter(|_| !text.contains(char::is_control))?;
