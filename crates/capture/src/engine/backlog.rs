@@ -224,14 +224,14 @@ impl Backlog {
         Ok(())
     }
 
-    /// Applies a signal. The caller drops its open window afterwards, since the current job may
-    /// have changed.
+    /// Applies a signal. The caller then drops any chunk that it has read and not sent, since the current job may have
+    /// changed.
     pub(crate) fn obey(&mut self, signal: Signal, captured: &[Name]) -> Result<(), Error> {
         let dotted = |(namespace, table): &Name| format!("{namespace}.{table}");
         match signal {
             Signal::Execute { tables, filters } => {
-                // A condition with a misspelled table would apply to nothing, and all rows would be
-                // read.
+                // A condition with a misspelled table would apply to nothing, and all rows would be read. A match that
+                // fails with an error is left to the next loop.
                 for (patterns, _) in &filters {
                     if !captured
                         .iter()
@@ -268,6 +268,7 @@ impl Backlog {
                     return Err(Error::data("it names no captured table"));
                 }
             }
+            // A signal without patterns stops all jobs. A job stays if its match fails with an error.
             Signal::Stop(tables) => {
                 self.jobs.retain(|job| {
                     !tables.is_empty() && !tables.matches(&dotted(&job.table)).unwrap_or(false)
@@ -278,6 +279,7 @@ impl Backlog {
             Signal::Log(message) => {
                 tracing::info!(target: "klamm_connectors::capture::backlog", "a signal says: {message:.1000}")
             }
+            // Debezium has written this mark for a snapshot of its own.
             Signal::Watermark => {}
         }
         Ok(())

@@ -137,6 +137,7 @@ impl Masks {
 }
 
 impl Mask {
+    /// Reads a mask from the name of its setting; `None` if that is malformed.
     fn parse(name: &str) -> Option<Self> {
         let count = |prefix| {
             name.strip_prefix(prefix)?
@@ -174,10 +175,13 @@ impl Mask {
             digest,
             salt: salt.to_owned(),
             is_serialized,
+            // `field` sets this for each column.
             chars_max: usize::MAX,
         }))
     }
 
+    /// Returns the schema with Debezium's parameter for this mask, and the mask as it applies to the column. There is
+    /// none if the column's values are too short to be truncated.
     fn field(
         &self,
         name: &str,
@@ -205,6 +209,7 @@ impl Mask {
                      column.exclude.list"
                 )));
             }
+            // A hash is cut to the column's length, so that it fits a column of the same type.
             Self::Hash(hash) => Self::Hash(Hash {
                 chars_max: length.unwrap_or(usize::MAX),
                 ..hash.clone()

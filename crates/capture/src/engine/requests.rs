@@ -75,7 +75,7 @@ impl Requests {
         } else {
             None
         };
-        // Only a topic can take the table's place. Other channels have no effect here.
+        // The signal table is read even without the channel `source`, unless a topic takes its place.
         let reads_tables = is_enabled("source") || signal_topic.is_none();
 
         Ok(Self {

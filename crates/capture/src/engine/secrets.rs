@@ -68,6 +68,8 @@ impl Secrets {
         for (label, column) in &columns {
             let name = format!("{namespace}.{table}.{column}");
             let chars = common.shown_chars(&name)?;
+            // The column is exposed if events would show more of it than before (`None` is all of it), unless the user
+            // has removed its mask or named it in `column.reveal.list`.
             if let Some(former) = known.get(label).map_or(vanished, Option::as_ref)
                 && chars.is_none_or(|chars| chars > former.chars)
                 && !(former.name == name && exists(column))
@@ -81,6 +83,7 @@ impl Secrets {
         }
 
         if let Some(failure) = failure {
+            // Columns that were hidden keep their entries, so that the next check fails in the same way.
             now.retain(|label, hidden| {
                 hidden.is_some() && known.get(label).is_none_or(Option::is_none)
             });
@@ -188,7 +191,8 @@ impl Common {
     ) -> Result<(), Error> {
         let [former, name] =
             [root, partition].map(|(schema, table)| format!("{schema}.{table}.{column}"));
-        // An include list may well name only the partitions.
+        // An include list may well name only the partitions, so only the exclude list and the masks hide the root's
+        // column. `allowed` is the number of its characters that events may show, and `None` for all.
         let is_excluded = self.columns().excluded().matches(&former)?;
         let allowed = if is_excluded {
             Some(0)

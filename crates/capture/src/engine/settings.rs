@@ -17,6 +17,8 @@ const OVERRIDES: &str = "snapshot.select.statement.overrides";
 const FAILURE_MODE: &str = "event.processing.failure.handling.mode";
 
 pub(crate) struct Common {
+    /// The form of events: Debezium's, or with `Released` that of `postgres-source`, which has a shorter envelope and
+    /// no headers.
     pub(crate) style: Style,
     /// The `connector` of the `source` block, such as `postgresql`.
     pub(crate) connector: &'static str,
@@ -48,6 +50,7 @@ pub(crate) struct Common {
     pub(super) sends_tombstones: bool,
     pub(super) skips_unchanged: bool,
     has_context_headers: bool,
+    /// Debezium's source partition, which all records share.
     partition: MapModel,
     columns: Filter,
     skipped: Vec<Op>,
@@ -149,6 +152,7 @@ impl Common {
                     .filter(|text| !text.is_empty()),
             )
         };
+        // The converter's settings have no definitions here, so they are compared as they were given.
         let is_set = |name: &str, value: &str| {
             config
                 .settings()

@@ -71,7 +71,7 @@ impl Signal {
                           data_collection,
                           filter,
                       }| {
-            // The filter of a blocking snapshot is a whole query.
+            // In Debezium the filter of a blocking snapshot is a whole query, which cannot be used as a condition.
             if kind == "blocking" {
                 return Err(Error::data(
                     "a blocking snapshot cannot have conditions; use an incremental one",

@@ -164,6 +164,7 @@ impl SignalTopic {
             Consumer::new(self.consumer.clone()).context("its consumer cannot start")?;
         let topic = consumer.topic(&self.name).await.context(LOOK_UP)?;
 
+        // A topic that was created again is read from its start. Without a stored id, this is the first read.
         let is_replaced =
             !position.topic_id.is_empty() && position.topic_id != topic.id.to_string();
         if is_replaced {
@@ -193,6 +194,7 @@ impl SignalTopic {
                 return Ok(());
             }
 
+            // The wait has timed out, only so that the topic is looked up again.
             let Ok(event) = event else { continue };
             if let Event::Records(records) = event.context("a fetch has failed")? {
                 for signal in self.signals(&records, position)? {

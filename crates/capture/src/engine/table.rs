@@ -1,4 +1,7 @@
 //! One version of a captured table, and its changes as records in Debezium's envelope.
+//!
+//! A copy is a source with its sinks, as `klamm database copy` sets them up. The coverage tracks the changes that the
+//! topics lack. `Style::Released` is the form of `postgres-source`, with a shorter envelope and no headers.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Once};
@@ -119,6 +122,7 @@ impl Table {
             key = key.with(common, index, column, schema)?;
         }
 
+        // In a copy, the rows of a table without a key are keyed by their number in the snapshot.
         let is_numbered = key.columns.is_empty() && common.coverage.is_copy();
         if is_numbered {
             key.schema = key.schema.field(ROW_NUMBER, Schema::int64());
@@ -139,6 +143,7 @@ impl Table {
             value = value.with(common, index, &column.name, schema)?;
         }
 
+        // The ids become parameters of the row's schema, by which a sink follows a renamed column.
         if let Some(Ids {
             series,
             columns: described,
@@ -274,6 +279,7 @@ impl Table {
         mut transaction: impl FnMut() -> Value,
         out: &mut Vec<SourceRecord>,
     ) {
+        // The coverage compares this version's columns and key with those of earlier records. A truncate has neither.
         if op != Op::Truncate {
             self.key_noted.call_once(|| {
                 common
@@ -291,7 +297,7 @@ impl Table {
         }
 
         if op == Op::Read && common.coverage.is_copy() {
-            common.coverage.note_read(&self.name, 1);
+            common.coverage.note_read(&self.name, /* rows */ 1);
         }
         let numbered_key = match &self.next_number {
             Some(next) if op == Op::Read && next.load(Ordering::Relaxed) > 0 => Some(
@@ -299,6 +305,7 @@ impl Table {
                     .pack(vec![next.fetch_add(1, Ordering::Relaxed).into()])
                     .into(),
             ),
+            // Only a snapshot's chunk can number a row. Any other change is not sent, and has the table read again.
             Some(_) => return common.coverage.note_keyless_change(&self.name),
             None => None,
         };
@@ -309,6 +316,7 @@ impl Table {
         let new_key = numbered_key.unwrap_or_else(|| self.key_of(after.as_deref()));
         let before = self.image(common, before);
         let after = self.image(common, after);
+        // The old key is null if the log has no old row, or the table has no key.
         let is_new_key = op == Op::Update
             && !old_key.value.is_null()
             && !is_same_key(&old_key.value, &new_key.value);
@@ -319,6 +327,7 @@ impl Table {
         let is_released = common.style == Style::Released;
         let mut emit =
             |part: Op, key: SchemaAndValue, [before, after]: [Value; 2], source: Struct, header| {
+                // For a new key, `part` is the delete or the create. The released style skips both as an update.
                 if common.skips(if is_released { op } else { part }) {
                     return;
                 }

@@ -57,6 +57,7 @@ impl Failure {
             .flatten()
             .filter_map(|label| label.ok()?.as_str());
 
+        // A data error blames the record. The codes of `REFUSED` do so only if a single write has them.
         let error = if OVERSIZED.contains(&code) || (write.is_some() && REFUSED.contains(&code)) {
             Error::data(message)
         } else if PASSING.contains(&code) || labels.any(|label| PASSING_LABELS.contains(&label)) {

@@ -37,12 +37,14 @@ pub(super) fn document(
     structure(fields, empty, last, 0)
 }
 
+/// Does the work of `document` at any depth. Each field is compared with the one at its index in `last`.
 fn structure(
     fields: &RawDocument,
     empty: &Schema,
     last: Option<&Schema>,
     depth: usize,
 ) -> Result<Struct, Error> {
+    // In the previous document, this field may have been no struct.
     let last = last.filter(|last| last.kind() == empty.kind());
     let known = last.map_or(&[][..], Schema::fields);
     let mut kinds = Vec::with_capacity(known.len());
@@ -70,6 +72,7 @@ fn structure(
         return Ok(Struct::from_values(last, values));
     }
 
+    // BSON can repeat a name, but a struct cannot.
     let mut names = HashSet::new();
     let mut schema = empty.clone();
     for (name, kind) in kinds {
@@ -81,6 +84,8 @@ fn structure(
     Ok(Struct::from_values(&schema, values))
 }
 
+/// Converts a value. One that has no schema of its own becomes Extended JSON text. `last` is the schema at this place
+/// in the previous document.
 fn value(
     raw: RawBsonRef<'_>,
     last: Option<&Schema>,
@@ -88,6 +93,7 @@ fn value(
 ) -> Result<(Schema, Value), Error> {
     check_depth(depth)?;
     Ok(match raw {
+        // Connect has no type for null, so it is an optional string.
         RawBsonRef::Null => (shared!(Schema::string()), Value::Null),
         RawBsonRef::String(text) => (shared!(Schema::string()), text.into()),
         RawBsonRef::Boolean(truth) => (shared!(Schema::boolean()), truth.into()),

@@ -98,6 +98,7 @@ impl JavaJson {
         Ok(())
     }
 
+    /// Returns the text of a value. The caller handles documents, arrays, strings and code with a scope.
     fn scalar(self, value: RawBsonRef<'_>) -> Result<String, Error> {
         use Mode::{Extended, Relaxed, Simplified, Strict};
         let comma = self.comma;
@@ -111,6 +112,7 @@ impl JavaJson {
                 marked("numberLong", &number.to_string())
             }
             (RawBsonRef::Int64(number), _) => number.to_string(),
+            // The strict mode writes even NaN and the infinities bare, although that is no JSON.
             (RawBsonRef::Double(number), mode)
                 if mode == Strict || (mode != Extended && number.is_finite()) =>
             {

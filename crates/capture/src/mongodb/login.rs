@@ -58,6 +58,7 @@ impl Login {
         connection: &mut Connection,
         hello: &RawDocument,
     ) -> Result<(), Failure> {
+        // SHA-1 is chosen only if the user has nothing else.
         let best = if strings(hello, "saslSupportedMechs") == [SHA_1] {
             SHA_1
         } else {
@@ -65,6 +66,8 @@ impl Login {
         };
         let mechanism = self.mechanism.as_deref().unwrap_or(best);
 
+        // SCRAM escapes `=` and `,` in a name. The header `n,,` asks for no channel binding, and `skipEmptyExchange`
+        // lets the server finish with its second reply.
         let nonce = to_hex(&Uuid::new().bytes());
         let first = format!(
             "n={},r={nonce}",
@@ -81,6 +84,7 @@ impl Login {
         let challenge = String::from_utf8_lossy(reply.get_binary("payload")?.bytes).into_owned();
         let is_sha_1 = mechanism == SHA_1;
         let secret = self.secret(mechanism)?;
+        // Up to a million iterations of the hash would hold up the thread's other tasks.
         let (proof, expected) = tokio::task::spawn_blocking(move || {
             prove(is_sha_1, &secret, &nonce, &first, &challenge)
         })
@@ -114,7 +118,8 @@ impl Login {
     }
 }
 
-/// Returns the client's last message, and the one that the server must answer with (RFC 5802).
+/// Returns the client's last message, and the one that the server must answer with (RFC 5802). `first` is the client's
+/// first message without its header. `None` if the challenge is not valid.
 pub(super) fn prove(
     is_sha_1: bool,
     secret: &str,
@@ -131,6 +136,7 @@ pub(super) fn prove(
         (pbkdf2::PBKDF2_HMAC_SHA256, hmac::HMAC_SHA256)
     };
 
+    // The challenge has the client's nonce with the server's appended (`r`), the iterations (`i`) and the salt (`s`).
     let part = |name| {
         challenge
             .split(',')
@@ -156,8 +162,11 @@ pub(super) fn prove(
 
     let sign =
         |key: &[u8], text: &str| hmac::sign(&hmac::Key::new(algorithm, key), text.as_bytes());
+    // `biws` is the header `n,,` in Base64.
     let last = format!("c=biws,r={both_nonces}");
     let whole = format!("{first},{challenge},{last}");
+
+    // The proof is the client's key XOR a signature of all messages, made with the hash of that key.
     let key = sign(&salted, "Client Key");
     let signature = sign(
         digest::digest(algorithm.digest_algorithm(), key.as_ref()).as_ref(),

@@ -39,7 +39,7 @@ const VENDOR_NAMES: [(&str, &str); 5] = [
 
 pub(super) struct Server {
     seeds: Vec<(String, u16)>,
-    /// Takes the place of the seeds, and is asked again for each search.
+    /// The DNS records of a `mongodb+srv://` name. They take the place of the seeds, and are read for each search.
     directory: Option<Directory>,
     /// The scheme and the hosts of the connection string.
     pub(super) origin: String,
@@ -165,6 +165,7 @@ impl Server {
 
     pub(super) fn new(config: &Config) -> Result<Self, Error> {
         let url = Url::parse(&config.get::<String>(SETTING)?)?;
+        // The options of the connection string are wrapped only for their typed getters.
         let options = Config::new(ConfigDef::new(), url.options)?;
         let mechanism: Option<String> = options.get("authMechanism")?;
         if mechanism
@@ -199,6 +200,7 @@ impl Server {
         };
 
         Ok(Self {
+            // With `mongodb+srv://`, the name of the only host is the one to look up.
             directory: url
                 .is_srv
                 .then(|| Directory::new(config, &url.hosts[0].0))
@@ -304,6 +306,7 @@ impl Server {
                     return self.enter(connection, &hello).await;
                 }
                 Ok((_, hello)) => {
+                    // The member that this one takes for the primary is added first.
                     let members = hello
                         .get_str("primary")
                         .into_iter()
@@ -374,7 +377,7 @@ impl Server {
             .into());
         }
 
-        // A mongos answers with `isdbgrid`.
+        // A mongos, the router of a sharded cluster, has no replica set of its own, and answers with `isdbgrid`.
         if replica_set.is_none() && hello.get_str("msg").ok() != Some("isdbgrid") {
             let error = Error::new(
                 "MongoDB runs without a replica set, and so has neither change streams nor transactions; start it \
@@ -411,6 +414,7 @@ impl Server {
 /// `options` are those of the connection string. `mongodb+srv://` has TLS unless they turn it off.
 fn tls(config: &Config, options: &Config, is_srv: bool) -> Result<Option<TlsConnector>, Error> {
     let option = |name| options.get::<Option<bool>>(name);
+    // `ssl` is the older name of `tls`. If they disagree, TLS is on.
     let asked = [option("tls")?, option("ssl")?].into_iter().flatten().max();
     let has_authorities = options.settings().contains_key("tlsCAFile");
     let checks_name = option("tlsAllowInvalidHostnames")? != Some(true)
@@ -419,6 +423,7 @@ fn tls(config: &Config, options: &Config, is_srv: bool) -> Result<Option<TlsConn
     let mut settings =
         SecuritySettings::from_iter([("ssl.endpoint.identification.algorithm", algorithm)]);
 
+    // The stores get the names of Kafka's settings, which `TlsConnector` reads. Any store turns TLS on.
     let mut has_stores = false;
     for store in ["truststore", "keystore"] {
         for (ours, kafkas) in [("", ".location"), (".password", ".password")] {
@@ -441,6 +446,7 @@ fn tls(config: &Config, options: &Config, is_srv: bool) -> Result<Option<TlsConn
             .context("the trust store or the key store cannot be used");
     }
 
+    // Without a store, the client trusts the file `tlsCAFile`, or else the machine's root certificates.
     let has_tls =
         asked.unwrap_or(is_srv) || has_authorities || config.get("mongodb.ssl.enabled")?;
     has_tls

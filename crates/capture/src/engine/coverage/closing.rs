@@ -10,6 +10,10 @@
 //!
 //! A topic that has lost its start no longer has all keys, so lost rows may remain in the copies.
 //! The snapshot then closes only the gaps in which no row was lost.
+//!
+//! A gap is a change of a table that its topic lacks; a lasting one has a cause that no snapshot removes. The copies
+//! are the tables that sinks build from the topic. With `is_copy`, the connector is the source of `klamm database
+//! copy`, which requests its snapshots by itself.
 
 use klamm_connect_api::unstable::{SweepOrder, SweepOutcome, SweepStep};
 
@@ -37,6 +41,8 @@ impl Coverage {
         let table = dotted(job);
         let state = &mut *self.state();
 
+        // A sweep is safe only if all rows are read after the mark, so the job must have no filter and must not have
+        // begun. A database's copy sweeps even without a gap, as for a table without a key.
         if !job.is_requested
             || job.filter.is_some()
             || !job.after.is_empty()
@@ -53,7 +59,13 @@ impl Coverage {
         }
 
         self.warnings.clear(&subject(&table));
-        let origin = [("name", output.prefix), (output.table_field, &job.table.1)];
+
+        // These fields of the `source` block tell this table's events from others in the topic.
+        let (_, table_name) = &job.table;
+        let origin = [
+            ("name", output.prefix),
+            (output.table_field, table_name.as_str()),
+        ];
         let order = SweepOrder {
             id: format!("{table} {}", jiff::Timestamp::now()),
             step: SweepStep::Mark,
@@ -97,12 +109,14 @@ impl Coverage {
     /// Closes the gaps of each table whose sweep the worker has finished, or warns if it failed.
     pub(super) fn close_gaps(&self, state: &mut GapLedger) {
         for SweepOutcome { id, problem } in self.sweeps.take() {
+            // This is true if the sweep's only problem is that the topic has lost its start.
             let lacks_only_old_keys = self.sweeps.take_lost_start(&id);
             let Some((table, _)) = state
                 .closing
                 .extract_if(.., |_, order| order.id == id)
                 .next()
             else {
+                // The attempt was given up or replaced while the worker swept.
                 continue;
             };
 
@@ -116,6 +130,7 @@ impl Coverage {
                 tracing::info!(target: "klamm_connectors::capture::coverage::closing", "a snapshot has closed gap {} in {table}", gap.id);
             }
 
+            // The snapshot has replaced all records that lacked the ids of their columns.
             if let Some(sent) = state.sent.get_mut(&table).filter(|_| problem.is_none()) {
                 sent.lacks_ids = false;
             }

@@ -10,6 +10,10 @@
 //!
 //! A cascade of a foreign key that the log lacks makes a snapshot due in the same way, but is stored. As a gap it would
 //! end the running snapshot, so that a table with frequent cascades would never lose its deleted rows.
+//!
+//! A gap is a change of a table that its topic lacks; a lasting one has a cause that no snapshot removes. After a
+//! snapshot, the worker's sweep deletes the keys that the snapshot has not sent. The state is the ledger, which is
+//! stored as an offset once it `is_unstored`. Its `sent` has the last definition that was sent of each table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -180,14 +184,17 @@ impl Coverage {
         }
     }
 
-    /// Takes all tables that the settings choose. The gaps of any other are closed if it comes back.
+    /// Takes all existing tables that the settings choose. Any other table loses its gaps, and gets a new one if it
+    /// comes back.
     pub(crate) fn note_tables(&self, tables: impl IntoIterator<Item = (Name, Seen)>) {
+        // Opening a gap takes the state's lock, so the new gaps are collected first.
         let mut reopened = Vec::new();
         {
             let state = &mut *self.state();
             let mut earlier = std::mem::take(&mut state.work.tables);
             for (name, seen) in tables {
                 let table = dotted(&name);
+                // The entries of the first snapshot were only for the status.
                 let known = earlier.remove(&table).filter(|_| state.work.is_streaming);
                 if state.sent.get(&table).is_some_and(|sent| sent.is_gone) {
                     reopened.push((table.clone(), "it was dropped and made again".to_owned()));
@@ -203,6 +210,7 @@ impl Coverage {
             }
             state.work.is_streaming = true;
 
+            // The two constants stand for many tables in a gap, and are no dropped tables.
             let gaps = state.gaps.iter().map(|gap| &gap.table);
             let mut absent = BTreeSet::from_iter(gaps.chain(state.sent.keys()).cloned());
             absent.retain(|table| {
@@ -221,7 +229,7 @@ impl Coverage {
             failures.retain(|table, _| tables.contains_key(table));
             changed.retain(|table, _| tables.contains_key(table));
 
-            // A snapshot closes only the gaps of its own table.
+            // A snapshot closes only the gaps of its own table, so a gap of all tables becomes one for each.
             if let Some(gap) = state
                 .gaps
                 .iter()
@@ -378,14 +386,15 @@ impl Coverage {
             return Vec::new();
         }
 
+        // A description is a job that reads no rows, and sends only its table's definition.
         let tables_of = |is_description: bool| {
             let jobs = backlog
                 .jobs()
                 .filter(|job| job.is_description() == is_description);
             BTreeSet::from_iter(jobs.map(|job| dotted(&job.table)))
         };
-        let earlier_jobs = std::mem::replace(&mut work.jobs, tables_of(false));
-        work.described = tables_of(true);
+        let earlier_jobs = std::mem::replace(&mut work.jobs, tables_of(/* is_description */ false));
+        work.described = tables_of(/* is_description */ true);
 
         // A cascade is forgotten only after its job, since the worker may store the ledger without the backlog.
         let count = state.cascaded.len();
@@ -412,6 +421,7 @@ impl Coverage {
             if !is_damaged && !is_failing && !is_busy {
                 known.attempts = 0;
             }
+            // This task's plans have not made the job: a user has requested it, or an earlier task has left it.
             if work.jobs.contains(table) && !earlier_jobs.contains(table) {
                 known.begin_snapshot();
             }
@@ -439,6 +449,7 @@ impl Coverage {
                 known.begun_at = Some(now);
                 known.snapshot_until_ms = (jiff::Timestamp::now() - PAUSE_MIN).as_millisecond();
                 known.begin_snapshot();
+                // The connector resumes a stopped table for this job.
                 known.seen.stop = None;
                 work.jobs.insert(table.clone());
                 jobs.push(Job::whole(known.name.clone()));

@@ -3,6 +3,10 @@
 //!
 //! The ids spare a snapshot only where they prove a rename. A sink may also have missed any of the
 //! earlier records, through compaction, so one record without ids leaves all renames in doubt.
+//!
+//! A column keeps its id through renames, and a later column has a higher one. Ids count within a series; a table that
+//! is made again begins another. A signature is the hash of a type. A gap is a change that only a new snapshot brings
+//! to the sinks. With `is_copy`, the connector is the source of `klamm database copy`.
 
 use klamm_columns::copy::{Definition, hash, signature};
 use klamm_columns::ids::{self, Series};
@@ -72,9 +76,11 @@ impl Coverage {
         let (earlier, has_records) = {
             let state = self.state();
             let earlier = state.sent.get(table).cloned();
+            // All definitions share one stored record, so only a copy may have any number of them.
             if !is_copy && earlier.is_none() && state.sent.len() >= COPY_GAPS_MAX {
                 return;
             }
+            // `keys` has the hash of each table name under which records were sent.
             let has_records = state
                 .keys
                 .contains_key(&XxHash3_64::oneshot(table.as_bytes()));
@@ -84,6 +90,7 @@ impl Coverage {
         let mut sent = earlier.clone();
         let mut reason = sent.follow(definition.row, is_copy);
         sent.key = signature(definition.key);
+        // The first definition has none to be compared with. Only records from before it can be in doubt.
         if earlier.key == 0 {
             sent.lacks_ids |= has_records;
             reason = (has_records && is_copy)
@@ -95,6 +102,7 @@ impl Coverage {
             return;
         }
 
+        // The gap opens first, so that the new definition is never stored without it.
         if let Some(reason) = reason {
             self.open_gap_now(table, &reason);
         }
@@ -117,6 +125,7 @@ impl Sent {
         }
 
         let earlier = std::mem::take(&mut self.columns);
+        // Each field is matched with an earlier column. Any one reason is enough, so a later one may replace it.
         let mut is_kept = vec![false; earlier.len()];
         let mut added = Vec::new();
         let mut renamed = None;
@@ -145,8 +154,10 @@ impl Sent {
                 if earlier[at].name_hash != column.name_hash {
                     renamed = Some(name);
                 }
+                // A column that comes without an id keeps the one that it had.
                 column.id = column.id.max(earlier[at].id);
             } else if column.id <= self.last_id && (is_copy || column.id != NO_ID) {
+                // Its id does not prove that it was added since the last definition, so older rows may have values.
                 reason = Some(format!(
                     "its column {name} may be older than its first event"
                 ));
@@ -156,6 +167,7 @@ impl Sent {
             self.columns.push(column);
         }
 
+        // A dropped column with an id is remembered, so that its return is recognized.
         let mut has_lost_column = false;
         for (column, _) in earlier.iter().zip(is_kept).filter(|(_, is_kept)| !is_kept) {
             has_lost_column |= column.signature != DROPPED;
@@ -168,6 +180,7 @@ impl Sent {
             }
         }
 
+        // Without ids, a rename looks like one dropped and one added column.
         let unproven = renamed.or(added.first().copied().filter(|_| has_lost_column));
         if let Some(name) = unproven.filter(|_| self.lacks_ids) {
             reason = Some(format!("its column {name} may have had another name"));

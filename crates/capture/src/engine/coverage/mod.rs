@@ -14,6 +14,9 @@
 //!
 //! The gaps are an offset of their own. A connector sends [`Coverage::take_record`] before the position that has
 //! passed the gap.
+//!
+//! A database's copy (`is_copy`) is a source with its sinks, as `klamm database copy` sets them up. The copies of a
+//! table are whatever any readers build from its topic.
 
 mod budget;
 mod closing;
@@ -76,7 +79,8 @@ struct GapLedger {
     topic_ids: BTreeMap<u64, u32>,
     /// The last order for each table whose gaps a snapshot is closing. This is a stored format.
     closing: BTreeMap<String, SweepOrder>,
-    /// The orders that the worker has not got yet.
+    /// The orders that the worker has not got yet. They have it mark a topic's end before a snapshot, and afterwards
+    /// delete the keys without a newer record.
     orders: Vec<SweepOrder>,
     /// The definitions of the tables whose readers follow them, by `SCHEMA.TABLE`. This is a stored format.
     sent: BTreeMap<String, Sent>,
@@ -205,6 +209,7 @@ impl Coverage {
         *state = GapLedger {
             is_unstored: gaps.len() < stored_count,
             gaps,
+            // `take_record` leaves out a count of 0, as it does empty members.
             stopped_tables: stopped.unwrap_or(0) as usize,
             keys,
             topic_ids,
@@ -214,6 +219,7 @@ impl Coverage {
             work: Work::with_changes(&cascaded),
             cascaded,
         };
+        // The previous task may have ended before the worker had deleted the lost rows after a snapshot.
         state.resume_closing(self.is_copy());
         self.show(state);
         Ok(())
@@ -241,6 +247,7 @@ impl Coverage {
     }
 
     fn add_gap(&self, table: &str, place: &str, reason: &str, harm: Harm, is_lasting: bool) {
+        // A running snapshot may have read its rows before this gap, so it can no longer close the table's gaps.
         self.state().give_up_closing(table);
 
         let hash = twox_hash::XxHash3_64::oneshot(format!("{table} {place}").as_bytes());
@@ -259,7 +266,8 @@ impl Coverage {
         }
 
         let state = &mut *self.state();
-        // One snapshot closes all gaps of a table, and a copy needs no ids for them.
+        // One snapshot closes all gaps of a table, and a copy needs no ids for them. So the new gap replaces the
+        // earlier one, and takes over its loss of rows.
         let is_replaced = |known: &mut Gap| {
             self.is_copy() && !is_lasting && !known.is_lasting && known.table == table
         };
@@ -271,6 +279,7 @@ impl Coverage {
             gap.harm = Harm::Rows;
         }
 
+        // The id is known if the log is read again, or if one statement opens two gaps.
         if let Some(known) = state.gaps.iter_mut().find(|known| known.id == gap.id) {
             // One statement may change values and lose rows too.
             if known.harm == Harm::Values && harm != Harm::Values {
@@ -280,6 +289,8 @@ impl Coverage {
             }
             return;
         }
+
+        // A gap that the status will not list is logged here.
         if self.is_copy() && !is_lasting {
             tracing::info!(target: "klamm_connectors::capture::coverage", "{table} will be read again: {reason}");
         } else if state.gaps.len() >= GAPS_SHOWN_MAX {
@@ -394,6 +405,7 @@ impl Coverage {
 
     /// Returns the record that stores the gaps, if they have changed. It carries the orders for the worker too.
     pub(crate) fn take_record(&self) -> Option<SourceRecord> {
+        // The worker's news come first: a deleted topic opens a gap, and the end of a snapshot's clean-up closes some.
         self.check_topics();
         let state = &mut *self.state();
         self.close_gaps(state);
@@ -456,7 +468,7 @@ impl Coverage {
         self.gauges.set_gaps(shown.len() + state.stopped_tables);
 
         for index in 0..GAPS_SHOWN_MAX {
-            // Subjects are shown in their order, and the blank puts these first.
+            // A subject is the key of a warning. The status sorts by it, so the blank puts the gaps first.
             let subject = format!(" gap {index:02}");
             let Some(Gap {
                 id,

@@ -1,5 +1,9 @@
 //! Reports the state of each table of a copy, in the facts of the task's status. `klamm_operations::databases`
 //! reads them.
+//!
+//! A copy is a source with its sinks, as `klamm database copy` sets them up. A gap is a change of a table that its
+//! topic lacks; a lasting one has a cause that no snapshot removes. After a snapshot, the worker's sweep deletes the
+//! keys that the snapshot has not sent.
 
 use klamm_connect_api::Error;
 use klamm_connect_api::unstable::SweepStep;
@@ -55,11 +59,13 @@ impl Coverage {
         json!({ "schema": name.0, "table": name.1, "topic": self.topic_of(name) })
     }
 
+    /// Returns the state of one table, with its reason and the progress of its snapshot.
     fn facts(&self, state: &GapLedger, table: &str, known: &Known) -> Value {
         let work = &state.work;
         let mut facts = self.named(&known.name);
         // The gap of a deleted topic names its table as the topic does.
         let spelled = lettered_topic_name(table);
+        // A gap of all tables concerns this one too, and so may the entry for the gaps beyond the limit.
         let names = [table, &spelled, ALL_TABLES, FURTHER_TABLES];
         let gaps = Vec::from_iter(
             state
@@ -81,6 +87,7 @@ impl Coverage {
             };
             format!("{}{advice}", gap.reason)
         });
+        // The table waits if it cannot be read, if its changes are not sent, or if it has a lasting gap.
         let obstacle = work
             .failures
             .get(table)
@@ -94,6 +101,7 @@ impl Coverage {
             .closing
             .get(table)
             .is_some_and(|order| order.step == SweepStep::Sweep);
+        // The table's current definition is not planned yet, or still waits to be sent.
         let is_undescribed =
             known.described != Some(known.seen.version) || work.described.contains(table);
 
@@ -104,7 +112,9 @@ impl Coverage {
                 Some("snapshots have used up their budget, and go on at its rate".to_owned()),
             ),
             None if is_swept || (has_job && known.rows_read > 0) => ("copying", cause),
+            // A table that is left out is not captured yet.
             None if has_job || cause.is_some() || known.seen.is_left_out => ("queued", cause),
+            // The first snapshot is running, and neither this task nor an earlier one has come to this table.
             None if !work.is_streaming && known.rows_read == 0 && !known.was_read => {
                 ("queued", None)
             }
@@ -125,6 +135,7 @@ impl Coverage {
         if let Some(reason) = reason {
             facts["reason"] = reason.into();
         }
+        // Rows are shown during a snapshot of the table, and during the first one unless an earlier task has read it.
         if has_job || is_swept || !(work.is_streaming || known.was_read) {
             facts["rows"] = known.rows_read.into();
             // The catalog's estimate may be old.

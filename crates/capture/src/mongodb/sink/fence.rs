@@ -54,8 +54,10 @@ impl Fences {
         let own = transaction.session.id.clone();
         let reply = transaction.run(find(&spans)).await?;
 
+        // `find` asks for all fences in one batch. A partition without a fence has had no writer.
         for fence in documents(reply.get_document("cursor")?, "firstBatch")? {
             let id = fence.get_str("_id")?;
+            // The last writer is another task, and it has written since this one started.
             let is_taken = fence.get_binary("writer")?.bytes != own.bytes
                 && self.at_start.get(id) != Some(&fence.get_i64("writes")?);
             let next = fence.get_i64("next")?;
@@ -67,6 +69,7 @@ impl Fences {
             }
         }
 
+        // In MongoDB's update statements, `q` is the filter and `u` the change.
         let update = |(id, (_, next)): (&String, &(i64, i64))| {
             rawdoc! {
                 "q": { "_id": id.as_str() },

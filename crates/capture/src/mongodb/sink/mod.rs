@@ -157,7 +157,8 @@ impl Sink {
                 Err(failure) if failure.is(INVALID_OPTIONS) && statements_max > 1 => {
                     statements_max = 1
                 }
-                // `write.timeout.ms` ends these attempts, and `max.retries` the repeats of the batch.
+                // The open transaction of an earlier task may hold the fences, so its session is killed. The caller
+                // bounds this loop by `write.timeout.ms`, and its repeats of the batch by `max.retries`.
                 Err(failure) if failure.is(WRITE_CONFLICT) => {
                     self.fences
                         .end_predecessors(&mut connection, &self.database, &self.session, records)
@@ -168,6 +169,7 @@ impl Sink {
             }
         };
 
+        // After any error but a refused document, the next batch looks for the primary again.
         if outcome.as_ref().err().is_none_or(Error::is_data) {
             self.connection = Some(connection);
         }
@@ -186,11 +188,13 @@ impl Sink {
         let runs =
             || writes.chunk_by(|(left, a), (right, b)| left == right && a.is_delete == b.is_delete);
         for run in runs().collect::<Vec<_>>() {
-            self.create(connection, &run[0].0).await?;
+            let (collection, _) = &run[0];
+            self.create(connection, collection).await?;
         }
 
         let mut transaction = Transaction::begin(&mut self.session, connection, &self.database);
         let written = async {
+            // This fails if another task has overtaken this one.
             self.fences.pass(&mut transaction, records).await?;
             let commands = Vec::from_iter(runs().flat_map(|run| run.chunks(statements_max)));
             for run in commands {
@@ -208,6 +212,7 @@ impl Sink {
             Ok(())
         };
         let outcome = written.await;
+        // This commits after a success, and aborts after a failure.
         transaction.end(outcome).await
     }
 
@@ -235,6 +240,7 @@ impl Sink {
     /// Whether the user may write. Only the fences are checked, since the other collections depend
     /// on the topics.
     async fn may_write(&self, connection: &mut Connection) -> Result<bool, Failure> {
+        // A check must not write. So it tries a read, and takes the other rights from the user's privileges.
         match connection
             .run(
                 &self.database,
@@ -257,6 +263,7 @@ impl Sink {
         let mut actions = Vec::new();
         for privilege in documents(login, "authenticatedUserPrivileges")? {
             let resource = privilege.get_document("resource")?;
+            // In a privilege, an empty name stands for all databases or collections.
             let covers = |part, name: &str| {
                 resource
                     .get_str(part)
@@ -269,6 +276,7 @@ impl Sink {
             }
         }
 
+        // The read has succeeded, so a server at which no user is logged in checks no rights.
         let is_open = documents(login, "authenticatedUsers")?.is_empty();
         Ok(is_open
             || actions.contains(&"anyAction")

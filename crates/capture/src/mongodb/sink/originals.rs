@@ -107,6 +107,7 @@ impl Writer for DebeziumSink {
     }
 }
 
+/// Returns the write for one of Debezium's change events.
 fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
     if record.value.value.field("op").is_none() {
         return Err(Error::data(
@@ -132,11 +133,14 @@ fn apply_event(record: &SinkRecord) -> Result<Write, Error> {
             let mut fields = row
                 .fields()
                 .ok_or_else(|| Error::data("its field `after` is no row"))?;
+            // The columns of the key are stored only within `_id`.
             fields.retain(|(name, _)| !key.contains_key(name));
             if fields.iter().any(|(name, _)| *name == "_id") {
                 return Err(Error::data("it has a column _id outside its key"));
             }
 
+            // An unchanged field has a placeholder for a value that was not in the source's log. A partial write keeps
+            // the value that the document has.
             let count = fields.len();
             fields.retain(|(_, field)| !field.is_unchanged());
             let is_partial = fields.len() < count;

@@ -13,8 +13,10 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
         Err(problem) => return Ok(vec![problem]),
     };
 
+    // A mongos, the router of a sharded cluster, shows no oplog, so a restore from a backup may go unnoticed.
     let is_mongos = primary.replica_set.is_none();
     let mut problems = Vec::from_iter(is_mongos.then(|| Problem::warning(BEHIND_MONGOS)));
+    // This reads the oplog's newest entry, or the id of a sharded cluster. Only the right to do so matters here.
     match History::read(&mut primary).await {
         Err(failure) if failure.is(UNAUTHORIZED) => {
             let database = if is_mongos { "config" } else { "local" };
@@ -27,7 +29,15 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
         other => drop(other?),
     }
 
-    match stream::open(source, &mut primary, &Position::default(), None).await {
+    // A change stream is opened at the present and closed again, to test that right too.
+    match stream::open(
+        source,
+        &mut primary,
+        &Position::default(),
+        /* filter */ None,
+    )
+    .await
+    {
         Err(failure) if failure.is(UNAUTHORIZED) => {
             problems.push(match &source.database {
                 Some(database) => {
@@ -41,6 +51,7 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
                     "admin",
                 ),
             });
+            // Listing the collections needs the same role.
             return Ok(problems);
         }
         other => primary.connection.close(other?).await?,
@@ -53,6 +64,7 @@ pub(super) async fn problems(source: &Source) -> Result<Vec<Problem>, Failure> {
         ));
     }
     for collection in collections {
+        // Views and time series have no change stream. Images are the documents before and after a change.
         if !collection.has_stream {
             problems.push(Problem::warning(collection.not_captured()));
         } else if (source.has_pre_images || source.has_post_images) && !collection.has_images {

@@ -2,6 +2,10 @@
 //!
 //! A chunk is read at a time no earlier than the stream's position, so it overwrites no change that was sent. The
 //! stream may then bring changes that the chunk already has, and ends at the same state.
+//!
+//! The backlog has one job for each snapshot, and `advance(None)` ends the current job. The coverage tracks gaps, which
+//! are changes that a topic lacks. For the source of `klamm database copy` (`is_copy`), it also plans snapshots within
+//! a budget of rows. `send` stores the backlog, the gaps and the position after its records, even if there are none.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bson::raw::cstr;
@@ -66,7 +70,7 @@ impl Task<'_> {
 
     /// Obeys the signals from the topic, and reads chunks for a while.
     pub(super) async fn advance_chunks(&mut self, primary: &mut Primary) -> Result<(), Failure> {
-        // A signal that is taken must not be lost with the connection, so the list comes first.
+        // The collections are listed first, so that a failed connection loses no signal that was taken.
         if self.signals.has_any() {
             let captured = self.captured(primary).await?;
             while let Some(TopicSignal {
@@ -98,7 +102,8 @@ impl Task<'_> {
                 break;
             }
 
-            // A new stream's token is one step ahead of a quiet server, which refuses that time until its next write.
+            // A new stream's position is one step ahead of a quiet server, which refuses to read at that time until its
+            // next write. A later call tries again.
             let is_at_start = self.position.reached() == Some(self.position.start());
             match self.read_chunk(primary, &job).await {
                 Err(failure) if is_at_start && failure.is(INVALID_OPTIONS) => break,
@@ -109,6 +114,8 @@ impl Task<'_> {
         if self.backlog != self.sent_backlog {
             self.send(Vec::new()).await?;
         }
+
+        // A copy shows its progress in the states of its tables instead.
         match self.backlog.jobs().find(|_| !coverage.is_copy()) {
             Some(Job {
                 table: (database, collection),
@@ -168,14 +175,17 @@ impl Task<'_> {
             .collect())
     }
 
+    /// Sends the job's next chunk. A chunk without a new document ends the job.
     async fn read_chunk(&mut self, primary: &mut Primary, job: &Job) -> Result<(), Failure> {
         let (database, collection) = &job.table;
         let namespace = (database.as_str(), collection.as_str());
+        // Such a job reads no documents, and only tells a copy's sinks the form of the collection's records.
         if job.is_description() {
             let definition = self.events.definition_record(namespace)?;
             self.backlog.advance(None);
             return Ok(self.send(Vec::from_iter(definition)).await?);
         }
+        // Conditions are refused here, so only a job from Debezium's offset can have one.
         if job.filter.is_some() {
             let reason =
                 "its snapshot was given up, since it has a condition that Debezium was given";
@@ -188,6 +198,8 @@ impl Task<'_> {
             return Ok(());
         }
 
+        // A snapshot that closes gaps has the worker mark the topic's end before its first chunk. After `end_closing`,
+        // the worker deletes the keys without a record after that mark.
         if self
             .source
             .coverage
@@ -196,6 +208,7 @@ impl Task<'_> {
             self.send(Vec::new()).await?;
         }
 
+        // A copy's status shows the expected number of documents.
         self.estimate(primary, &job.table).await?;
         let time = self
             .position
@@ -209,7 +222,7 @@ impl Task<'_> {
         // The lower bound is inclusive, so the last document of the previous chunk comes again.
         let limit = self.source.requests.chunk_rows + usize::from(last.is_some());
         let mut find = rawdoc! {
-        "find": collection.as_str(),
+            "find": collection.as_str(),
             "sort": { "_id": 1 },
             "hint": { "_id": 1 },
             "limit": limit as i64,
@@ -217,6 +230,7 @@ impl Task<'_> {
             "readConcern": { "level": "majority", "afterClusterTime": time },
         };
         if let Some(last) = &last {
+            // Unlike `$gt`, a bound of the hinted index also passes the ids of other types.
             find.append(cstr!("min"), last);
         }
 
@@ -228,17 +242,20 @@ impl Task<'_> {
             for document in batch.documents()? {
                 let id = copy::only_id(document)?;
                 if last.as_ref() != Some(&id) {
-                    self.events
-                        .add(&Change::read(namespace, time, document, true), &mut records)?;
+                    self.events.add(
+                        &Change::read(namespace, time, document, /* is_in_chunk */ true),
+                        &mut records,
+                    )?;
                     newest = Some(id);
                 }
             }
             match newest {
                 Some(_) => primary.connection.close(batch).await?,
-                None => next = primary.connection.next(batch, false).await?,
+                None => next = primary.connection.next(batch, /* waits */ false).await?,
             }
         }
 
+        // The position gets an oplog entry that is no older than this chunk, to detect a later restore from a backup.
         self.position.note_history(primary).await?;
         if newest.is_none() {
             records.extend(self.events.definition_record(namespace)?);

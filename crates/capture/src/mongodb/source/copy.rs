@@ -3,6 +3,10 @@
 //! A copy that is interrupted, or outlasts the server's window for snapshots, continues after its last `_id` at
 //! a later time. The stream still starts at the first time, so it replays older changes of these documents and
 //! ends at their present state. Collections that the lists include later are copied in the same way.
+//!
+//! The lists are the settings that include and exclude databases and collections. The position is the connector's
+//! offset. Its `copied` has the lists of the last complete copy, and its `copying` those of the running one. `send`
+//! stores the position after its records, even if there are none.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bson::raw::cstr;
@@ -26,6 +30,7 @@ pub(super) struct Listed {
     pub(super) name: String,
     /// Views and time series have no change streams.
     pub(super) has_stream: bool,
+    /// Whether the server keeps the documents before and after each change.
     pub(super) has_images: bool,
 }
 
@@ -110,6 +115,7 @@ impl Task<'_> {
             .as_deref()
             .map(Collections::from_lists)
             .transpose()?;
+        // An interrupted copy continues only with the same lists, since others may include an earlier collection.
         let is_new_copy = self.position.copying != lists;
         if is_new_copy {
             self.position.copying_collection = None;
@@ -118,20 +124,24 @@ impl Task<'_> {
         }
 
         let listed = list(self.source, &mut primary.connection).await?;
+        // The status shows the collections of the first copy.
         if self.position.copied.is_none() {
             let captured = listed.iter().filter(|collection| collection.has_stream);
             let names =
                 captured.map(|collection| (collection.database.clone(), collection.name.clone()));
-            self.source.coverage.note_first_snapshot(names, 0);
+            self.source
+                .coverage
+                .note_first_snapshot(names, /* done */ 0);
         }
 
-        // Two collections with one topic halt the task before either is copied.
         for collection in listed.iter().filter(|collection| collection.has_stream) {
+            // A collection that is included again may have lost documents while it was left out.
             if let Some(copied) = copied.as_ref().filter(|_| is_new_copy)
                 && !copied.includes(&collection.database, &collection.name)?
             {
                 self.source.coverage.note_inclusion(&collection.full_name());
             }
+            // Only the error counts: two collections with one topic halt the task before either is copied.
             self.events
                 .includes((&collection.database, &collection.name))?;
         }
@@ -146,6 +156,7 @@ impl Task<'_> {
                 .copying_collection
                 .as_ref()
                 .is_some_and(|running| name < *running);
+            // `takes_copy` is `snapshot.mode=initial`.
             if !collection.has_stream {
                 self.warnings.set(&name, &collection.not_captured());
             } else if self.source.takes_copy && !is_old && !is_done {
@@ -198,6 +209,7 @@ impl Task<'_> {
         Ok(())
     }
 
+    /// Sends a collection's documents as they were at `time`, from the stored `_id` on if that is of this collection.
     async fn copy_collection(
         &mut self,
         primary: &mut Primary,
@@ -226,6 +238,8 @@ impl Task<'_> {
 
         let mut next = Some(primary.connection.first(&collection.database, find).await?);
         while let Some(batch) = next {
+            // The position gets an oplog entry that is no older than this batch, to detect a later restore from a
+            // backup.
             self.position.note_history(primary).await?;
             let mut documents = batch.documents()?;
             let mut records = Vec::new();
@@ -240,7 +254,7 @@ impl Task<'_> {
             for document in &documents {
                 let namespace = (collection.database.as_str(), collection.name.as_str());
                 self.events.add(
-                    &Change::read(namespace, time, document, false),
+                    &Change::read(namespace, time, document, /* is_in_chunk */ false),
                     &mut records,
                 )?;
             }
@@ -250,9 +264,10 @@ impl Task<'_> {
                     Some(BASE64_STANDARD.encode(only_id(document)?.as_bytes()));
                 self.position.copying_collection.clone_from(&name);
                 self.send(records).await?;
+                // Only the connections that have failed since the last progress count.
                 self.failures = 0;
             }
-            next = primary.connection.next(batch, false).await?;
+            next = primary.connection.next(batch, /* waits */ false).await?;
         }
         Ok(())
     }

@@ -76,6 +76,8 @@ pub(in crate::mongodb) struct DebeziumSource {
 
 impl Reader for DebeziumSource {
     fn config() -> ConfigDef {
+        // These are the settings of Klamm's own source, without two that Debezium lacks. A setting that is defined
+        // again gets Debezium's values and default.
         let own = Source::config();
         let is_shared = |setting: &&Setting| {
             !["document.format", "field.include.list"].contains(&setting.name())
@@ -208,6 +210,7 @@ fn json_schema() -> Schema {
     logical(Type::String, "data.Json").optional()
 }
 
+/// Returns a change as Debezium's event, without an offset.
 pub(super) fn record(
     source: &Source,
     collection: &mut Collection,
@@ -216,6 +219,7 @@ pub(super) fn record(
     let topic = Arc::clone(&collection.topic);
     let root = format!("{}{ROOT_END}", collection.name);
 
+    // `apply` removes the excluded fields, and returns `None` if no setting names any. `decisions` is its cache.
     let mut image = |document: Option<&RawDocument>| {
         let Some(document) = document else {
             return Ok::<_, Error>(Value::Null);
@@ -238,6 +242,7 @@ pub(super) fn record(
     };
 
     let now_ms = jiff::Timestamp::now().as_millisecond();
+    // The values are in the order of `envelope`. The last is `transaction`, which is never filled.
     let values = vec![
         before,
         after,
@@ -284,24 +289,30 @@ fn origin(source: &Source, change: &Change<'_>) -> Result<Value, Error> {
     let wall_ms = field("wallTime")
         .and_then(|time| time.as_datetime())
         .map(|time| time.timestamp_millis());
+    // A document that a snapshot has read has no event.
     let phase = match change.event {
         Some(_) => Phase::Stream,
         None if change.is_in_chunk => Phase::Incremental,
         None => Phase::Snapshot,
     };
+    // Without a wall time, the seconds of the cluster time count.
     let time_us = wall_ms
         .unwrap_or(i64::from(change.time.time) * 1000)
         .saturating_mul(1000);
 
+    // The fields that all of Debezium's connectors have come first, and then those that `SOURCE` adds.
+    let (database, collection) = change.namespace;
+    let sequence = Value::Null;
     let mut values = source_values_of(
         "mongodb",
         &source.prefix,
         time_us,
         phase,
-        change.namespace.0,
-        Value::Null,
+        database,
+        sequence,
     );
 
+    // The session is named only for a change within a transaction.
     let number = field("txnNumber").and_then(|number| number.as_i64());
     let session = field("lsid")
         .filter(|_| number.is_some())
@@ -309,7 +320,7 @@ fn origin(source: &Source, change: &Change<'_>) -> Result<Value, Error> {
         .transpose()?;
     let ord = change.time.increment as i32;
     values.extend([
-        Value::from(change.namespace.1),
+        Value::from(collection),
         ord.into(),
         session.into(),
         number.into(),
@@ -326,6 +337,7 @@ fn describe(
     description: &RawDocument,
 ) -> Result<Value, Error> {
     let fields = &source.fields;
+    // This caches for each path whether it is kept.
     let known = &mut collection.decisions;
     let mut removed = Vec::<Value>::new();
     let mut truncated = Vec::<Value>::new();
