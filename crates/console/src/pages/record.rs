@@ -1,4 +1,7 @@
 //! One record in full, and the download of its bytes.
+//!
+//! A mask is the set of rules that hide fields of a record from this visitor. `Reader::read` decodes a record and
+//! applies its mask.
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
@@ -59,6 +62,8 @@ pub(super) async fn show(
         ),
     );
 
+    // Only a dead letter has an origin: its headers name the topic in which it failed. `sent` is the notice that it
+    // was sent back there.
     let origin = dead_letter::origin(&record);
     let state = uncommitted(visit, &batch, record.offset).await?;
     let sent = letters::sent_notice(visit, topic, name.partition, &record).await;
@@ -94,7 +99,7 @@ pub(super) async fn show(
     Ok(Page::new("Record", body).actions(actions))
 }
 
-/// Returns a key's or a value's bytes if the address asks for them.
+/// Returns the stored bytes of a record's key or value as a file.
 pub(super) async fn download(
     visit: &Visit,
     topic: &str,
@@ -116,6 +121,7 @@ pub(super) async fn download(
         record.value
     };
     let bytes = bytes.ok_or_else(no_such_page)?.to_vec();
+    // The audit log records the download as an export.
     crate::visit::audit::Export::of_one_record(visit, topic);
     Ok((
         [
@@ -183,8 +189,8 @@ fn change(visit: &Visit, value: &Content<'_>) -> Markup {
     }
 }
 
-/// Shows a key or a value. Of the payload only the size and the schema's id are shown, and not even
-/// the size if it has masked fields.
+/// Shows a key or a value from its decoded and masked `content`. `payload` has the stored bytes, and is `None` for
+/// null. It gives only the schema's id and, unless the record is masked, the size.
 async fn part(
     visit: &Visit,
     topic: &str,
@@ -225,6 +231,7 @@ async fn part(
         }
     };
 
+    // The schema's id is in a header, or else at the start of the bytes.
     let id = SchemaId::take(&mut payload.header.unwrap_or(payload.bytes));
     let schema = match id.filter(|_| matches!(content, Content::Decoded(_))) {
         Some(id) => {
@@ -248,6 +255,7 @@ async fn part(
             @if is_cut {
                 p.notice.warning { "Only the beginning is shown." @if mask.is_empty() { " The download has all bytes." } }
             }
+            // Browsers drop the first line break of a `pre`, so one is added.
             pre.card { "\n" (shown) }
         }
     }

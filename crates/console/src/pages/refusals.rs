@@ -27,6 +27,7 @@ pub(super) async fn explained(
         .into_iter()
         .filter(|need| need.kind == kind)
         .collect();
+    // A reset of offsets can need many topics, so the request and the message are bounded.
     missing.truncate(PAGE_ROWS);
 
     if kind == AclResourceType::Topic && !missing.is_empty() {
@@ -39,6 +40,7 @@ pub(super) async fn explained(
         else {
             return problem;
         };
+        // The answer has the rights of each name, in the order of `missing`.
         let mut granted = granted.into_iter();
         missing.retain(|need| {
             granted
@@ -71,6 +73,7 @@ pub(super) fn of_page(visit: &Visit) -> Vec<Need> {
         ["topics", topic, "produce"] => vec![Need::topic(Write, topic)],
         ["topics", topic, "delete"] => vec![Need::topic(Delete, topic)],
         ["topics" | "queues" | "schedules", topic, ..] => vec![Need::topic(Describe, topic)],
+        // The form that resets a group's offsets may name a topic in the address.
         ["groups" | "streams", group, ..] => {
             let topic = visit
                 .fields

@@ -3,6 +3,9 @@
 //! The console copies the bytes itself, so they are exact and never pass the browser. A masked record goes
 //! only to a topic in which the same rules mask it. It cannot be edited: the form would have to show the hidden
 //! fields, or would write the mark in their place.
+//!
+//! A dead letter's origin is the topic and partition that its headers name. Its receipt is the console's note that
+//! it was sent back. `visit.record` adds a detail to the audit line of the change.
 
 use klamm_client::{AclOperation, Delivered, Header, Producer, ProducerRecord, Record, Topic};
 use klamm_serdes::VALUE_HEADER;
@@ -56,6 +59,7 @@ pub(super) async fn show(
         "Send a record again"
     };
 
+    // Only a posted form may name the target, so that a link cannot choose it.
     let posted = visit
         .fields
         .posted()
@@ -113,6 +117,7 @@ pub(super) async fn send(
     let batch = read_at(visit, topic, partition, offset).await?;
     let record = first(&batch);
     let fields = &visit.fields;
+    // The form has the timestamp of the record that the visitor saw.
     if fields.number("timestamp")? != Some(record.timestamp) {
         return Err(Problem::invalid(
             "Another record has this offset now. Look at it before you send it.",
@@ -175,6 +180,8 @@ impl<'v> Sender<'v> {
         target: &Topic,
         value: Value,
     ) -> Result<Option<Delivered>> {
+        // A dead letter counts as sent back only if it goes to its origin. Any other copy keeps the headers that
+        // name the origin, and with them the origin's masks.
         let origin = dead_letter::origin(record).filter(|origin| origin.topic == &*target.name);
         let mask = self.check_masks(record, &target.name, origin.is_none())?;
 
@@ -192,6 +199,8 @@ impl<'v> Sender<'v> {
         let letter = origin
             .is_some()
             .then(|| LetterId::new(self.topic, partition, record.offset, record.timestamp));
+        // The copy loses the headers of the error. It names its letter in `SENT_FROM`, by which a search finds out
+        // later that the letter was sent back.
         if let Some(LetterId(id)) = &letter {
             headers.retain(|header| {
                 !dead_letter::is_context(header) && header.key != SENT_FROM.as_bytes()
@@ -202,6 +211,8 @@ impl<'v> Sender<'v> {
             });
         }
 
+        // A letter returns to its original partition, and a copy within a topic stays in its own. Otherwise, or if
+        // the target lacks that partition, the producer chooses.
         let own = (*target.name == *self.topic).then_some(partition);
         let partition = origin.map_or(own, |origin| origin.partition);
         let copy = ProducerRecord {
@@ -227,6 +238,7 @@ impl<'v> Sender<'v> {
         mask: &Mask,
     ) -> Result<Option<Delivered>> {
         let receipts = &self.visit.console.receipts;
+        // The claim returns the earlier receipt, or marks the letter as unconfirmed if it has none.
         let before = receipts.claim(letter);
         if before.is_some() && !self.repeats {
             return Ok(None);
@@ -291,6 +303,7 @@ impl<'v> Sender<'v> {
 /// Returns the fields for a new value. They begin with the old one, in the format that gives it back.
 async fn editor(visit: &Visit, target: &str, value: &Content<'_>) -> Result<Markup> {
     let has_schema = produce::has_schema(visit, target, "value").await;
+    // The formats are those of the produce form. The empty one is plain text.
     let (format, text) = match value {
         Content::Null => ("null", String::new()),
         Content::Masked => return Err(masked_edit()),
@@ -298,7 +311,8 @@ async fn editor(visit: &Visit, target: &str, value: &Content<'_>) -> Result<Mark
             "schema",
             json::indented(text).unwrap_or_else(|| text.clone()),
         ),
-        // A text area would turn a carriage return into a line feed. JSON means the same with either.
+        // A text area would turn a carriage return into a line feed, so such text is edited as hex. Connect's
+        // envelope is JSON, which means the same with either.
         Content::Enveloped(envelope) => ("", envelope.stored().to_owned()),
         Content::Text(text) if text.contains('\r') => ("hex", hex(text.as_bytes())),
         Content::Text(text) => (if has_schema { "schema" } else { "" }, (*text).to_owned()),
@@ -311,15 +325,18 @@ async fn editor(visit: &Visit, target: &str, value: &Content<'_>) -> Result<Mark
         ));
     }
 
+    // A form that is shown again after a post keeps what the visitor has typed.
     let stored = Fields::of(&[("value", &text), ("value-format", format)]);
     let fields = if visit.fields.posted().next().is_some() {
         &visit.fields
     } else {
         &stored
     };
+    let hint = "";
+    let rows = 8;
     Ok(html! {
         (form::hidden("edited", "on"))
-        (form::area(fields, "value", "Value", "", 8))
+        (form::area(fields, "value", "Value", hint, rows))
         div.row { (form::select(fields, "value-format", "Value format", produce::formats(visit))) }
         @if visit.registry().is_some() { (produce::without_schema_box(fields)) }
     })

@@ -33,6 +33,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         .list()
         .await?;
 
+    // The field `to` is set once the form is submitted. A failed plan is shown below the form, which stays usable.
     let preview = if fields.has("to") {
         plan(visit, &committed)
             .await
@@ -167,6 +168,8 @@ fn preview(visit: &Visit, plan: &[Reset]) -> Markup {
         .iter()
         .filter(|reset| reset.out_of_range.is_some())
         .count();
+    // Moves backwards add up to the records that are read again, and moves forwards to the skipped ones. A
+    // partition without a committed offset counts for neither.
     let [again, skipped] =
         [-1, 1].map(|sign| count(moves().map(|by| i128::from(by * sign).max(0)).sum::<i128>()));
 
@@ -177,6 +180,7 @@ fn preview(visit: &Visit, plan: &[Reset]) -> Markup {
         Number("New offset"),
         Number("Change"),
     ];
+    // The form carries the plan to `apply`, as `TOPIC-PARTITION:OFFSET` for `read_plan`.
     let written: Vec<_> = plan
         .iter()
         .map(|reset| format!("{}:{}", reset.partition, reset.after))

@@ -1,4 +1,7 @@
 //! Inboxes, and the records that wait in them for their delivery.
+//!
+//! An inbox is a topic of records for later. A scheduler reads it, keeps the pending records in a changelog, and
+//! writes each to the inbox's target topic when it is due.
 
 use futures_util::future::join_all;
 use klamm_client::AclOperation;
@@ -20,6 +23,8 @@ use crate::view::{Page, Tone, alert, badge, empty, facts, form, link, live, sect
 use crate::visit::Visit;
 
 const SHOWN_BYTES_MAX: usize = 120;
+/// `stamp` shows a negative time as unknown.
+const UNKNOWN_TIME_MS: i64 = -1;
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let admin = &visit.cluster.admin;
@@ -56,7 +61,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             stamp(
                 schedule
                     .and_then(|schedule| schedule.next_due_ms)
-                    .unwrap_or(-1)
+                    .unwrap_or(UNKNOWN_TIME_MS)
             ),
             known(schedule, |schedule| count(schedule.dead_letters))
         ]
@@ -72,6 +77,7 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
         @if schedule.state() == State::Unserved {
             p.notice.bad { "Nothing is delivered until " code { "klamm schedule run" } " serves this inbox." }
         }
+        // The problems are the scheduler's reports and recent losses. The faults are in the setup of the topics.
         @for problem in schedule.problems.iter().chain(&schedule.faults) { p.notice.bad { (problem) } }
         (facts(&[
             ("State", &state(&schedule)),
@@ -81,6 +87,7 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
             ("Lateness", &duration(schedule.lateness_ms)),
             ("Unread offsets", &count(schedule.unread)),
             ("Delivered", &count(schedule.delivered)),
+            // A record is replaced by a later one with its id, which cancels it too.
             ("Cancelled", &count(schedule.cancelled + schedule.replaced)),
             ("Dead letters", &html! { (count(schedule.dead_letters)) " in " (link("topics", &inbox.dead_letters())) }),
         ]))
@@ -104,6 +111,8 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
 }
 
 async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Markup> {
+    // A mask is the set of rules that hide fields from this visitor. A pending record belongs to the inbox and to
+    // the target, so the rules of both apply.
     let sight = Sight::of(visit).await?;
     let topics = [inbox.name(), schedule.target.as_deref().unwrap_or_default()];
     let mask = Mask(
@@ -132,10 +141,12 @@ async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Ma
         ));
     }
 
+    // The turn limits how many searches read records at once.
     let _turn = visit.search_turn().await;
     let Listing {
         records, has_more, ..
     } = match schedules::pending(&visit.cluster.background, inbox, &selection).await {
+        // The changelog exceeds `bytes_max`, or the inbox is gone.
         Err(error @ klamm_operations::Error::Obstacles(_)) => {
             return Err(Problem::invalid(format!(
                 "{error}. Use klamm schedule list."
@@ -150,6 +161,7 @@ async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Ma
         ));
     }
 
+    // The audit log notes each rule of these topics that the visitor may see through.
     sight.record_seeing(Some(&topics.map(str::to_owned)));
     let shown = |bytes: &Option<Vec<u8>>, is_shown: bool| match bytes {
         _ if !is_shown => "[masked]".to_owned(),
@@ -180,6 +192,7 @@ async fn pending(visit: &Visit, inbox: &Inbox, schedule: &Schedule) -> Result<Ma
 }
 
 pub(super) async fn cancel(visit: &Visit, name: &str) -> Result<String> {
+    // A cancellation is a record in the inbox. So it needs WRITE, and must not go to any other topic.
     let rights = visit
         .cluster
         .admin
@@ -216,6 +229,7 @@ pub(super) async fn cancel(visit: &Visit, name: &str) -> Result<String> {
         Cancelled::NotPending => Err(Problem::invalid(
             "The record is no longer pending. It has been delivered or cancelled.",
         )),
+        // The cancellation is written, and no scheduler has confirmed it yet.
         _ => Ok(done(&["schedules", name], "cancelling")),
     }
 }

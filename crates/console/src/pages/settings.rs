@@ -31,14 +31,16 @@ pub(super) async fn list(visit: &Visit, resource: ConfigResource) -> Result<Mark
     } else {
         Scope::Broker
     };
+    let include_documentation = false;
     let mut entries = only(
         visit
             .cluster
             .admin
-            .describe_configs(&[resource], false)
+            .describe_configs(&[resource], include_documentation)
             .await?,
     )?;
     entries.retain(|entry| visit.fields.selects(&entry.name));
+    // The topic's own settings come first, then the everyday ones, then others that are set.
     entries.sort_by_cached_key(|entry| {
         (
             entry.source != ConfigSource::DynamicTopic,
@@ -56,7 +58,10 @@ pub(super) async fn list(visit: &Visit, resource: ConfigResource) -> Result<Mark
         .by("name", |entry| &entry.name)
         .column(Long("Value"), value)
         .column(Short("Source"), source)
-        .by("source", |entry| source_name(entry).1)
+        .by("source", |entry| {
+            let (_tone, name) = source_name(entry);
+            name
+        })
         .column(Action, |entry| {
             html! { @if scope == Scope::Topic && !entry.is_read_only { (editor(entry, meaning(entry).as_deref())) } }
         })

@@ -75,6 +75,8 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     Ok(Page::new(id, live("application", content)).actions(actions))
 }
 
+/// Connects each subtopology with its topics. `Diagram::add` reuses a node of the same name, so a repartition topic
+/// joins the subtopology that writes it to the one that reads it.
 fn diagram(id: &str, application: &StreamsApplication, sample: &Sample) -> Diagram {
     let mut diagram = Diagram::default();
     for subtopology in &application.subtopologies {

@@ -1,4 +1,7 @@
 //! One topic: its tabs, its partitions, its readers, and its deletion.
+//!
+//! A `Sample` is the console's latest periodic reading of the cluster: sizes, rates and the lags of groups. The
+//! page's script refreshes the `live` parts after each sample.
 
 use klamm_client::{
     AclOperation, ConfigResource, NewPartitions, OffsetSpec, Topic, TopicPartition,
@@ -49,6 +52,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         "dead-letters" => DEAD_LETTER_NAMES
             .iter()
             .any(|part| name.to_lowercase().contains(part)),
+        // The tab lists the tables that connectors fill. A section is closed if the visitor may not use it.
         "table" => {
             visit.console.connect.is_some()
                 && !visit.cluster.closed_sections.lock().contains(&"connectors")
@@ -56,13 +60,14 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
         _ => true,
     };
 
+    // The search form in the head offers the fields of the shown records as columns.
     let mut rows = Vec::new();
     let body = match tab {
         "" => browser::results(visit, &topic).await.map(|(list, shown)| {
             rows = shown;
             list
         }),
-        "dead-letters" => letters::list(visit, &topic, None).await,
+        "dead-letters" => letters::list(visit, &topic, /* connector */ None).await,
         "partitions" => partitions(visit, &topic, &sample, may(AclOperation::Alter)).await,
         "readers" => Ok(readers(visit, name, &sample)),
         "table" => copies::tables(visit, name).await,
@@ -83,6 +88,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
                     }
                 }
             }
+            // The class `minor` hides these facts on a phone, where they would stand above the records.
             p.summary {
                 (Health::of_topic(&topic, &sample))
                 span.minor[tab.is_empty()] { (plural(topic.partitions.len(), "partition")) }
@@ -149,6 +155,7 @@ async fn partitions(
     may_add: bool,
 ) -> Result<Markup> {
     let mut all: Vec<_> = topic.partitions.iter().collect();
+    // The least healthy partitions come first, until the visitor sorts by a column.
     all.sort_by_key(|partition| std::cmp::Reverse(Health::of(topic, partition, sample)));
     // Any row can come first, so all offsets are needed. They take one request for each broker.
     let led: Vec<_> = led_partitions(topic).collect();
@@ -156,9 +163,10 @@ async fn partitions(
     let ends = list_offsets(&visit.cluster.admin, &led, OffsetSpec::Latest).await?;
 
     let name = |index| TopicPartition::new(&topic.name, index);
+    // `by` makes the last column sortable. It sorts numbers in descending order, so ids are negated.
     let table = Listing::new(visit, all.iter().copied())
         .column(Short("Partition"), |partition| {
-            let address = browser::address(&name(partition.index), None);
+            let address = browser::address(&name(partition.index), /* offset */ None);
             html! { a href=(address) { "Partition " (partition.index) } (Health::of(topic, partition, sample)) }
         })
         .by("index", |partition| -partition.index)
@@ -203,6 +211,7 @@ fn readers(visit: &Visit, topic: &str, sample: &Sample) -> Markup {
         .iter()
         .filter_map(|(id, group)| Some((id, *group.lags.get(topic)?)))
         .collect();
+    // The count includes the groups that were not sampled. It is `None` until they could be listed.
     let nothing = match sample.group_count {
         Some(_) => empty(
             "No readers found",

@@ -24,6 +24,8 @@ const KINDS: [(&str, &str); 3] = [
 ];
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
+    // The sample is the console's latest periodic reading of sizes and rates. The policies are the topics' settings
+    // for retention, compaction, tiers and mirrors.
     let (all, sample, policies) = tokio::join!(
         visit.cluster.topics(),
         visit.cluster.sample(),
@@ -31,6 +33,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     );
     let all = all?;
     let fields = &visit.fields;
+    // Without the policies, the list only lacks the badges and the retention.
     let policies = policies.ok().flatten().unwrap_or_default();
 
     let (is_shown, nothing): (fn(&Topic, &Sample) -> bool, _) = match fields.get("show") {
@@ -55,6 +58,8 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         }
     };
 
+    // `by` makes the last column sortable, and `minor` hides it on a phone. `selects` applies the filter that the
+    // visitor has typed.
     let table = Listing::new(
         visit,
         all.iter()

@@ -89,6 +89,8 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         ("Coordinator", &broker_link(transaction.coordinator)),
     ]);
 
+    // `abort` compares this time, so that it does not hit a later transaction of the same producer. The -1 of an
+    // unknown start matches none.
     let began = form::hidden("began", &transaction.start_ms.unwrap_or(-1).to_string());
     let question = "This fences the producer, which then has to be restarted, and aborts its open transaction.";
     let actions = html! { @if transaction.state == OPEN { (form::confirm("abort", "Abort", question, began)) } };

@@ -16,12 +16,14 @@ use crate::visit::Visit;
 const ITERATIONS: u32 = 4096;
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
+    // A request that names no user describes all.
     let users = visit
         .cluster
         .admin
         .describe_user_scram_credentials(&[])
         .await?;
     let users = users.iter().filter(|(name, _)| visit.fields.selects(name));
+    // Each credential is a row. Its number gives its confirmation dialog an id that is unique on the page.
     let rows: Vec<_> = users
         .flat_map(|(name, all)| all.iter().map(move |credential| (name, credential)))
         .enumerate()
@@ -54,6 +56,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             let mechanism = credential.mechanism.mechanism_name();
             let question =
                 format!("Delete the {mechanism} password of {name}? The user's ACLs stay.");
+            // Browsers rewrite line breaks in plain fields, and the name has to come back exactly.
             let fields = form::exact("delete", &[("user", name), ("mechanism", mechanism)]);
             form::confirm(&format!("delete-{number}"), "Delete", &question, fields)
         })

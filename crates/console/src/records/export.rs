@@ -48,6 +48,8 @@ struct Export {
 }
 
 pub(crate) async fn export(visit: &Visit, topic: &str, format: Format) -> Result<Response> {
+    // The audit log gets one line at `begin`, and one with the count and the outcome when `line` is dropped. `end`
+    // only sets that outcome.
     let mut line = audit::Export::new(visit, topic);
     // A refusal, such as a missing right to read, comes with the first records and can still get a page.
     let opened = async { Export::open(visit, topic, format).await?.next(visit).await }.await;
@@ -58,7 +60,7 @@ pub(crate) async fn export(visit: &Visit, topic: &str, format: Format) -> Result
 
     let rest = stream::try_unfold((export, line), |(export, mut line)| async move {
         if export.scan.is_done() {
-            line.end(None);
+            line.end(/* problem */ None);
             return Ok(None);
         }
         let (export, piece) = export.next(&line.visit).await.map_err(|problem| {
@@ -73,6 +75,7 @@ pub(crate) async fn export(visit: &Visit, topic: &str, format: Format) -> Result
         Format::JsonLines => ("application/jsonl; charset=utf-8", "jsonl"),
         Format::Csv => ("text/csv; charset=utf-8", "csv"),
     };
+    // The name goes between the quotes of a header.
     let name = topic.replace(
         |c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c),
         "_",
@@ -91,7 +94,9 @@ pub(crate) async fn export(visit: &Visit, topic: &str, format: Format) -> Result
 
 impl Export {
     async fn open(visit: &Visit, topic: &str, format: Format) -> Result<Self> {
+        // A file could not mark aborted or open records, so a search that includes them is refused.
         super::picker::require_committed(visit)?;
+        // The share counts this export against the limit of running ones, until it is dropped.
         let _share = visit.take(&visit.console.budgets.exports)?;
         let query = Query::new(visit, &*visit.cluster.topic(topic).await?).await?;
         if let Some(warning) = query.warnings.first() {
@@ -161,11 +166,13 @@ impl Export {
         Ok(lines)
     }
 
+    /// Appends a line for each match of the batch below the offset `end`.
     async fn write(&mut self, records: &Records, end: i64, lines: &mut String) -> Result<()> {
         if let Some(note) = oversize_note(records) {
             return Err(Problem::invalid(note));
         }
 
+        // The visitor may lose the right to see masked fields while the export runs.
         self.query.reader.refresh().await?;
         for record in records {
             let record = record?;
@@ -178,6 +185,7 @@ impl Export {
                 .reader
                 .read(records.partition().partition, &record)
                 .await;
+            // A failure of the registry leaves sound records undecoded or masked whole.
             let reader = &self.query.reader;
             if let Some(reason) = reader
                 .decoder
@@ -189,6 +197,7 @@ impl Export {
                 )));
             }
 
+            // A record is an omission if the filter has no verdict on it, as when the field is masked.
             let is_match = self.query.admits(&seen);
             if let Some(gap) = self
                 .query
@@ -209,6 +218,7 @@ impl Export {
                 )));
             }
 
+            // Writing to a string cannot fail.
             let _ = match self.format {
                 Format::JsonLines => {
                     writeln!(lines, "{}", json_line(&records.partition().topic, &seen))

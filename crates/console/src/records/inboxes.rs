@@ -2,6 +2,9 @@
 //!
 //! Only the scheduler's totals name that target. An inbox whose totals the visitor cannot read, or that no
 //! scheduler has read yet, could hold the records of any topic.
+//!
+//! An inbox is a topic of records that a scheduler delivers to a target topic later. Its usual name is the target's
+//! with a suffix. The scheduler keeps its state in three changelogs: pending records, ids and totals.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +16,8 @@ use crate::connect::Feeds;
 use crate::problem::Result;
 use crate::visit::Visit;
 
-/// Returns the sources of a topic and of its inbox, if it is such an inbox or one of the topics beside it.
+/// If `topic` is such an inbox, or holds its dead letters or state, maps it and the inbox to the targets whose masks
+/// apply to them. A target of `None` stands for any topic.
 pub(super) async fn sources(visit: &Visit, topic: &str) -> Result<Feeds> {
     // Asking for topics by name would log a refusal for each one that the visitor may not see.
     let topics = visit.cluster.topics().await?;
@@ -23,6 +27,8 @@ pub(super) async fn sources(visit: &Visit, topic: &str) -> Result<Feeds> {
     for inbox in candidates(topic) {
         let [pending, ids, totals] = inbox.changelogs();
         let has_state = is_listed(&pending) && is_listed(&totals);
+        // Every name is a candidate, so only visible changelogs prove an inbox. A topic that is named like the
+        // changelog of pending records or of ids is examined even without that proof.
         if !has_state && topic != pending && topic != ids {
             continue;
         }

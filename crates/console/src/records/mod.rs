@@ -69,7 +69,10 @@ pub(crate) async fn read_at(
         )));
     }
 
+    // The turn limits how many searches read records at once.
     let _turn = visit.search_turn().await;
+    // Aborted and open records can be looked at too. The end of the partition is an event, so `next` does not wait
+    // for a record that does not exist.
     let mut consumer = consumer(visit, IsolationLevel::ReadUncommitted, SHORT_WAIT_MS)?;
     consumer.assign([(TopicPartition::new(topic, index), StartAt::Offset(offset))])?;
     let Event::Records(records) = consumer.next().await? else {
@@ -79,6 +82,7 @@ pub(crate) async fn read_at(
         return Err(Problem::invalid(note));
     }
 
+    // The consumer skips a gap, and resets an offset that is out of range. Both give another record.
     let first = records
         .iter()
         .next()

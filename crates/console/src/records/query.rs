@@ -31,10 +31,13 @@ pub(super) struct Query {
     decoding_failure: Option<String>,
     /// The reason if the filter had no verdict on a record.
     given_up: Option<String>,
+    /// Whether the filter has asked for fields of a key or value that is not JSON.
     has_opaque_records: bool,
+    /// A searched key or field that was hidden from the visitor in some records, which were left out.
     masked_in_some: Option<String>,
     key: Option<String>,
     texts: Vec<Phrase>,
+    /// Tracks the fields of the filter that no record has had, which may be misspelt.
     census: Option<Census>,
     /// How the search line was read, if that may surprise.
     doubt: Option<String>,
@@ -138,6 +141,8 @@ impl Query {
         self.admits(&seen).then(|| Row::new(&seen, &self.columns))
     }
 
+    /// Returns whether a record matches the key, all texts and the filter. It also notes the reasons for
+    /// `into_warnings`.
     pub(super) fn admits(&mut self, seen: &Seen<'_>) -> bool {
         // Dead letters bring masks that their topic does not have.
         if !seen.mask.is_empty()
@@ -168,7 +173,7 @@ impl Query {
             && (self.texts.iter()).all(|text| parts.clone().any(|part| text.is_in(part)))
             && self.filter.as_ref().is_none_or(|filter| {
                 let fields = seen.fields();
-                // Tags, and content that cannot be decoded, mask a field in some records and not in others.
+                // A field can be masked in only some records: by a tag in their schema, or if decoding fails.
                 let is_masked = |path: &&Path| !seen.mask.is_empty() && is_masked_at(&fields, path);
                 if let Some(path) = filter.paths().iter().find(is_masked) {
                     self.masked_in_some = Some(format!("field {path}"));
@@ -208,6 +213,7 @@ impl Query {
 
     /// Returns all reasons why the result may be incomplete.
     pub(super) fn into_warnings(mut self) -> Vec<String> {
+        // An outage of the registry explains more than the failure of one record, so it is preferred.
         let failure = self
             .reader
             .decoder
@@ -230,10 +236,13 @@ impl Query {
             );
         }
 
+        // Masks need the tags of a schema's fields. A record whose tags could not be fetched is hidden whole.
         let unmarked = self.reader.schemas.failure.take();
         self.warnings.extend(
             unmarked.map(|reason| format!("Some records are masked whole, since {reason}.")),
         );
+        // A scheduler's inbox has the masks of the topic that it delivers to, and dead letters those of the topic
+        // that they come from. If that topic is unknown, it could be any.
         if self.reader.sight.lacks_target() {
             let reason = "No scheduler has read this inbox yet, or you may not read its totals";
             self.warnings.push(format!(
@@ -312,6 +321,7 @@ pub(crate) fn partitions(topic: &Topic, list: &str) -> Result<Vec<TopicPartition
         .filter(|item| !item.is_empty())
         .map(range)
         .collect();
+    // Each partition is compared with each range below, so their number is bounded.
     let ranges = ranges
         .filter(|ranges| ranges.len() <= SEARCH_PARTITIONS_MAX)
         .ok_or_else(|| {

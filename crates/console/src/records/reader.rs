@@ -110,6 +110,8 @@ impl Reader {
             mask: self.mask_of(record),
         };
 
+        // The mask is the set of rules that hide fields from this visitor. They may name tags, which are in the
+        // schemas. A key that is hidden whole needs no schema.
         if !seen.mask.is_empty() {
             let key_schema = self
                 .describe(key_payload.filter(|_| seen.mask.shows_key()), &mut seen.key)

@@ -50,6 +50,7 @@ impl Row {
             Json::Object(members) => &members[..],
             _ => &[],
         };
+        // A name becomes the head of a column, so long ones are left out.
         let offered = members.iter().filter(|(name, _)| is_short(name));
 
         let (cells, member_count) = if !chosen.is_empty() {
@@ -58,6 +59,7 @@ impl Row {
             let cells = chosen.iter().map(|path| (path.to_string(), cell(path)));
             (cells.collect(), chosen.len())
         } else if let Some(change) = Change::of(fields.value()) {
+            // The value is a change event of a database row. Its operation counts as one more column.
             (cells_of_change(&change), change.columns.len() + 1)
         } else {
             let cells = offered.clone().take(COLUMNS_MAX);

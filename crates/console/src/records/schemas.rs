@@ -77,6 +77,7 @@ async fn marks(registry: &Client, id: SchemaId, masks: &Masks) -> Result<Marks, 
 
 /// Returns the subjects that have this schema, also as a deleted version.
 async fn subjects(registry: &Client, id: SchemaId) -> Result<BTreeSet<String>, Error> {
+    // Versions are listed by a schema's number, so a GUID is translated first.
     let number = match id {
         SchemaId::Id(number) => number.to_string(),
         SchemaId::Guid(guid) => {
@@ -105,6 +106,8 @@ async fn subjects(registry: &Client, id: SchemaId) -> Result<BTreeSet<String>, E
         .map(|version| text(&version["subject"]).to_owned())
         .collect();
 
+    // Each subject costs `marks` further calls. Leaving some out could miss a tag, so this fails, and the data is
+    // hidden whole.
     if subjects.len() > SUBJECTS_OF_SCHEMA_MAX {
         Err(Error::Schema(format!(
             "more than {SUBJECTS_OF_SCHEMA_MAX} subjects have it"

@@ -22,6 +22,8 @@ const WINDOW_FIRST: i64 = 4;
 const WINDOW_GROWTH: i64 = 4;
 /// Windows stop growing after a round of this many bytes, since an unfinished window is read again.
 const ROUND_BYTES: usize = 4 << 20;
+/// `ROUND_BYTES` is divided by at most this, so that windows still grow in a topic with many partitions.
+const ROUND_SHARES_MAX: usize = 16;
 
 #[derive(Default)]
 pub(crate) struct Found {
@@ -114,9 +116,11 @@ impl Search {
             self.found.offsets_total += end - start;
             let unread = match cursor.as_ref().map(|cursor| cursor.get(&partition)) {
                 None => start..end,
+                // The cursor leaves out the partitions that earlier pages have finished.
                 Some(None) => continue,
                 Some(Some(&position)) if self.is_backward => start..position.min(end),
-                // The start of a search by age moves on while its pages are read.
+                // The position is not raised to `start`. The start of a search by age moves on between its pages,
+                // and records would be skipped.
                 Some(Some(&position)) => position..end,
             };
             self.lanes.insert(
@@ -172,6 +176,8 @@ impl Search {
         true
     }
 
+    /// Reads one window of each lane that lacks matches. The caller has checked that there is such a lane, and that
+    /// `read_max` is not reached.
     async fn read_round(&mut self) -> Result<()> {
         // With a filter the time may run out in other partitions, so each one collects a whole page.
         let wanted = if self.query.is_filtered() {
@@ -190,11 +196,13 @@ impl Search {
                 .iter()
                 .map(|(name, window)| (name.clone(), StartAt::Offset(window.range.start))),
         )?;
+        // Earlier rounds have paused the partitions whose windows were complete.
         self.consumer.resume(&self.consumer.assignment())?;
 
         let mut bytes = BTreeMap::<_, usize>::new();
-        let share = ROUND_BYTES / windows.len().min(16);
+        let share = ROUND_BYTES / windows.len().min(ROUND_SHARES_MAX);
         while !windows.is_empty() {
+            // This yields a partition whose window is complete.
             let partition = match self.consumer.next().await? {
                 Event::Records(records) => {
                     let Some(window) = windows.get_mut(records.partition()) else {
@@ -224,7 +232,7 @@ impl Search {
                 }
             }
 
-            // The seek frees the batches that were fetched ahead.
+            // The seek only frees the batches that were fetched ahead. The next round sets the offset again.
             self.consumer.seek(&partition, StartAt::Offset(0))?;
             self.consumer.pause(&[partition])?;
         }

@@ -1,6 +1,8 @@
 //! Looks for the copies of dead letters in the topics that they came from, and notes their receipts.
 //!
 //! It reads with the visitor's own rights, and looks at nothing but the header [`SENT_FROM`].
+//!
+//! A copy is the record that the console wrote when it sent a letter back. A receipt is its note of that.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -69,7 +71,8 @@ impl CopySearch {
         Ok(is_whole)
     }
 
-    /// Returns the offsets to read, and whether the visitor may read all topics.
+    /// Returns the offsets to read, and whether they cover all topics. A topic is left out if it is beyond the
+    /// limit, cannot be described, or may not be read.
     async fn ranges(&self, visit: &Visit) -> Result<(Ranges, bool)> {
         let admin = &visit.cluster.admin;
         let names: Vec<_> = self

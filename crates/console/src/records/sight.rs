@@ -165,7 +165,8 @@ impl Sight {
         }
     }
 
-    /// Returns those of `rules` that reach a topic.
+    /// Returns those of `rules` that cover a topic, or any topic whose records can end up in it. If these sources
+    /// are unknown, all rules apply.
     fn reaching(&self, rules: &Mask, topic: &str) -> Mask {
         let Some(feeds) = &self.feeds else {
             return rules.clone();
@@ -182,14 +183,17 @@ impl Sight {
                 .filter_map(|known| known.get(topic))
                 .flatten()
             {
+                // A source of `None` stands for any topic.
                 let Some(source) = source else {
                     return rules.clone();
                 };
                 open.push(source);
             }
 
-            // An inbox, its dead letters and its changelogs hold the records of its target.
+            // A scheduler's inbox, its dead letters and its changelogs hold records for its target topic, with
+            // whose name they begin.
             open.extend(topic.rfind(INBOX_SUFFIX).map(|end| &topic[..end]));
+            // Spring names its topics of retries and dead letters after their source.
             open.extend(dead_letter::origin_by_name(topic));
         }
 

@@ -76,6 +76,7 @@ impl Tail {
     }
 
     async fn read(&mut self) -> Result<News> {
+        // The visitor may lose the right to see masked fields while the tail runs.
         self.query.reader.refresh().await?;
 
         let deadline = Instant::now() + TAIL_INTERVAL;
@@ -92,6 +93,7 @@ impl Tail {
                 continue;
             };
 
+            // The batch is skipped. Its note stands after all rows of this interval, so no more are read.
             if let Some(note) = oversize_note(&records) {
                 news.oversize_note = Some(note);
                 self.positions
@@ -114,12 +116,15 @@ impl Tail {
                 news.rows.push_front(row);
             }
 
+            // The check comes before the batch is counted, so one large batch alone makes no gap.
             news.has_gap |= bytes > TAIL_BYTES_MAX;
             bytes += records.size();
             self.positions
                 .insert(records.partition().clone(), records.next_offset());
         }
 
+        // A busy topic gets one update per interval too. After a gap, the seek without offsets takes all partitions
+        // to their ends.
         sleep_until(deadline).await;
         if news.has_gap {
             self.seek(Offsets::new()).await?;

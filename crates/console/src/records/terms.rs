@@ -15,8 +15,9 @@ pub(super) struct Terms<'f> {
 }
 
 impl<'f> Terms<'f> {
-    /// The field `filter` is always a condition, and `q` always text.
+    /// The field `q` is always text. The field `filter` is always a condition, and counts only without `find`.
     pub(super) fn of(fields: &'f Fields) -> Result<Self> {
+        // The inner closure reads the times that a condition names.
         let parse = |text| Filter::parse(text, &|text| time::parse(text).ok());
         let mut terms = Self {
             filter: None,

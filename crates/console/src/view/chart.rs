@@ -23,6 +23,7 @@ pub(crate) fn chart(
     let since_start = |points: &'_ [(i64, f64)]| {
         points[points.partition_point(|(time_ms, _)| *time_ms < span.start)..].to_vec()
     };
+    // The points of `past` were computed, not sampled, and lie before all others.
     let past = since_start(&series.past);
     let points = [past.clone(), since_start(&series.points)].concat();
     let top = ceiling(&points);
@@ -36,9 +37,11 @@ pub(crate) fn chart(
                     aria-label={ (title) " over time" } {
                     path.grid d="M0 0H100M0 50H100M0 100H100" {}
                     @if !past.is_empty() {
+                        // The dashed line includes the first sampled point, so that the two lines meet.
                         polyline.past points=(line(&placed[..placed.len().min(past.len() + 1)])) {}
                     }
                     (curve(&placed[past.len()..]))
+                    // The strip from one point's x to the next one's carries the tooltip of the later point.
                     @for (pair, (time_ms, value)) in placed.windows(2).zip(&points[1..]) {
                         rect x=(format!("{:.2}", pair[0].0))
                             width=(format!("{:.2}", pair[1].0 - pair[0].0)) height="100" {

@@ -31,9 +31,11 @@ pub(crate) fn diff(old: &str, new: &str) -> Markup {
     html! {
         div.card.diff {
             @for (index, &at) in shown.iter().enumerate().take(SCHEMA_LINES_MAX) {
+                // The gap counts the lines since the last one that was shown.
                 (gap(at - index.checked_sub(1).map_or(0, |before| shown[before] + 1)))
-                @let text = cut(lines[at].1, SHOWN_BYTES_MAX);
-                @match lines[at].0 {
+                @let (change, line) = lines[at];
+                @let text = cut(line, SHOWN_BYTES_MAX);
+                @match change {
                     Change::Kept => span { (text) },
                     Change::Removed => del { (text) },
                     Change::Added => ins { (text) },
@@ -53,6 +55,7 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
     // A line of JSON gets a comma when another is added after it. That does not count as a change.
     let is_same =
         |(old, new): &(&&str, &&str)| old.trim_end_matches(',') == new.trim_end_matches(',');
+    // `start` and `end` count the equal lines at both ends. Only the middle needs the table.
     let start = old.iter().zip(new).take_while(is_same).count();
     let end = old[start..]
         .iter()
@@ -64,7 +67,7 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
     let after = &new[start..new.len() - end];
 
     // `common[i * width + j]` is the length of the longest common subsequence of `before[i..]` and
-    // `after[j..]`.
+    // `after[j..]`. It is at most the square root of `DIFF_PAIRS_MAX`, which fits 16 bits.
     let width = after.len() + 1;
     let is_small = before.len() * after.len() <= DIFF_PAIRS_MAX;
     let mut common = vec![
@@ -92,6 +95,7 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
         .collect();
     let mut i = 0;
     let mut j = 0;
+    // Each step goes the way that keeps more common lines. In a tie, the removal comes first.
     while i < before.len() || j < after.len() {
         let change = match before.get(i).zip(after.get(j)) {
             None if i == before.len() => Change::Added,

@@ -21,6 +21,8 @@ pub(crate) struct Node {
 
 pub(crate) fn draw(writers: &[Node], topics: &[Node], readers: &[Node]) -> Markup {
     // A topic gets as many rows as it has neighbours on one side, so that these can lie beside it.
+    // `places` has the writers and the readers, and `middle` the topics, each node with its row. A writer or reader
+    // lies beside its first topic.
     let mut places = [Vec::new(), Vec::new()];
     let mut next = 0;
     let mut middle = Vec::new();
@@ -38,10 +40,12 @@ pub(crate) fn draw(writers: &[Node], topics: &[Node], readers: &[Node]) -> Marku
         next += height;
     }
 
+    // Each edge is a curve from the middle of a row on the left (x = 0) to that of a row on the right (x = 100).
     let lines = |side: &[(&Node, usize)], is_writing: bool| {
         html! { svg viewBox={ "0 0 100 " (next * ROW) } height=(next * ROW) preserveAspectRatio="none" aria-hidden="true" {
             @for (node, row) in side { @for (topic, rate) in &node.edges {
-                @let ends = [*row, middle[*topic].1].map(|row| row * ROW + ROW / 2);
+                @let (_, topic_row) = middle[*topic];
+                @let ends = [*row, topic_row].map(|row| row * ROW + ROW / 2);
                 @let [from, to] = if is_writing { ends } else { [ends[1], ends[0]] };
                 path.flows[*rate > 0.0] d={ "M0 " (from) "C50 " (from) " 50 " (to) " 100 " (to) } {}
             } }

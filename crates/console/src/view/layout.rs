@@ -147,6 +147,7 @@ pub(crate) fn full(visit: &Visit, page: &Page) -> Html<String> {
         .find(|tabs| tabs.iter().any(|(segment, _)| *segment == first));
     // The form for a new topic lies at `/new-topic`, and belongs to `/topics`.
     let list = first.strip_prefix("new-").map(|noun| format!("{noun}s"));
+    // This is the segment of the menu's entry, which for a tab is that of the first tab.
     let current = tabs
         .map(|tabs| tabs[0].0)
         .or(list.as_deref())
@@ -161,9 +162,12 @@ pub(crate) fn full(visit: &Visit, page: &Page) -> Html<String> {
     let done = CONFIRMATIONS
         .iter()
         .find(|(key, _)| *key == visit.fields.get("done"));
+    // Closed sections are those that the visitor may not use. The current tab is shown even then.
     let closed = visit.cluster.closed_sections.lock().clone();
     let is_open = |segment: &str| segment == first || !closed.contains(&segment);
 
+    // The page's script fills and reveals `#live` and `#stale`. The class `read-only` hides the controls that
+    // change something.
     let body = html! {
         body.console.read-only[visit.console.config.is_read_only] {
             a.skip href="#main" { "Skip to the content" }

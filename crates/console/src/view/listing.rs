@@ -126,6 +126,7 @@ impl<'a, T> Listing<'a, T> {
                 th.(class).minor[entry.is_minor] scope="col"
                     aria-sort=[direction.map(|up| if up { "ascending" } else { "descending" })] {
                     @if let Some(name) = name {
+                        // A click on the sorted column turns its order round. Any click returns to the first page.
                         @let next = if direction.is_some() && !is_turned { format!("-{name}") } else { name.into() };
                         a href=(self.visit.link(&[(&field, &next), (self.page_field, "")])) { (label) }
                     } @else {
@@ -138,6 +139,7 @@ impl<'a, T> Listing<'a, T> {
         let has_cards =
             self.columns.iter().filter(|entry| !entry.is_minor).count() > PHONE_COLUMNS_MAX;
         let page = Paged::by(self.page_field, self.visit, &self.rows);
+        // `around` adds the links to other pages, and calls the closure only if there are rows.
         page.around(nothing, || {
             frame(
                 heads,

@@ -43,11 +43,14 @@ async fn run<T: Send + 'static>(
 ) -> Result<T> {
     let wakeup = Arc::new(Wakeup::default());
     loop {
+        // The turn limits the threads that scans take. It moves into the closure, so that it lasts for the whole
+        // poll even if this future is dropped.
         let turn = budgets.scan_threads.turn(user).await;
         let budgets = budgets.clone();
         let waker = Waker::from(wakeup.clone());
         let step = tokio::task::spawn_blocking(move || {
             let _turn = turn;
+            // The lock is held during the poll, which makes the drop of `ScansAllowed` wait for it.
             let is_stopped = budgets.is_stopped.read();
             (!*is_stopped)
                 .then(move || (scan.as_mut().poll(&mut Context::from_waker(&waker)), scan))
@@ -67,6 +70,7 @@ async fn run<T: Send + 'static>(
             (Poll::Ready(output), _) => return Ok(output),
             (Poll::Pending, unfinished) => scan = unfinished,
         }
+        // `Notify` keeps a wake-up that came during the poll.
         wakeup.0.notified().await;
     }
 }

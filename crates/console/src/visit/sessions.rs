@@ -5,6 +5,9 @@
 //! With a session secret, the cookie of single sign-on also holds the tokens, sealed. A console that gets such a
 //! cookie resumes the session, or takes the newer tokens from it. A refresh token may work only once, so tokens are
 //! then refreshed only for a request whose answer can still bring the browser the new cookie, never within a stream.
+//!
+//! A grant holds the tokens that the OpenID provider has issued for a session. Sealed means encrypted and
+//! authenticated with the session secret.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -81,7 +84,9 @@ impl Sessions {
         let client = ClientConfig {
             client_id: "klamm-console".to_owned(),
             default_api_timeout_ms: CALL_TIMEOUT.as_millis() as u64,
+            // This is also the time that a broker gets for a change, and a produced record for its delivery.
             request_timeout_ms: 3 * CALL_TIMEOUT.as_millis() as u64,
+            // A new client fails at once if every address refuses the connection.
             refusal_timeout_ms: Some(0),
             ..config.client.clone()
         };
@@ -110,6 +115,8 @@ impl Sessions {
                     settings,
                     config.public_url.as_deref(),
                 )?));
+                // The purpose goes into the key, so a cookie is not valid for another cluster or client with the
+                // same secret.
                 let purpose = format!("{cookie_name} {} {}", settings.issuer, settings.client_id);
                 seal = settings
                     .session_secret
@@ -168,10 +175,13 @@ impl Sessions {
         }) = self.session(token)
         {
             let mut grant = grant.lock().await;
+            // Another console may have put newer tokens into the cookie. Connections keep the rights of the token
+            // that they logged in with, so they are replaced.
             if grant.catch_up(&stored) {
                 user.reconnect(grant.expires);
             }
         } else if let Some(grant) = Grant::restore(&stored) {
+            // This console does not have the session, and the cookie's tokens are valid or can be refreshed.
             let user = quoted(&grant.name);
             self.begin_with_grant(token, ends, grant)?;
             tracing::info!(target: TARGET, "console session resumed user={user} host={}", peer(request));
@@ -196,6 +206,7 @@ impl Sessions {
                 ..
             }) = self.session(token)
         {
+            // Sealing fails only if the system gives no random bytes. The empty text then deletes the cookies.
             let mut stored = grant.lock().await.stored();
             stored["session"] = format!("{token:x}").into();
             stored["ends_ms"] = Grant::wall_ms(ends).into();
@@ -209,6 +220,8 @@ impl Sessions {
             }
         }
 
+        // The text is Base64, so it can be cut anywhere. Names that get no piece are deleted, so that no rest of a
+        // longer text stays.
         let mut pieces = text
             .as_bytes()
             .chunks(COOKIE_BYTES_MAX)
@@ -284,6 +297,7 @@ impl Sessions {
             let task = tokio::spawn(keep_fresh(provider, grant, session.user.clone(), now));
             ending = task.await.map_err(Problem::unavailable)??;
         } else if now - session.checked >= LOGIN_CHECK_INTERVAL {
+            // Open connections outlive a changed password, so the login is tried again.
             ending = refusal(&session.user.client)
                 .await?
                 .map(|error| error.to_string());

@@ -1,6 +1,6 @@
 //! Makes up a value that has the form of a schema, as the JSON that the produce form takes.
 //!
-//! It knows types, defaults lengths and lower bounds, but no patterns. So a JSON Schema may still refuse it.
+//! It knows types, defaults, lengths and lower bounds, but no patterns. So a JSON Schema may still refuse it.
 
 use klamm_formats::avro::{Avro, Id, Kind};
 use klamm_serdes::unstable::{Import, Parsed};
@@ -68,6 +68,7 @@ impl Maker {
             (Kind::Primitive("string" | "bytes"), _) => json!("text"),
             (Kind::Primitive(_), _) => json!(0),
             (Kind::Fixed(size), _) => {
+                // A schema can name any size, so a large one gets no example.
                 json!("0".repeat(Some(*size).filter(|size| *size <= EXAMPLE_VALUES_MAX)?))
             }
             (Kind::Enum { symbols, .. }, _) => json!(symbols.first()?),
@@ -76,6 +77,7 @@ impl Maker {
             (Kind::Map(item), _) if is_filled => json!({"key": self.avro(avro, *item, depth + 1)?}),
             (Kind::Map(_), _) => json!({}),
             (Kind::Union(branches), _) => {
+                // A filled union takes its first branch that is not null. A deeper one takes null.
                 let is_wanted = |branch: &&Id| avro.types[**branch].is_null() != is_filled;
                 let branch = branches.iter().find(is_wanted).or(branches.first())?;
                 self.avro(avro, *branch, depth + 1)?
@@ -90,6 +92,7 @@ impl Maker {
     }
 
     fn message(&mut self, of: &MessageDescriptor, depth: usize) -> Option<Value> {
+        // Well-known types have their own forms in JSON. A wrapper, such as `Int32Value`, is its bare value.
         match of.full_name().strip_prefix("google.protobuf.") {
             Some("Timestamp") => return Some(json!(INSTANT)),
             Some("Duration") => return Some(json!("1s")),
@@ -104,6 +107,7 @@ impl Maker {
 
         let mut members = Map::new();
         for field in of.fields() {
+            // Only one member of a oneof may be set, and an `Any` would have to name a real type.
             let first_choice = field
                 .containing_oneof()
                 .and_then(|oneof| oneof.fields().next());
@@ -166,6 +170,7 @@ impl Maker {
         }
 
         let mut value = self.json_of_type(schema, document, imports, depth)?;
+        // The objects of `allOf` are merged. Of any other values, the first one stays.
         for part in items(&schema["allOf"]) {
             match (&mut value, self.json(part, document, imports, depth + 1)?) {
                 (Value::Object(members), Value::Object(more)) => members.extend(more),
@@ -183,6 +188,8 @@ impl Maker {
         imports: &[Import],
         depth: usize,
     ) -> Option<Value> {
+        // The example takes the first alternative and the first type that is not null. `type` is a name or a list
+        // of names.
         let branches = ["oneOf", "anyOf"]
             .iter()
             .flat_map(|word| items(&schema[word]));

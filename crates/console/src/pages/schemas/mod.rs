@@ -60,6 +60,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 
     // Each subject costs two calls, so only those of this page are asked about.
     names.sort_by_key(|name| name.to_lowercase());
+    // The order has to be that of the `Listing` below, for which `-name` means descending.
     if visit.fields.get("sort") == "-name" {
         names.reverse();
     }
@@ -79,6 +80,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         _ => UNKNOWN.to_owned(),
     };
 
+    // `by` makes the last column sortable, and `minor` hides it on a phone.
     let table = Listing::new(visit, &names)
         .column(Long("Subject"), |name| link("schemas", name))
         .by("name", |name| *name)
@@ -125,6 +127,7 @@ pub(super) async fn guarded_subjects(visit: &Visit) -> Result<Option<Vec<String>
 pub(super) async fn of_record(visit: &Visit, id: SchemaId, expected: &str) -> Markup {
     let versions = async {
         let registry = Registry(visit.registry()?);
+        // Versions are listed by a schema's number, so a GUID is translated first.
         let number = match id {
             SchemaId::Id(number) => number.to_string(),
             guid => registry
@@ -139,6 +142,7 @@ pub(super) async fn of_record(visit: &Visit, id: SchemaId, expected: &str) -> Ma
             .ok()
     };
 
+    // The record's page must not wait long for a link. After any failure it shows the id alone.
     let versions = timeout(CALL_TIMEOUT / 4, versions)
         .await
         .ok()

@@ -15,6 +15,7 @@ use crate::view::diff::diff;
 use crate::view::{Page, form, section};
 use crate::visit::Visit;
 
+const REASON_BYTES_MAX: usize = 2000;
 const FORMATS: [(&str, &str); 3] = [
     ("AVRO", "Avro"),
     ("PROTOBUF", "Protobuf"),
@@ -101,6 +102,7 @@ async fn verdict(visit: &Visit, registry: &Registry) -> Result<Markup> {
         .call("POST", &path, "verbose=true", json!(new))
         .await?;
     let latest = latest(registry, subject).await?;
+    // A POST to the subject itself only looks the schema up. It fails if no version has it.
     let same = registry
         .call("POST", &["subjects", subject], "", json!(new))
         .await
@@ -117,7 +119,7 @@ async fn verdict(visit: &Visit, registry: &Registry) -> Result<Markup> {
         } @else if answer["is_compatible"] != true {
             div.notice.bad role="status" {
                 strong { "The subject would refuse this schema." }
-                ul { @for reason in reasons.take(PAGE_ROWS) { li { (cut(&readable(reason), 2000)) } } }
+                ul { @for reason in reasons.take(PAGE_ROWS) { li { (cut(&readable(reason), REASON_BYTES_MAX)) } } }
             }
         } @else if latest.is_some() {
             p.notice.good role="status" { strong { "Compatible." } " The subject would take this as a new version." }

@@ -14,6 +14,7 @@ use crate::view::table::{cells, table};
 use crate::view::{Page, Tone, badge, form};
 use crate::visit::Visit;
 
+const SHOWN_VALUE_BYTES_MAX: usize = 4000;
 const LEVELS: [(&str, &str); 7] = [
     (
         "BACKWARD",
@@ -57,6 +58,7 @@ pub(super) async fn forms(
 ) -> Result<Markup> {
     let (config, has_config) = read(registry, "config", subject).await?;
     let (mode, has_mode) = read(registry, "mode", subject).await?;
+    // Settings that the form cannot change are only listed.
     let others = config.as_object().into_iter().flatten();
     let others: Vec<_> = others
         .filter(|(name, _)| !["compatibilityLevel", "normalize"].contains(&&***name))
@@ -84,7 +86,7 @@ pub(super) async fn forms(
             }
             @if !others.is_empty() {
                 (table([Long("Further setting"), Long("Value")], others.iter().map(|(name, value)| {
-                    cells![name, html! { code { (cut(&value.to_string(), 4000)) } }]
+                    cells![name, html! { code { (cut(&value.to_string(), SHOWN_VALUE_BYTES_MAX)) } }]
                 })))
             }
             (actions("config", has_config))
@@ -102,6 +104,8 @@ pub(super) async fn forms(
     })
 }
 
+/// Applies one of the `forms`, and returns the address to go to. The pressed button posts `save` or `inherit` with
+/// the setting's name. `visit.record` adds a detail to the audit line.
 pub(crate) async fn change(visit: &Visit, subject: Option<&str>) -> Result<String> {
     let registry = Registry::of(visit, AclOperation::Alter).await?;
     let fields = &visit.fields;

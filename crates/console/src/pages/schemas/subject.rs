@@ -39,7 +39,8 @@ pub(crate) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
     let registry = Registry::of(visit, AclOperation::Describe).await?;
     let listed = match registry.find(&["subjects", name, "versions"], "").await? {
         Some(listed) => listed,
-        // Records still link to the schemas of a deleted subject.
+        // Records still link to the schemas of a deleted subject. It gets a page without live versions, and only
+        // a subject that the registry does not know at all is an error.
         None => registry
             .get(&["subjects", name, "versions"], "deleted=true")
             .await
@@ -131,6 +132,7 @@ impl Subject<'_> {
         let version = self.fetch(number).await?;
         let schema = schema(&version)?;
         let is_live = self.versions.contains(&number);
+        // `ts` is the time of the registration. Its fact is left out if the registry sends none.
         let registered = version["ts"].as_i64().map(stamp);
         let format = format_name(&schema.schema_type);
         let id = version["id"].to_string();
@@ -201,6 +203,7 @@ impl Subject<'_> {
         }
     }
 
+    /// Compares the versions `from` and `to` of the address; by default the latest with the one before it.
     async fn changes(&self) -> Result<Markup> {
         let to = self.chosen("to")?;
         let before = self

@@ -21,6 +21,8 @@ use crate::visit::Visit;
 
 pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
     let topics = topics(subject).await?;
+    // The sample is the console's latest periodic reading of the cluster. A group reads a topic if it has a lag on
+    // it there.
     let sample = subject.visit.cluster.sample().await;
     let connectors = connectors(subject.visit).await;
 
@@ -70,6 +72,7 @@ pub(super) async fn show(subject: &Subject<'_>) -> Result<Markup> {
 
 /// Returns the topics that the serializers' naming rules or an association tie to the subject, with the part.
 async fn topics(subject: &Subject<'_>) -> Result<BTreeMap<String, String>> {
+    // A subject in a context is `:.CONTEXT:NAME`. The naming rules apply to the name alone.
     let name = subject
         .name
         .strip_prefix(":.")
@@ -83,6 +86,8 @@ async fn topics(subject: &Subject<'_>) -> Result<BTreeMap<String, String>> {
             .and_then(|rest| rest.strip_prefix('-'))
         {
             Some(part @ ("key" | "value")) => part,
+            // A record's full name has a dot and no dash. This keeps `orders-eu-value` from counting for the topic
+            // `orders`.
             Some(record) if record.contains('.') && !record.contains('-') => "record",
             _ => continue,
         };
@@ -161,6 +166,7 @@ async fn referrers(subject: &Subject<'_>) -> Result<(BTreeSet<(i64, String, i64)
         .try_concat()
         .await?;
 
+    // Ids are unique only within a context. The parameter `subject` tells the registry where to look.
     let query = form_urlencoded::Serializer::new(String::new())
         .append_pair("subject", name)
         .finish();
