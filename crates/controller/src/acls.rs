@@ -56,6 +56,7 @@ impl Controller {
         let mut results = Vec::new();
         for creation in &request.creations {
             let result = check(creation).and_then(|()| self.check_room(creation, records.len()));
+            // Kafka sends an empty message for a success here, not null.
             let (error_code, error_message) = error_fields_or_empty(&result);
             results.push(AclCreationResult {
                 error_code,
@@ -112,6 +113,7 @@ impl Controller {
                 .push((id, entry));
         }
 
+        // The controller decides one request at a time, so the work and the answer of each are bounded.
         let mut comparisons_left = COMPARISONS_BASE + FULL_SEARCHES_MAX * all.len();
         let mut listed = 0;
         for filter in &request.filters {
@@ -122,6 +124,7 @@ impl Controller {
                 .resource_name
                 .filter(|_| filter.pattern_type != MATCH)
             {
+                // The filter has an unknown code, for which `check_deletion` refuses it below.
                 _ if !filter.is_known() => &[][..],
                 Some(name) => by_name.get(name).map_or(&[][..], Vec::as_slice),
                 None => &all[..],

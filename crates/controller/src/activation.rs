@@ -33,6 +33,8 @@ pub fn bootstrap_records(
         return records;
     }
 
+    // This image only tells the features that the bootstrap records set, so it needs no position in the log.
+    // Records that cannot be replayed are returned all the same.
     let fresh = MetadataImage::from_snapshot(bootstrap, Default::default()).unwrap_or_default();
     let in_one_transaction = fresh.metadata_version().supports_metadata_transactions();
     if in_one_transaction {

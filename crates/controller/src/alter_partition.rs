@@ -73,6 +73,8 @@ impl Controller {
         proposal: &PartitionData,
         records: &mut Vec<MetadataRecord<'static>>,
     ) -> Result<PartitionResult, Refusal> {
+        // Beyond Kafka's protocol, any in-sync replica can ask to leave the ISR. It names itself with a reserved
+        // broker epoch for that.
         if is_leaving(broker_id, proposal) {
             self.leave_isr(broker_id, topic, proposal, records)?;
             return Ok(PartitionResult {
@@ -93,6 +95,8 @@ impl Controller {
         check_epochs(broker_id, partition, proposal)?;
         check_isr(partition, &isr, recovery)?;
         self.check_eligible(&isr)?;
+        // A replica whose broker reports a failed disk looks caught up while the partition is idle. It stays out as
+        // long as enough healthier replicas are in sync.
         if let Some(sick) = isr
             .iter()
             .find(|replica| self.is_kept_out(topic, partition, replica.id))
@@ -101,6 +105,8 @@ impl Controller {
             return Err(Refusal::new(ErrorCode::INELIGIBLE_REPLICA, message));
         }
 
+        // The new ISR can complete a reassignment that removes the leader, so the change may hold an election.
+        // There is no record if nothing changes.
         let is_acceptable = |broker| self.may_lead(partition, broker, self.is_active(broker));
         let record = self.with_rules(topic, &is_acceptable, |rules| {
             let mut change = PartitionChange::of(partition, rules);

@@ -2,6 +2,10 @@
 //!
 //! Invariant: unless an unclean election is asked for, no log is elected while a replica that may have a better one
 //! has not reported.
+//!
+//! Brokers report their logs in heartbeats. A damaged log lacks records in its middle, and a short one ends before
+//! its committed offset. `Controller::may_lead` with `is_active` set asks only whether the replica's broker is
+//! registered and its directory online.
 
 use klamm_metadata::partition::Partition;
 use klamm_metadata::{MetadataRecord, TopicIdPartition};
@@ -70,6 +74,8 @@ impl Controller {
                 return None;
             }
 
+            // A replica is unfit to lead if its broker reports bad health. The present leader is no successor,
+            // which forces the election.
             let is_successor = |broker| {
                 !self.is_damaged(id, broker)
                     && !self.is_short(id, partition, broker)
@@ -78,6 +84,7 @@ impl Controller {
             };
             // Without a successor the election would leave the partition with no leader.
             partition.isr.iter().find(|broker| is_successor(**broker))?;
+            // A negative leader in a record means no leader or no change, and neither is a move.
             self.with_rules(topic, &is_successor, |rules| {
                 PartitionChange::of(partition, rules).record(id)
             })
@@ -206,12 +213,14 @@ impl Logs for Controller {
             self.logs_of(broker_id)
                 .is_some_and(|report| report.logs.is_none())
         };
+        // Brokers of Apache Kafka and of older releases report no logs, so theirs cannot be compared.
         let is_foreign = |broker_id: &i32| may_lead(*broker_id) && reports_nothing(*broker_id);
         if partition.replicas.len() == 1 || partition.replicas.iter().any(is_foreign) {
             return BestLog::Unknown;
         }
 
-        // A log may have grown under a leader since an earlier epoch. That of a lost directory is an empty new one.
+        // A report counts only if it is of the present epoch without a leader, since a log can grow under a leader.
+        // A replica whose directory is lost reports an empty new log, which does not count either.
         let log_of = |broker_id: i32| {
             let log = self.reported_log(id, broker_id)?;
             let is_current = log.leader_epoch == partition.leader_epoch && !partition.has_leader();
@@ -238,7 +247,7 @@ impl Logs for Controller {
             .filter_map(|broker_id| log_of(*broker_id));
         let committed_offset = logs.map(|log| log.committed_offset).max();
         let lacks_records = best.is_some_and(|(_, best)| Some(best.end_offset) < committed_offset);
-        // Nobody knows any longer how far a log that is gone had come.
+        // The committed offset of a lost log is unknown, so then too any other replica may have more records.
         let is_given_up = |broker_id: &i32| self.is_given_up(id, partition, *broker_id);
         let needs_all = lacks_records || partition.replicas.iter().any(is_given_up);
         let is_awaited = |broker_id: &i32| match log_of(*broker_id) {

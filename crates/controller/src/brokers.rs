@@ -73,6 +73,7 @@ impl Controller {
     ) -> Result<(Records, i64), Refusal> {
         let existing = self.image.cluster.broker(request.broker_id);
         self.check_registration(step.now_ms, request, existing.map(AsRef::as_ref))?;
+        // An incarnation that registers again keeps its epoch, its state and its ISRs.
         let same = existing.filter(|broker| broker.incarnation_id == request.incarnation_id);
 
         let mut records = Vec::new();
@@ -102,6 +103,7 @@ impl Controller {
             } else {
                 Vec::new()
             },
+            // The broker reports them in its heartbeats.
             cordoned_log_dirs: None,
         }));
         Ok((records, broker_epoch))
@@ -121,6 +123,8 @@ impl Controller {
             return Err(Refusal::new(ErrorCode::INCONSISTENT_CLUSTER_ID, message));
         }
 
+        // `is_alive` ends when the broker is fenced or its connection closes. So a restarted broker need not wait
+        // for its old session to expire.
         let lives_elsewhere = existing.is_some_and(|broker| {
             let is_alive = self
                 .heartbeats
@@ -278,8 +282,9 @@ impl Controller {
         let is_caught_up = request.current_metadata_offset >= self.registration_offset(broker);
         let current = state_of(broker);
 
-        // A short log loses its standing before the broker can be elected with it. All else waits for the next
-        // heartbeat, since both would change the same partitions, computed from the same image.
+        // A heartbeat also reports the broker's logs. A short one lacks committed records, and leaves its ISR or ELR
+        // before the broker can be elected with it. All else waits for the next heartbeat, since both would change
+        // the same partitions, computed from the same image.
         let mut records = self.drop_short_logs(request);
         if !records.is_empty() {
             let response = BrokerHeartbeatResponse {
@@ -301,6 +306,8 @@ impl Controller {
             }
         }
         self.directories_reported(broker, request, &mut records);
+        // Partitions without a leader may have waited for this broker's logs to elect the best one. That too needs
+        // an image that no other record of this decision changes.
         if records.is_empty() && next == BrokerState::Unfenced {
             records = self.elect_reported(request);
         }
@@ -329,7 +336,8 @@ impl Controller {
             // The failed directories are recorded first. Otherwise the broker could be elected for
             // partitions that it has lost.
             BrokerState::Fenced if loses_directories(broker, request) => BrokerState::Fenced,
-            // It was fenced for its health, and has neither recovered nor been recalled.
+            // The broker was fenced because it reported bad health. It stays fenced while it takes no writes or has
+            // not replayed the fencing, unless a partition needs it.
             BrokerState::Fenced
                 if self.is_kept_fenced(broker.id, request.current_metadata_offset) =>
             {
@@ -596,6 +604,7 @@ impl Controller {
     ) {
         let may_be_unclean = self.unclean_election_enabled(topic);
         for &id in partitions {
+            // The callers take the ids from the image, so the partition exists.
             let Some(partition) = topic.partition(id.partition) else {
                 continue;
             };
@@ -611,7 +620,8 @@ impl Controller {
             let may_lead = |broker| self.may_lead(partition, broker, is_active(broker));
             let is_sound = |broker| self.replica_health(partition, broker) < Health::Ailing;
 
-            // A new leader is a sick one only if there is no other. A reassignment may remove the others.
+            // A broker that reports bad health becomes the leader only if no sound replica can. `reports` is empty
+            // while all brokers are well. A reassignment may remove the sound replicas, so it leaves no choice.
             let has_choice = !self.reports.by_broker.is_empty()
                 && partition.removing_replicas.is_empty()
                 && partition

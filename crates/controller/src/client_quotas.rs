@@ -40,6 +40,8 @@ impl Controller {
         let mut results: BTreeMap<QuotaEntity, Result<(), Refusal>> = BTreeMap::new();
         for entry in &request.entries {
             let entity = entity(entry);
+            // The response has one result for each entity. A repetition replaces it with an error, but the records
+            // of the first entry stay.
             let changes = if results.contains_key(&entity) {
                 Err(invalid("an entity cannot be altered twice in one request"))
             } else {
@@ -95,6 +97,7 @@ impl Controller {
             }
 
             let value = present.and_then(|quotas| quotas.get(name)).copied();
+            // A removal's value has no meaning. A quota that is not set needs no record.
             if change.remove {
                 let record = ClientQuotaRecord {
                     remove: true,

@@ -24,6 +24,7 @@ use crate::state::{Controller, Decision};
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
+/// A topic's setting that makes replication between racks go through an object store.
 const RELAY: &str = "klamm.replication.relay";
 const PUSH_INTERVAL: &str = "interval.ms";
 const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
@@ -200,6 +201,7 @@ impl Controller {
             let message = format!("'{name}' is not a list: nothing can be appended or subtracted");
             return Err(Refusal::new(ErrorCode::INVALID_CONFIG, message));
         }
+        // Without a dynamic value, the list begins as that of this node's file, or as the default.
         let current = self
             .image
             .configs
@@ -270,6 +272,8 @@ impl Controller {
         }
 
         match name {
+            // The controller decides which replicas are eligible, so it must use the same value as every leader.
+            // The empty name is the default of all brokers.
             MIN_INSYNC_REPLICAS if self.image.features.eligible_leader_replicas_enabled() => {
                 if !resource.name.is_empty() {
                     return invalid(format!(
@@ -380,6 +384,7 @@ impl Controller {
                 let id = resource.name.parse::<i32>().map_err(|_| {
                     invalid_request(format!("'{}' is not a broker id", resource.name))
                 })?;
+                // A controller's settings have this resource type too, and a voter may not have registered yet.
                 let is_known = self.image.cluster.broker(id).is_some()
                     || self.image.cluster.controller(id).is_some()
                     || self.config.quorum_node_ids.contains(&id);
@@ -428,6 +433,7 @@ impl Controller {
         });
         let topics: Vec<String> = topics.collect();
 
+        // That record cannot spare a partition, so records after it restore the ELRs of those without a leader.
         let kept: Vec<_> = self
             .index
             .leaderless()

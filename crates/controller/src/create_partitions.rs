@@ -63,6 +63,7 @@ impl Controller {
     ) -> Result<Vec<MetadataRecord<'static>>, Refusal> {
         let topic = self.topic(&wanted.name)?;
         let present = topic.partition_count();
+        // A negative count is refused like any other that is too low.
         let additional = usize::try_from(wanted.count)
             .unwrap_or(0)
             .saturating_sub(present);
@@ -79,6 +80,7 @@ impl Controller {
             return Err(Refusal::new(ErrorCode::POLICY_VIOLATION, message));
         }
 
+        // New partitions get as many replicas as partition 0 has.
         let replicas = topic
             .partition(0)
             .map_or(1, |partition| partition.replicas.len());
@@ -87,6 +89,7 @@ impl Controller {
             None => self.place_partitions(step, additional, replicas)?,
         };
 
+        // The operator's rules for topics come first, so that a refusal costs no mutation quota.
         self.check_growth(topic, &partitions)?;
         charge(quota, additional)?;
         Ok(self

@@ -28,7 +28,8 @@ type Records = Vec<MetadataRecord<'static>>;
 /// The name of the metadata log. It looks like a topic's name, but no topic may have it.
 pub(crate) const CLUSTER_METADATA: &str = "__cluster_metadata";
 
-/// The names of earlier topics of the same request, by their collision key.
+/// The names of earlier topics of the same request, by their collision key: the name with `_` for each `.`. A name
+/// with neither character has no key.
 type TakenNames = BTreeMap<String, String>;
 
 impl Controller {
@@ -96,11 +97,14 @@ impl Controller {
             .map(|(name, value)| (name.clone(), Some(value.clone())))
             .collect();
         let resource = ConfigResource::topic(wanted.name.as_ref());
+        // The settings go the way of AlterConfigs: they are checked, and a `min.insync.replicas` among them adds
+        // the record that clears the topic's eligible leader replicas.
         let mut config_records =
             self.config_records(&resource, changes, /* forwarded */ true)?;
         config_records.extend(self.clear_elr_records(&config_records));
 
         let partitions = self.initial_partitions(step, wanted)?;
+        // The operator's rules for topics come first, so that a refusal costs no mutation quota.
         self.check_new_topic(&wanted.name, &partitions, &overrides)?;
         charge(quota, partitions.len())?;
 
@@ -119,7 +123,7 @@ impl Controller {
         };
         let mut records = vec![MetadataRecord::Topic(topic)];
         records.extend(config_records);
-        records.extend(self.partition_records(topic_id, 0, &partitions));
+        records.extend(self.partition_records(topic_id, /* first */ 0, &partitions));
         Ok((records, result))
     }
 
@@ -283,7 +287,7 @@ impl Controller {
         })
     }
 
-    /// Checks a manual assignment of replicas.
+    /// Checks a manual assignment of replicas. `count` is the number of replicas, if a certain one is required.
     pub(crate) fn check_assignment(
         &self,
         replicas: &[i32],
@@ -378,6 +382,7 @@ impl Controller {
             };
         }
 
+        // The response lists inherited values too. This node's settings stand in for those of the brokers.
         let node = self.configs_of(&ConfigResource::broker(self.config.node_id));
         let cluster = self.configs_of(&ConfigResource::all_brokers());
         let effective = self

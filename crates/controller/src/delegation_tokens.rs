@@ -161,6 +161,7 @@ impl Controller {
         request: &ExpireDelegationTokenRequest<'_>,
         token_id: Option<&str>,
     ) -> Decision<ExpireDelegationTokenResponse> {
+        // A refusal has 0 in place of a timestamp.
         let answer = |error_code, expiry_timestamp_ms| ExpireDelegationTokenResponse {
             error_code,
             expiry_timestamp_ms,

@@ -47,6 +47,7 @@ impl Controller {
         for (naming, topic) in found {
             responses.push(match topic {
                 Ok(topic) if !in_both_ways.contains(&topic.id) => {
+                    // The operator's rules for topics may forbid the deletion, which then costs no mutation quota.
                     let allowed = self
                         .check_deletion(topic)
                         .and_then(|()| charge(quota, topic.partition_count()));

@@ -55,9 +55,10 @@ impl Controller {
                     if result.is_ok() && !broker.has_online_directory(directory.id) {
                         offline.push(id);
                     }
+                    let (error_code, _) = error_fields(&result);
                     PartitionData {
                         partition_index,
-                        error_code: error_fields(&result).0,
+                        error_code,
                     }
                 });
                 topics.push(TopicData {
@@ -104,6 +105,7 @@ impl Controller {
         let record = self.with_rules(topic, &is_acceptable, |rules| {
             let mut change = PartitionChange::of(partition, rules);
             change.directory = Some((broker.id, directory));
+            // A lost replica leaves the ELR, and no longer counts as the last known leader.
             change.lost_copy = is_lost.then_some(broker.id);
             change.record(id)
         });

@@ -120,6 +120,7 @@ impl Controller {
             topic_id: topic.id,
             partition: index,
         };
+        // Without a record the election has changed nothing, so the wanted leader is not available.
         self.election_record(topic, id, partition, election)
             .ok_or_else(|| match election {
                 Election::Unclean => Refusal::new(

@@ -55,6 +55,7 @@ impl Controller {
         let result = self.feature_records(&request.feature_updates, quorum);
         let (error_code, error_message) = error_fields(&result);
 
+        // The update is all or none, so a failure has only the error of the whole response.
         let per_feature = |update: &FeatureUpdateKey<'_>| UpdatableFeatureResult {
             feature: update.feature.to_string().into(),
             error_message: None,
@@ -126,6 +127,7 @@ impl Controller {
         let mut records = Vec::new();
         for update in updates {
             self.check_update(update, quorum, &proposed)?;
+            // The quorum writes this level itself, from `FeatureUpdate::kraft_version`.
             if update.feature == KRAFT_VERSION.name {
                 continue;
             }
@@ -222,6 +224,7 @@ impl Controller {
 
     /// Returns why some node cannot run at the level; `None` if all can.
     fn reason_unsupported(&self, name: &str, level: i16) -> Option<String> {
+        // The features of a controller that is not registered are unknown, so only level 0 is safe.
         let none = VersionRange { min: 0, max: 0 };
         let reason = |node: String, range: VersionRange| {
             let VersionRange { min, max } = range;
@@ -241,6 +244,7 @@ impl Controller {
                 })
             })
             .or_else(|| {
+                // In older versions controllers do not register, so the others cannot be checked.
                 if !self
                     .image
                     .metadata_version()

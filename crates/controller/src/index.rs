@@ -60,6 +60,8 @@ impl PartitionIndex {
                 .into_iter()
         });
 
+        // Most changes keep the directories, so the comparison saves work. Reserved ids, such as that for
+        // "unassigned", name no directory.
         if old.map(|partition| &partition.directories)
             != new.map(|partition| &partition.directories)
         {

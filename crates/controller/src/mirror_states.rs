@@ -1,4 +1,7 @@
 //! Changes of a topic's part in an exact mirror.
+//!
+//! An exact mirror copies a topic of another cluster with the same offsets. The topic's setting `MIRROR_STATE`
+//! holds its role, such as a read-only copy or a promoted one, and an epoch.
 
 use klamm_metadata::configs::{ConfigResource, ConfigResourceType};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorState};
@@ -28,10 +31,13 @@ impl Controller {
         self.check_mirror_state(&resource.name, change.as_deref())
             .map_err(|message| Refusal::new(ErrorCode::INVALID_CONFIG, message))?;
 
+        // A topic that is being created is not in the image yet, and needs no new epochs.
         let Some(topic) = self.image.topics.by_name(&resource.name) else {
             return Ok(Vec::new());
         };
 
+        // A record that names the same leader raises the leader epoch. A partition without a leader gets a new
+        // epoch with its election.
         let led = topic.partitions().filter(|(_, state)| state.has_leader());
         let records = led.map(|(partition, state)| {
             let id = TopicIdPartition {
@@ -48,6 +54,7 @@ impl Controller {
 
     fn check_mirror_state(&self, topic: &str, text: Option<&str>) -> Result<(), String> {
         let present = MirrorState::of(&self.image, topic);
+        // The setting is being removed. That would let producers into a log that a mirror or a restore still owns.
         let Some(text) = text else {
             return match present.filter(|state| state.role.is_mirrored()) {
                 Some(state) if state.is_being_restored() => Err(format!(
@@ -69,6 +76,8 @@ impl Controller {
             ));
         }
 
+        // A new topic may begin in any state. An existing one needs a role that may follow its present one, and a
+        // higher epoch.
         if self.image.topics.by_name(topic).is_none() || state.may_follow(present.as_ref()) {
             return Ok(());
         }

@@ -289,6 +289,7 @@ impl<'a> PartitionChange<'a> {
             .chain(&self.elr)
             .all(|broker| logs.is_short(id, self.partition, *broker));
 
+        // A complete replica that cannot lead now is waited for, unless the election may lose records.
         let is_unclean = self.election == Election::Unclean;
         if !is_none_complete && !is_unclean {
             return None;
@@ -304,11 +305,14 @@ impl<'a> PartitionChange<'a> {
             BestLog::Found { leader, awaited } => {
                 // A broker that is just coming back from a crash has yet to report its log.
                 let is_decided = awaited.is_empty() && self.unclean_shutdown.is_none();
+                // The comparison covers the old replicas, of which this change may remove some.
                 leader
                     .filter(|leader| self.replicas.contains(leader) && (is_unclean || is_decided))
                     .or_else(any_replica)
             }
             BestLog::Unknown => {
+                // The logs cannot be compared. A member of the ISR that may lead is short, or `complete_replica`
+                // would have chosen it. It is still the best guess.
                 let short_member = isr.iter().copied().find(|broker| self.may_lead(*broker));
                 short_member
                     .or_else(|| self.last_known_leader())

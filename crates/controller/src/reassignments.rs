@@ -156,6 +156,7 @@ impl Controller {
             })?);
         }
 
+        // The leader may be one of the added replicas. `record` then elects another.
         let is_acceptable = |broker| self.may_lead(partition, broker, self.is_active(broker));
         Ok(self.with_rules(topic, &is_acceptable, |rules| {
             let mut change = PartitionChange::of(partition, rules);

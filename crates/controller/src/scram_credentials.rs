@@ -112,6 +112,7 @@ fn upsertion_record(
         );
         return Err(Refusal::new(ErrorCode::UNACCEPTABLE_CREDENTIAL, message));
     }
+    // Kafka answers an empty password with this code and no message.
     if upsertion.salted_password.is_empty() {
         return Err(Refusal::new(ErrorCode::UNKNOWN_SERVER_ERROR, ""));
     }

@@ -6,6 +6,10 @@
 //! - At most one broker is absent in these ways, and it is recalled as soon as a partition needs it.
 //!
 //! Invariant: no decision leaves a partition without a leader, or takes its ISR below `min.insync.replicas`.
+//!
+//! A broker reports the health of its node and of each directory: well, weak (such as a nearly full disk),
+//! doubtful, ailing (serves badly) or failed (takes no writes). It is stale if it replays metadata late. A
+//! hand-over moves its leaderships to other brokers.
 
 use std::collections::BTreeMap;
 
@@ -68,6 +72,7 @@ impl Controller {
         };
 
         self.reports.forget_old(&self.image.cluster, now_ms);
+        // No report is kept if the broker is well, or if a later one has overtaken this one.
         let Some(report) = self.reports.keep(request, now_ms) else {
             return Decision::nothing(response);
         };
@@ -83,6 +88,7 @@ impl Controller {
                 });
             }
             Remedy::Changes(changes) => {
+                // A record has an ISR only if it changes the ISR.
                 let leaves = changes.iter().any(|change| change.isr.is_some());
                 (
                     changes
@@ -98,6 +104,7 @@ impl Controller {
             }
         };
 
+        // This is the offset that the decision's last record will get.
         response.metadata_offset += records.len() as i64;
         if leaves && self.may_be_absent(broker_id) {
             self.reports.absence = Some(Absence {
@@ -168,6 +175,7 @@ impl Controller {
     }
 
     fn remedy(&self, broker_id: i32, report: &Report, lagging: &Lagging<'_>) -> Remedy {
+        // `since_ms` is when the present worst health began, and `first_ms` when the broker stopped being well.
         let is_settled = match report.worst() {
             Health::Weak => report.heard_ms - report.since_ms >= WEAK_SETTLE_MS,
             _ => report.heard_ms - report.first_ms >= SETTLE_MS,
@@ -176,6 +184,8 @@ impl Controller {
             return Remedy::Nothing;
         }
 
+        // Fencing takes a stale broker out of all ISRs at once. It could elect a lagging follower, though, which
+        // `step_down` never does.
         let is_first_hand_over =
             report.is_stale && !report.has_stepped_down && self.index.has_leaderships(broker_id);
         let wants_fence = report.node == Health::Failed || is_first_hand_over && lagging.is_empty();
@@ -186,6 +196,7 @@ impl Controller {
             return Remedy::Fence;
         }
 
+        // A failed replica also leaves the ISRs in which it follows. Any other only gives up leaderships.
         let concerned: Vec<_> = match report.worst() {
             Health::Failed => self.index.in_sync(broker_id).collect(),
             _ => self.index.led(broker_id).collect(),
@@ -234,6 +245,7 @@ impl Controller {
             return None;
         };
 
+        // The election accepts only the chosen leader.
         self.with_rules(topic, &|candidate| candidate == leader, |rules| {
             let mut change = PartitionChange::of(partition, rules);
             change

@@ -112,7 +112,8 @@ pub struct Controller {
     pub(crate) heartbeats: Heartbeats,
     pub(crate) reports: Reports,
     pub(crate) log_reports: LogReports,
-    /// The names of topics, by their collision key.
+    /// The names of topics, by their collision key: the name with `_` for each `.`. A name with neither
+    /// character has no key.
     pub(crate) collisions: BTreeMap<String, BTreeSet<Arc<str>>>,
     /// Where in the log each broker's newest registration is.
     pub(crate) registration_offsets: BTreeMap<i32, i64>,
@@ -132,11 +133,14 @@ impl Controller {
     ) -> Self {
         let mut heartbeats = Heartbeats::default();
         for broker in image.cluster.brokers() {
+            // A broker counts as alive only after its first heartbeat here. Until then, a new incarnation may
+            // register in its place.
             heartbeats.begin(broker.id, broker.epoch, now_ms, /* is_alive */ false);
         }
 
         let mut controller = Self {
             index: PartitionIndex::of(&image),
+            // The image has no such offsets. A broker's epoch is the offset at which its registration began.
             registration_offsets: image
                 .cluster
                 .brokers()
@@ -353,6 +357,7 @@ impl Controller {
         }
     }
 
+    /// Updates the names and the partition index, whose `update` takes a partition's old and new state.
     fn follow_topics(&mut self, before: &MetadataImage, delta: &MetadataDelta) {
         for topic in delta.deleted_topics.values() {
             self.forget_name(topic);
@@ -377,6 +382,7 @@ impl Controller {
             self.index_name(topic);
         }
 
+        // New partitions are among the changed ones. The chunks save a look-up of the topic for each partition.
         let changed: Vec<_> = delta.changed_partitions.iter().copied().collect();
         for of_topic in changed.chunk_by(|one, next| one.topic_id == next.topic_id) {
             let topics =
@@ -388,6 +394,8 @@ impl Controller {
         }
     }
 
+    /// Begins and ends the sessions of the brokers that have changed. `record` is the first of its run. Only
+    /// records about partitions share a run, so a record about a broker is always this one.
     fn follow_brokers(
         &mut self,
         before: &MetadataImage,
@@ -415,6 +423,7 @@ impl Controller {
                 self.registration_offsets.insert(id, appended.offset);
             }
 
+            // Fencing ends a controlled shutdown, and lets a new incarnation register at once.
             let was_fenced = before.cluster.broker(id).is_none_or(|old| old.fenced);
             if let Some(session) = self
                 .heartbeats

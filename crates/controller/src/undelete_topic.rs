@@ -1,8 +1,8 @@
 //! UndeleteTopic: a deleted topic comes back with its id, settings and replicas.
 //!
-//! The controller knows nothing of the trash. The request says which replicas have all records, and which incarnations
-//! of their brokers have promised to keep them. Each partition goes on in a later leader epoch, so that replicas and
-//! clients take it for the same log.
+//! Brokers keep the logs of a deleted topic in their trash, of which the controller knows nothing. The request says
+//! which replicas have all records, and names the holders: the incarnations of brokers that have promised to keep them.
+//! Each partition goes on in a later leader epoch, so that replicas and clients take it for the same log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,10 +49,12 @@ impl Controller {
         if name == CLUSTER_METADATA || topic_id.is_zero() || request.partitions.is_empty() {
             return Err(invalid("the request describes no topic".to_owned()));
         }
-        self.check_name(name, &BTreeMap::new())?;
+        let other_new_names = BTreeMap::new();
+        self.check_name(name, &other_new_names)?;
 
         let mut holders = BTreeSet::new();
         for holder in &request.holders {
+            // A holder that has restarted is no longer bound by its promise, so the request fails.
             self.broker_of_epoch(holder.broker_id, holder.broker_epoch)?;
             holders.insert(holder.broker_id);
         }
@@ -74,6 +76,7 @@ impl Controller {
             settings.collect(),
             /* forwarded */ true,
         )?;
+        // The operator's rules for topics apply as to a new one.
         self.check_new_topic(name, &partitions, &overrides)?;
 
         let topic = TopicRecord {
@@ -82,7 +85,7 @@ impl Controller {
         };
         let mut records = vec![MetadataRecord::Topic(topic)];
         records.extend(config_records);
-        records.extend(self.partition_records(topic_id, 0, &partitions));
+        records.extend(self.partition_records(topic_id, /* first */ 0, &partitions));
         Ok(records)
     }
 
@@ -92,6 +95,8 @@ impl Controller {
         former: &UndeletedPartition,
         holders: &BTreeSet<i32>,
     ) -> Result<Partition, Refusal> {
+        // The partition comes from the request, so it is checked: each list names distinct replicas, and each epoch
+        // is not negative and can be raised.
         let replicas = BTreeSet::from_iter(&former.replicas);
         let is_subset = |ids: &&Vec<i32>| {
             let distinct = BTreeSet::from_iter(ids.iter());
@@ -117,6 +122,7 @@ impl Controller {
             return Err(Refusal::new(ErrorCode::BROKER_NOT_AVAILABLE, message));
         };
 
+        // The request has no directories, so each replica begins as a new one would.
         let directories = former.replicas.iter().map(|id| self.default_directory(*id));
         Ok(Partition {
             replicas: former.replicas.as_slice().into(),
