@@ -15,6 +15,9 @@ use crate::settings::chosen;
 
 const SUBJECT_NOT_FOUND: u32 = 40401;
 const SCHEMA_NOT_FOUND: u32 = 40403;
+const HTTP_FORBIDDEN: u32 = 403;
+const USER_DENIED: u32 = 40301;
+const INVALID_SCHEMA: u32 = 42201;
 
 pub(crate) struct Registry {
     client: Client,
@@ -47,6 +50,7 @@ impl Registry {
         schema_type: SchemaType,
         is_key: bool,
     ) -> Result<Self, Error> {
+        // A blank setting counts as not set.
         let given = config
             .settings()
             .iter()
@@ -55,6 +59,8 @@ impl Registry {
             Client::from_properties(given.map(|(name, value)| (name.as_str(), value.as_str())));
 
         let part = if is_key { "key" } else { "value" };
+        // `chosen` returns the class in capitals, without its package. The last arm is `AssociatedNameStrategy`,
+        // which asks the registry for the subject that is tied to the topic.
         let (cluster, naming) =
             match chosen(config, &format!("{part}.subject.name.strategy"))?.as_str() {
                 "TOPICNAMESTRATEGY" => (None, "TOPIC".to_owned()),
@@ -104,6 +110,8 @@ impl Registry {
         topic: &str,
         described: &Described,
     ) -> Result<(i32, Source), Error> {
+        // The derived schema imports nothing from the registry. It is checked, and printed in the registry's
+        // layout.
         let own = Schema::new(self.schema_type.clone(), &described.text);
         let parsed = Parsed::new(&own, &[]).and_then(|parsed| parsed.validate().map(|()| parsed));
         let parsed =
@@ -120,6 +128,7 @@ impl Registry {
         let subject = &subject.ok_or_else(|| self.no_subject())?;
 
         let failed = |failure| failed(&format!("subject {subject}"), &failure);
+        // `strictness` is the start of the name of the setting that asks for the check below, if it is on.
         let (id, schema, strictness) = match self.choice {
             Choice::Own { registers } => {
                 let found = self
@@ -168,6 +177,8 @@ impl Registry {
         record_name: fn(&Source) -> Option<String>,
         is_proven: bool,
     ) -> Result<(Source, Option<Source>), Error> {
+        // The subject tells the registry in which context to look for the id. A strategy that needs the record's
+        // name gives none before the schema is loaded.
         let known = self
             .associated(topic)
             .await?
@@ -186,7 +197,8 @@ impl Registry {
                 }
                 return Err(Error::data(problem));
             }
-            // Any JSON object reads as an empty Avro schema, which would make the record a foreign one.
+            // Any JSON object, as from a server that is no registry, reads as an empty Avro schema. `load` could
+            // then blame the record for a schema of the wrong type.
             Ok(schema) if schema.text.is_empty() && schema.schema_type == SchemaType::Avro => {
                 let problem = format!(
                     "the answer for schema {id} holds no schema; check schema.registry.url"
@@ -209,10 +221,12 @@ impl Registry {
         };
 
         let failed = |failure| failed(&format!("subject {subject}"), &failure);
+        // The version goes into the Connect schema. A record can be read without it.
         written.version = match self.call(|| self.client.look_up(subject, &schema)).await {
             // Copied topics have schemas of other subjects, and a reader may lack the right to this one.
             Err(Failure::Refused {
-                code: SUBJECT_NOT_FOUND | SCHEMA_NOT_FOUND | 403 | 40301 | 42201,
+                code:
+                    SUBJECT_NOT_FOUND | SCHEMA_NOT_FOUND | HTTP_FORBIDDEN | USER_DENIED | INVALID_SCHEMA,
                 ..
             }) => None,
             found => Some(found.map_err(failed)?.version),

@@ -93,9 +93,11 @@ pub(crate) fn common() -> ConfigDef {
             true,
             "Whether that version must be able to read the data.",
         ),
+        // With -1 the version never expires.
         Setting::int("latest.cache.ttl.sec")
             .default("-1")
             .doc("Seconds for which that version is kept."),
+        // A negative id chooses no schema.
         Setting::int("use.schema.id")
             .default("-1")
             .doc("The id of the schema that records are written with."),
@@ -109,6 +111,7 @@ pub(crate) fn common() -> ConfigDef {
             &["TOPIC", "RECORD", "TOPIC_RECORD", "NONE"],
         )
         .doc("The subject of a topic without an association."),
+        // The registry takes `-` for any cluster.
         Setting::string("subject.name.strategy.kafka.cluster.id")
             .default("-")
             .doc("The cluster whose associations count."),
@@ -217,10 +220,12 @@ pub(crate) fn review(defined: &ConfigDef, config: &Config) -> Result<(), Error> 
 
         let plain = name.to_lowercase().replace(['_', '-'], ".");
         let names = || defined.settings().iter().map(Setting::name);
-        // The strategy has the part's name a second time, which is often left out.
+        // The whole name is `value.converter.value.subject.name.strategy`, and the second `value` is often left
+        // out. The search from the end suggests the value's setting, not the key's.
         let of_part =
             names().rfind(|known| name == "subject.name.strategy" && known.ends_with(name));
-        if let Some(meant) = of_part.or_else(|| nearest(&plain, names(), 2)) {
+        let edits_max = 2;
+        if let Some(meant) = of_part.or_else(|| nearest(&plain, names(), edits_max)) {
             return Err(Error::config(format!(
                 "{name} is no setting of the converter; did you mean {meant}?"
             )));

@@ -41,6 +41,7 @@ pub(super) fn described() -> Described {
 }
 
 pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
+    // The number is the field's position in `described`: `PRIMITIVES`, then the array and the map.
     let field = match value {
         Value::Null => {
             out.extend([0; FIELDS]);
@@ -66,6 +67,7 @@ pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
         Value::Float64(number) => out.put_double(*number),
         Value::Float32(number) => out.put_float(*number),
         Value::Array(items) => block(items.len(), &mut items.iter(), out)?,
+        // The order of Java's `HashMap` gives the same bytes as Confluent's converter.
         Value::Map(map) => block(
             map.len(),
             &mut in_java_order(map)
@@ -73,6 +75,7 @@ pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
                 .flat_map(|(key, value)| [key, value]),
             out,
         )?,
+        // Integers, strings and bytes are left. Avro encodes an int like a long, and a string like bytes.
         _ => match value.as_i64() {
             Some(number) => out.put_long(number),
             None => out.put_bytes(value.as_bytes().unwrap_or_default()),

@@ -218,6 +218,7 @@ impl Describer<'_> {
         Ok(json)
     }
 
+    /// Adds the attributes of a logical type, and with `connect.meta.data` those that keep the Connect schema.
     fn annotate(&self, json: &mut Map<String, Json>, schema: &Schema) -> Result<(), String> {
         let mut set = |name: &str, value: Option<Json>| {
             json.extend(value.map(|value| (name.to_owned(), value)))
@@ -236,6 +237,8 @@ impl Describer<'_> {
         }
 
         if self.format.has_metadata {
+            // `FIELD_DEFAULT` marks a default that an Avro schema had on the field alone. Neither the mark nor that
+            // default goes on the type.
             let parameters = schema
                 .parameters_in_order()
                 .filter(|(name, _)| *name != FIELD_DEFAULT);
@@ -271,6 +274,7 @@ impl Describer<'_> {
         };
         set("logicalType", logical_type.map(Json::from));
 
+        // Reading keeps attributes such as `avro.java.string` as parameters. They become attributes again.
         for (name, value) in schema
             .parameters_in_order()
             .filter(|(name, _)| name.starts_with("avro"))
@@ -280,8 +284,10 @@ impl Describer<'_> {
         Ok(())
     }
 
+    /// Returns a default value as the JSON that an Avro schema has for it.
     fn default(&self, schema: &Schema, value: &Value) -> Result<Json, String> {
         let nested = |schema: Option<&Schema>, value| self.default(inner(schema)?, value);
+        // Avro writes default bytes as a string with one code point for each byte.
         let latin =
             |bytes: &[u8]| Json::from(bytes.iter().copied().map(char::from).collect::<String>());
 
@@ -295,7 +301,8 @@ impl Describer<'_> {
             }
             Value::Float32(_) | Value::Float64(_) => {
                 let text = value.to_string();
-                // Through its text, so that a float of 0.1 does not become 0.10000000149.
+                // The number goes through its text, so that a float of 0.1 does not become 0.10000000149. JSON has
+                // no NaN or infinity, so those stay text.
                 let number = text.parse::<f64>().ok();
                 number
                     .filter(|number| number.is_finite())
@@ -317,6 +324,7 @@ impl Describer<'_> {
                 });
                 pairs.collect::<Result<_, String>>()?
             }
+            // A union is a struct in which at most one field is set.
             Value::Struct(of) if schema.name() == Some(UNION) => match chosen_member(of) {
                 Some((index, member)) => nested(Some(&of.schema().fields()[index].schema), member)?,
                 None => Json::Null,
@@ -335,6 +343,7 @@ impl Describer<'_> {
                     });
                 fields.collect::<Result<_, String>>()?
             }
+            // Integers, dates, times and timestamps are left.
             _ => values::integer(Some(schema), value)?.into(),
         })
     }

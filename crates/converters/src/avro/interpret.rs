@@ -89,6 +89,8 @@ struct Interpreter<'a> {
     /// The records whose fields are being interpreted.
     open: Vec<Id>,
     recursive: HashMap<Id, Schema>,
+    /// Bounds the depth and the size of the result, since a type is written out at each use. A type costs 1, and so
+    /// do 8 symbols, 64 bytes of a field's name, or 256 bytes of other text.
     budget: Budget,
 }
 
@@ -113,13 +115,14 @@ impl Interpreter<'_> {
         Ok(schema)
     }
 
+    /// Returns the schema of a type, without the name, version and default that `annotated` adds.
     fn plain(&mut self, id: Id) -> Result<Schema, String> {
         let of = &self.avro.types[id];
         Ok(match &of.kind {
             Kind::Primitive(keyword) => self.primitive(keyword, of)?,
             Kind::Fixed(size) => bytes(of)?.parameter(FIXED_SIZE, size.to_string()),
             Kind::Enum { symbols, default } => {
-                let name = split(&of.name).1;
+                let (_namespace, name) = split(&of.name);
                 let schema = self.noted(
                     Schema::string(),
                     format!("{ENUM_DOC}{name}"),
@@ -135,6 +138,7 @@ impl Interpreter<'_> {
                 })
             }
             Kind::Array(items) => match self.avro.types[*items].fields() {
+                // Avro's maps have string keys, so any other map is an array of marked pairs.
                 [key, value] if is_map_entry(&self.avro.types[*items]) => {
                     Schema::map(self.any(key.of, None)?, self.any(value.of, None)?)
                 }
@@ -149,6 +153,7 @@ impl Interpreter<'_> {
 
     fn primitive(&self, keyword: &str, of: &Type) -> Result<Schema, String> {
         let logical_type = text_property(of, "logicalType").unwrap_or_default();
+        // With `klamm.logical.types`, a logical type that Connect lacks gets Debezium's name.
         let named = |schema: Schema, name: Option<&str>| match name {
             Some(name) if self.format.names_logical_types => schema.named(name).version(1),
             _ => schema,
@@ -163,7 +168,9 @@ impl Interpreter<'_> {
                 ("int", _, Some("int16")) => Schema::int16(),
                 ("int", ..) => Schema::int32(),
                 ("long", "timestamp-millis", _) => Schema::timestamp(),
+                // These logical types are valid only on an int, so they must not get a name below.
                 ("long", "date" | "time-millis", _) => Schema::int64(),
+                // Debezium's name does not say that the time is in UTC, so a parameter does.
                 ("long", "timestamp-micros", _) if self.format.has_fine_times => {
                     named(Schema::int64(), units::schema_name(logical_type))
                         .parameter("klamm.utc", "true")
@@ -246,6 +253,8 @@ impl Interpreter<'_> {
         Ok(schema.parameter(name, value))
     }
 
+    /// Adds the doc, version, parameters, name and default from the type's attributes. `has_metadata` is the
+    /// setting `connect.meta.data`, and `default` is that of the field that has this type.
     fn annotated(
         &mut self,
         mut schema: Schema,
@@ -276,6 +285,7 @@ impl Interpreter<'_> {
             .get("connect.parameters")
             .and_then(Json::as_object)
             .filter(|_| has_metadata);
+        // Attributes such as `avro.java.string` are kept as parameters, so that they can be written again.
         let of_avro = properties
             .iter()
             .filter(|(name, _)| name.starts_with("avro"));
@@ -288,6 +298,7 @@ impl Interpreter<'_> {
             );
         }
 
+        // `UNNAMED` begins the names that a converter has made up for structs without one.
         let own_name =
             Some(of.name.as_str()).filter(|name| !name.is_empty() && !name.starts_with(UNNAMED));
         if let (None, Some(name)) = (
@@ -298,12 +309,14 @@ impl Interpreter<'_> {
         }
         check_logical_type(&schema, of)?;
 
+        // The mark keeps a field's default from being written back as `connect.default` of its type.
         let of_type = properties.get("connect.default");
         if has_metadata && default.is_some() && of_type.is_none() {
             schema = schema.parameter(FIELD_DEFAULT, "true");
         }
 
-        // Like Confluent, ignore a default that does not fit: it is only an annotation here.
+        // Like Confluent, ignore a default that does not fit: it is only an annotation here. Encoding and
+        // decoding turn its JSON into a Connect value.
         let default = default
             .or(of_type)
             .and_then(|json| self.avro.encode_default(id, json).ok());

@@ -55,6 +55,8 @@ impl Format for AvroFormat {
     type Writer = Avro;
     type Reader = Reader;
 
+    /// A `flag` has its default as second argument. `only` declares a setting of Confluent's and refuses all values
+    /// but the listed ones.
     fn config() -> ConfigDef {
         all([
             flag(

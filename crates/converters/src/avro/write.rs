@@ -40,7 +40,9 @@ impl Encoder<'_> {
         }
     }
 
+    /// Writes a value as the Avro type `id`. `schema` is the value's Connect schema, if it has one.
     fn any(&mut self, id: Id, schema: Option<&Schema>, value: &Value) -> Result<(), String> {
+        // Connect has a union as a struct in which at most one field is set. Only that field is written.
         if let Value::Struct(union) = value
             && union.schema().name() == Some(UNION)
         {
@@ -67,6 +69,7 @@ impl Encoder<'_> {
             (Kind::Primitive("bytes"), _) => self.out.put_bytes(&bytes(of, schema, value)?),
             (Kind::Fixed(size), _) => self.fixed(*size, &bytes(of, schema, value)?, value)?,
             (Kind::Enum { symbols, default }, Value::String(text)) => {
+                // An enum's default stands in for an unknown symbol only for a reader. A writer would lose data.
                 let find = |text: &String| symbols.iter().position(|symbol| symbol == text);
                 let index =
                     find(text).or_else(|| find(default.as_ref().filter(|_| self.is_projection)?));
@@ -80,6 +83,7 @@ impl Encoder<'_> {
             }
             (Kind::Array(_) | Kind::Map(_), Value::Map(map)) => self.map(of, schema, map)?,
             (Kind::Record { fields, .. }, Value::Struct(value)) => self.record(fields, value)?,
+            // Data without a schema has maps in place of structs.
             (Kind::Record { fields, .. }, Value::Map(map)) => {
                 let given = map
                     .iter()
@@ -214,6 +218,7 @@ impl Encoder<'_> {
         fields: &[Field],
         mut given: Vec<(String, Option<&Schema>, &Value)>,
     ) -> Result<(), String> {
+        // With `scrub.invalid.names`, the schema has the names with their illegal characters replaced.
         if self.format.naming.scrubs {
             for (name, ..) in &mut given {
                 *name = self.format.naming.simple(name)?;
@@ -242,6 +247,7 @@ impl Encoder<'_> {
             written.map_err(within(&field.name))?;
         }
 
+        // The values that are left have no field. Only a null, or a reader's schema, may drop them.
         match given
             .iter()
             .find(|(.., value)| !value.is_null() && !self.is_projection)
@@ -271,6 +277,7 @@ impl Encoder<'_> {
             return self.any(branches[index], schema, value);
         }
 
+        // No branch has the value's own type, so the first one that it can be converted to is taken.
         let start = self.out.len();
         // Trying several records could take exponential time, so a nested value needs a branch of its own type.
         let is_simple = value.kind().is_none_or(ConnectType::is_primitive);
@@ -297,6 +304,8 @@ impl Encoder<'_> {
             |parameter| schema.is_some_and(|schema| schema.parameters().contains_key(parameter));
         let kind = schema.map(Schema::kind).or(value.kind())?;
 
+        // Connect has an enum as a string and a fixed as bytes, each marked by a parameter. A boolean needs no
+        // ranking: `union` finds its branch by trying.
         let is_of_kind = |of: &Type| match (&of.kind, kind) {
             (
                 Kind::Primitive("int"),
@@ -349,6 +358,7 @@ impl Encoder<'_> {
             .collect();
         ranked.sort_unstable();
         match ranked[..] {
+            // Two records fit equally well, and a guess could change the value's meaning.
             [(best, _), (next, _), ..] if best == next && kind == ConnectType::Struct => None,
             _ => ranked.first().map(|(_, index)| *index),
         }
@@ -377,6 +387,8 @@ fn bytes(of: &Type, schema: Option<&Schema>, value: &Value) -> Result<Vec<u8>, S
     let is_decimal = text_property(of, "logicalType") == Some("decimal");
     match value {
         Value::Decimal(number) if is_decimal => {
+            // Avro's default scale is 0. `rescaled` fails rather than round, and a scale beyond 32 bits is left for
+            // it to refuse.
             let scale = number_property(of, "scale")
                 .unwrap_or(0)
                 .try_into()

@@ -38,6 +38,7 @@ pub(super) fn any(
     Ok(index.into_iter().chain([("oneOf", branches?)]).collect())
 }
 
+/// Describes a schema as if it were not optional.
 fn required(format: &JsonFormat, schema: &Schema, index: Option<usize>) -> Result<Json, String> {
     let is_enum = schema.kind() == Type::String && schema.parameters().contains_key(ENUM);
     let keyword = match schema.kind() {
@@ -46,12 +47,14 @@ fn required(format: &JsonFormat, schema: &Schema, index: Option<usize>) -> Resul
             Some("number")
         }
         Type::Float32 | Type::Float64 => Some("number"),
+        // In Confluent's order a boolean's `type` comes last, so it is set below. An enum has no `type`.
         Type::Boolean => None,
         Type::String | Type::Bytes => Some("string").filter(|_| !is_enum),
         Type::Map if has_text_keys(schema) => Some("object"),
         Type::Array | Type::Map => Some("array"),
         Type::Struct => Some("object"),
     };
+    // JSON's type tells these apart. All others need `connect.type` to be read back as they were.
     let is_plain = matches!(
         schema.kind(),
         Type::Boolean | Type::String | Type::Array | Type::Struct
@@ -79,6 +82,7 @@ fn required(format: &JsonFormat, schema: &Schema, index: Option<usize>) -> Resul
     match schema.kind() {
         Type::Boolean => set("type", Some("boolean".into())),
         Type::String if is_enum => {
+            // The symbols are parameters of the schema. `NULL_SYMBOL` becomes JSON's null.
             let values = symbols(schema, ENUM)
                 .map(|(symbol, _)| Some(symbol).filter(|symbol| *symbol != NULL_SYMBOL));
             set("enum", Some(values.collect()))

@@ -48,7 +48,8 @@ struct Interpreter<'a> {
     format: &'a JsonFormat,
     addresses: Addresses<'a>,
     discriminators: &'a mut Discriminators,
-    /// Its bound on depth also ends recursion.
+    /// Bounds the size of the result: a type costs 1, and so do 256 bytes of text. Its bound on depth also ends
+    /// recursion. `None` ends the whole walk, so an early return need not call `leave`.
     budget: Budget,
     noting_budget: Budget,
 }
@@ -66,6 +67,7 @@ impl<'a> Interpreter<'a> {
 
         let alternatives = json["oneOf"].as_array().or(json["anyOf"].as_array());
         let schema = match (alternatives, json["allOf"].as_array().map(Vec::as_slice)) {
+            // A reference without properties of its own stands for its target.
             _ if json.get("$ref").is_some() && json.get("properties").is_none() => {
                 self.any(self.addresses.target(json)?)?
             }
@@ -80,6 +82,8 @@ impl<'a> Interpreter<'a> {
                     .map(|branch| self.any(branch))
                     .collect::<Option<_>>()?;
                 let union = self.union(members, others.len() < branches.len(), json)?;
+                // Branches may differ only in a property's `const` or `enum`, which Connect's schemas cannot hold.
+                // The reader needs these values to choose a branch.
                 if others.len() > 1 {
                     for (member, branch) in union.fields().iter().zip(others) {
                         self.note_discriminators(&member.schema, branch);
@@ -95,6 +99,7 @@ impl<'a> Interpreter<'a> {
             {
                 return None;
             }
+            // An `allOf` of one part only wraps it.
             (_, Some([only])) if json.get("type").is_none() => self.any(only)?,
             _ => self.typed(json, &properties)?,
         };
@@ -196,6 +201,8 @@ impl<'a> Interpreter<'a> {
         }
     }
 
+    /// Returns the schema of the JSON type `name`, which `connect.type` may narrow. `None` if the two contradict
+    /// each other, and for tuples and objects that are neither a struct nor a map.
     fn plain(&mut self, name: &str, json: &'a Json, properties: &[Property<'a>]) -> Option<Schema> {
         let own = json["connect.type"].as_str().and_then(Type::named);
         Some(match (name, own) {
@@ -204,6 +211,7 @@ impl<'a> Interpreter<'a> {
                 "integer" | "number",
                 Some(Type::String | Type::Boolean | Type::Array | Type::Map | Type::Struct),
             ) => return None,
+            // A number with the type bytes is a decimal, and such a string is Base64.
             ("integer" | "number", Some(kind)) | ("string", Some(kind @ Type::Bytes)) => {
                 Schema::new(kind)
             }
@@ -213,6 +221,7 @@ impl<'a> Interpreter<'a> {
                 .as_array()
                 .map_or_else(Schema::string, |values| enumeration(values)),
             ("array", Some(Type::Map)) => {
+                // A map whose keys cannot be names is a list of pairs.
                 let pair = &json["items"]["properties"];
                 Schema::map(self.any(&pair["key"])?, self.any(&pair["value"])?)
             }
@@ -263,6 +272,7 @@ impl<'a> Interpreter<'a> {
             )
             .ok()?;
 
+        // A struct with the name `UNION` would be read as a union.
         if let (None, Some(title)) = (
             schema.name(),
             json["title"].as_str().filter(|title| *title != UNION),
@@ -282,6 +292,7 @@ impl<'a> Interpreter<'a> {
             schema = schema.parameter(name, value.as_str()?);
         }
 
+        // Sinks rely on the name of a logical type, so it must not be on another physical type.
         let is_sound = match schema.name() {
             Some(DATE | TIME) => schema.kind() == Type::Int32,
             Some(TIMESTAMP) => schema.kind() == Type::Int64,
@@ -292,6 +303,7 @@ impl<'a> Interpreter<'a> {
             return None;
         }
 
+        // The default is read like a record of this schema, and ignored if it does not fit.
         let default = json
             .get("default")
             .filter(|default| !default.is_null())

@@ -49,6 +49,8 @@ impl Format for JsonFormat {
     type Writer = Known;
     type Reader = Known;
 
+    /// A `flag` has its default as second argument, and a `word` as its first choice. `only` declares a setting of
+    /// Confluent's and refuses all values but the listed ones.
     fn config() -> ConfigDef {
         all([
             word("decimal.format", &["BASE64", "NUMERIC"])

@@ -36,6 +36,7 @@ struct Decoder<'a> {
 }
 
 impl Decoder<'_> {
+    /// Reads a value of `schema`. `Raw::open` parses one level, and leaves the nested values as text.
     fn any(&mut self, schema: &Schema, text: Raw<'_>) -> Result<Value, String> {
         self.budget.spend(VALUE_BYTES)?;
         Ok(
@@ -43,6 +44,7 @@ impl Decoder<'_> {
                 schema.kind(),
                 text.open().map_err(|error| error.to_string())?,
             ) {
+                // Null becomes the default, except in an optional field with `ignore.default.for.nullables`.
                 (_, Level::Null) => match schema.default_value() {
                     Some(default) if !(self.format.keeps_nulls && schema.is_optional()) => {
                         self.copy(default)?
@@ -77,6 +79,7 @@ impl Decoder<'_> {
                 )?,
                 (Type::Bytes, Level::Number(digits)) if schema.name() == Some(DECIMAL) => {
                     let number: Decimal = digits.parse().map_err(|_| "the number is too long")?;
+                    // Rescaling can add a digit for each step of the scale, so a short text may become huge.
                     self.budget
                         .spend(number.scale().abs_diff(values::scale(schema)?) as usize)?;
                     values::rescaled(&number, values::scale(schema)?)?.into()
@@ -96,6 +99,7 @@ impl Decoder<'_> {
                         .map(|(name, text)| Ok((name.as_ref().into(), self.any(of, *text)?)));
                     Map::merged(pairs.collect::<Result<Vec<_>, String>>()?).into()
                 }
+                // A map whose keys cannot be names is a list of pairs. A repeated key keeps its last value.
                 (Type::Map, Level::Array(pairs)) => Map::merged(
                     pairs
                         .into_iter()
@@ -185,7 +189,8 @@ impl Decoder<'_> {
         Ok(Struct::from_values(schema, values.collect::<Result<_, _>>()?).into())
     }
 
-    /// Takes the first member that holds the value. Among structs, the one that has most of the
+    /// Reads a union, which is a struct with one optional field for each alternative. It takes the
+    /// first alternative that holds the value. Among structs, the one that has most of the
     /// value's properties is tried first, and one whose `const` or `enum` contradicts the value last.
     fn union(&mut self, schema: &Schema, text: Raw<'_>, node: &Level<'_>) -> Result<Value, String> {
         let members: &Members<'_> = if let Level::Object(members) = node {
@@ -214,9 +219,11 @@ impl Decoder<'_> {
             _ => 0,
         });
 
-        for (index, member) in order {
+        for (index, alternative) in order {
+            // Each attempt parses the text again, and nested unions multiply the attempts. So each costs a part of
+            // the text's length.
             self.budget.spend(VALUE_BYTES + text.as_str().len() / 8)?;
-            if let Ok(value) = self.any(member, text) {
+            if let Ok(value) = self.any(alternative, text) {
                 return Ok(union_of(schema, index, value));
             }
         }

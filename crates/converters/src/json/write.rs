@@ -25,6 +25,7 @@ impl Encoder<'_> {
         registered: Option<&Schema>,
     ) -> Result<(), String> {
         match value {
+            // Null becomes the default, except in an optional field with `ignore.default.for.nullables`.
             Value::Null => match schema
                 .and_then(Schema::default_value)
                 .filter(|default| !default.is_null())
@@ -42,8 +43,10 @@ impl Encoder<'_> {
             Value::Float32(_) | Value::Float64(_) if value.as_f64().is_some_and(f64::is_finite) => {
                 self.plain(value)
             }
+            // JSON has no NaN or infinity, so they are strings.
             Value::Float32(_) | Value::Float64(_) => self.plain(format_args!("\"{value}\"")),
             Value::Decimal(number) => {
+                // Base64 holds only the digits, so they need the scale that readers will assume.
                 match registered
                     .and_then(Schema::scale)
                     .or(schema.and_then(Schema::scale))
@@ -62,6 +65,8 @@ impl Encoder<'_> {
                 })?
             }
             Value::Map(map) => self.map(schema, map, registered)?,
+            // A union is a struct in which at most one field is set. That field is written by its own schema, and
+            // is not matched with a registered alternative.
             Value::Struct(of) if of.schema().name() == Some(UNION) => match chosen_member(of) {
                 Some((index, member)) => {
                     self.any(Some(&of.schema().fields()[index].schema), member, None)?
@@ -70,6 +75,8 @@ impl Encoder<'_> {
             },
             Value::Struct(of) => self.object(of, registered)?,
             _ => {
+                // Integers and times are left. A schema's name tells a time's unit, which may be another in the
+                // registered schema.
                 let number = values::integer(schema, value)?;
                 let unit = registered
                     .and_then(Schema::name)

@@ -26,6 +26,7 @@ pub(super) fn schema(format: &ProtobufFormat, schema: &Schema) -> Result<Describ
         unnamed: 0,
         nullable: None,
     };
+    // `naming` replaces illegal characters with `scrub.invalid.names`, and refuses them otherwise.
     let full_name = format.naming.full(&describer.name_of(schema))?;
     let (package, name) = split(&full_name);
     let message = describer.message(name, schema)?;
@@ -142,6 +143,8 @@ impl Describer<'_> {
         Ok(format!("{{ {text} {types} }}"))
     }
 
+    /// Returns a field's declaration. `has_label` is false in a oneof and in a map's entry, whose fields are never
+    /// marked `optional`.
     fn field(
         &mut self,
         scope: &mut Scope,
@@ -149,6 +152,7 @@ impl Describer<'_> {
         schema: &Schema,
         has_label: bool,
     ) -> Result<String, String> {
+        // A schema that was read from Protobuf keeps its field numbers in the parameter `TAG`.
         let number = match schema.parameters().get(TAG) {
             Some(tag) => tag
                 .parse()
@@ -161,6 +165,7 @@ impl Describer<'_> {
 
         let (label, item) = match schema.kind() {
             Type::Array => ("repeated", inner(schema.value_schema())?),
+            // A map is a repeated message of a key and a value, which `type_of` defines.
             Type::Map => ("repeated", schema),
             _ if has_label && self.format.uses_optional && schema.is_optional() => {
                 ("optional", schema)
@@ -170,6 +175,7 @@ impl Describer<'_> {
 
         let name = self.format.naming.simple(name)?;
         let of = self.type_of(scope, &name, item)?;
+        // A bare scalar has no presence, so its null will be read as zero or empty.
         if has_label
             && label.is_empty()
             && schema.is_optional()
@@ -184,6 +190,7 @@ impl Describer<'_> {
         ))
     }
 
+    /// Returns the name of a field's type, after importing the type or defining it in `scope`.
     fn type_of(
         &mut self,
         scope: &mut Scope,
@@ -209,6 +216,7 @@ impl Describer<'_> {
         }
 
         if let Some(usual) = scalar(schema.kind()) {
+            // The parameter `TYPE` keeps a type that Connect lacks, such as `sint32`.
             let own = schema.parameters().get(TYPE).map_or(usual, String::as_str);
             return if self.format.uses_wrappers && schema.is_optional() {
                 Ok(self.imported(wrapper(own), "google/protobuf/wrappers.proto"))
@@ -222,6 +230,7 @@ impl Describer<'_> {
             Type::Map => entry_name(&self.last_name(schema)?),
             _ if is_union(schema) => return Err("Protobuf has no arrays of oneofs".to_owned()),
             _ => self.last_name(schema).map(|name| {
+                // A nested type must not have the name of a field of the same message.
                 if name == field {
                     name + "Message"
                 } else {

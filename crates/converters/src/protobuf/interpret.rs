@@ -87,6 +87,7 @@ impl Interpreter<'_> {
 
         self.open.push(message.clone());
         let mut schema = Schema::structure().named(self.name(&full_name, message.name()));
+        // The name of a oneof's field is made up and may clash with another, so `try_field` can fail.
         let members = self.members(message);
         for member in &members {
             let (name, of) = match member {
@@ -102,6 +103,7 @@ impl Interpreter<'_> {
         }
         self.open.pop();
 
+        // If the message has met itself, the whole schema now replaces the empty one in `recursive`.
         self.recursive
             .entry(full_name.clone())
             .and_modify(|whole| *whole = schema.clone());
@@ -186,6 +188,8 @@ impl Interpreter<'_> {
         Ok(schema.parameter(TAG, field.number().to_string()))
     }
 
+    /// Returns the schema of a field whose type is a message: a logical type, the value of a wrapper such as
+    /// `Int32Value`, a map, or else a struct.
     fn nested(
         &mut self,
         field: &FieldDescriptor,
@@ -200,6 +204,8 @@ impl Interpreter<'_> {
             return Ok(unwrapped(&inner));
         }
 
+        // A map is recognised by its form: a repeated `...Entry` with just a key and a value. The converter
+        // declares its own maps in that way, without the keyword `map`.
         let is_pair = message
             .fields()
             .map(|part| (part.name().to_owned(), is_repeated(&part)))

@@ -71,7 +71,7 @@ pub(super) fn fields(name: &str, value: &Value) -> Result<Vec<Value>, String> {
 
 /// Reads a well-known message as a value of `schema`. A time of day has the fields hours, minutes,
 /// seconds and nanoseconds, numbered from 1. A timestamp has seconds and nanoseconds. A decimal has
-/// the unscaled bytes, the precision and the scale.
+/// the unscaled bytes, the precision and the scale. With `rounds`, digits that are too fine are cut off.
 pub(super) fn value(
     schema: &Schema,
     message: &DynamicMessage,
@@ -97,6 +97,7 @@ pub(super) fn value(
             let year = number(1);
             let month = number(2);
             let day = number(3);
+            // The bounds keep the calendar's arithmetic from overflowing. The four zeros are midnight.
             let ms = (year.abs() < 1_000_000)
                 .then(|| ms_from_civil(year, month.clamp(1, 12), day.clamp(1, 31), [0; 4]));
             // A date that does not exist comes back from the calendar as another one.
@@ -111,11 +112,13 @@ pub(super) fn value(
                 number(1) >= 0 && [2, 3].iter().all(|field| (0..60).contains(&number(*field)));
             let ms = ms(number(4))?
                 .map(|ms| ((number(1) * 60 + number(2)) * 60 + number(3)) * 1000 + ms);
+            // Connect's time includes 24:00:00.
             ms.filter(|ms| is_valid && *ms <= DAY_MS).map(Value::Time)
         }
         Some(FINE_TIME) if number(4) % 1000 != 0 && !rounds => {
             return Err("the time has nanoseconds; rounding.enabled=true cuts them off".to_owned());
         }
+        // This type counts the microseconds since midnight.
         Some(FINE_TIME) => {
             let is_valid = (1..)
                 .zip([24, 60, 60, 1000 * NANOS_PER_MS])
@@ -130,6 +133,7 @@ pub(super) fn value(
         .then(|| {
             let day = civil_from_ms(number(1) * 1000);
             let second = number(1).rem_euclid(86_400);
+            // The text can hold nanoseconds. Rounding cuts them to microseconds, as for `FINE_TIME`.
             let nanos = if rounds {
                 number(2) / 1000 * 1000
             } else {
@@ -147,6 +151,7 @@ pub(super) fn value(
             .and_then(|ms| number(1).checked_mul(1000)?.checked_add(ms))
             .map(Value::Timestamp),
         _ => {
+            // Of the logical types, only the decimal is left.
             let unscaled = message
                 .get_field_by_number(1)
                 .and_then(|value| value.as_bytes().cloned())

@@ -86,6 +86,8 @@ impl Format for ProtobufFormat {
     type Writer = Writer;
     type Reader = Reader;
 
+    /// A `flag` has its default as second argument. `only` declares a setting of Confluent's and refuses all values
+    /// but the listed ones.
     fn config() -> ConfigDef {
         all([
             flag(

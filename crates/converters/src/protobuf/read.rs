@@ -33,12 +33,14 @@ pub(super) fn root(
 struct Decoder<'a> {
     format: &'a ProtobufFormat,
     of: &'a Interpreted,
+    /// Bounds the depth and the memory of the value, since a few bytes can stand for a huge one.
     budget: Budget,
 }
 
 impl Decoder<'_> {
     fn message(&mut self, schema: &Schema, message: &DynamicMessage) -> Result<Value, String> {
         let descriptor = message.descriptor();
+        // A message that is no struct in Connect is a logical type, or a wrapper whose field 1 is the value.
         if schema.kind() != Type::Struct {
             return match logical::name_of(descriptor.full_name()) {
                 Some(_) => logical::value(schema, message, self.format.rounds),
@@ -70,11 +72,14 @@ impl Decoder<'_> {
 
         let of = self.of;
         let name = descriptor.full_name();
+        // Inside a recursive message, `schema` is an empty placeholder for the whole one.
         let schema = of.recursive.get(name).unwrap_or(schema);
         let mut values = Vec::with_capacity(schema.fields().len());
+        // `members` has the Protobuf field or oneof for each field of the struct, in the same order.
         for (member, own) in of.members[name].iter().zip(schema.fields()) {
             self.budget.spend(VALUE_BYTES + own.name.len())?;
             let value = match member {
+                // The flag says that an absent field is null, and not Protobuf's default.
                 Member::Field(field, true) if !message.has_field(field) => Ok(Value::Null),
                 Member::Field(field, _) => self.field(&own.schema, message, field),
                 Member::Oneof(oneof) => self.oneof(&own.schema, message, oneof),
@@ -125,6 +130,7 @@ impl Decoder<'_> {
         self.budget.enter()?;
         let value = match value {
             Proto::Bool(truth) => (*truth).into(),
+            // The schema may narrow it to int8 or int16.
             Proto::I32(number) => from_integer(schema, (*number).into())?,
             Proto::I64(number) => (*number).into(),
             Proto::U32(number) => i64::from(*number).into(),
@@ -177,6 +183,7 @@ impl Decoder<'_> {
                 // The decoder's order differs from run to run.
                 let mut pairs: Vec<_> = map.iter().collect();
                 pairs.sort_by_key(|(key, _)| *key);
+                // `kind` matters only for enums, which a key cannot be.
                 let pairs = pairs.into_iter().map(|(key, value)| {
                     Ok((
                         self.any(keys, kind, &key.clone().into())?,

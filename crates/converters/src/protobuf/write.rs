@@ -110,6 +110,8 @@ fn field(
     let is_repeated = of.is_list() || of.is_map();
     match (value, &kind) {
         (Value::Map(map), Kind::Message(entry)) if is_repeated => {
+            // Each pair is a message, in which a null is an absent field. The order of Java's `HashMap` gives the
+            // same bytes as Confluent's converter.
             for (key, value) in in_java_order(map) {
                 let parts = [("key", key), ("value", value)]
                     .into_iter()
@@ -122,6 +124,7 @@ fn field(
             }
             Ok(())
         }
+        // An empty list goes to the next arm, which writes nothing for it.
         (Value::Array(items), _) if of.is_packed() && !items.is_empty() => {
             delimited(of, out, |out| {
                 for item in items {
