@@ -58,6 +58,7 @@ impl Balance {
                     .into_iter()
                     .flatten()
                 {
+                    // A previous partition that the topic does not have is dropped.
                     if let Some(owner) = usize::try_from(partition)
                         .ok()
                         .and_then(|at| owners.get_mut(at))
@@ -76,7 +77,7 @@ impl Balance {
         let mut topics: Vec<Topic> = subscribed.into_iter().map(topic).collect();
 
         // Topics with the most partitions per subscriber come first, then those with the fewest
-        // subscribers.
+        // subscribers. The two ratios are cross-multiplied, which compares them exactly.
         topics.sort_by(|left, right| {
             let left_weight = left.owners.len() * right.subscribers.len();
             let right_weight = right.owners.len() * left.subscribers.len();

@@ -35,7 +35,8 @@ pub(super) fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
     };
     let mut topics: BTreeMap<Uuid, Topic> = subscriber_counts.iter().map(cut).collect();
 
-    // Static members first, so that they keep their runs when dynamic ones come and go.
+    // Static members come first, by their instance ids, so that their place in the order survives a restart and
+    // does not depend on the ids of dynamic members.
     let mut order: Vec<usize> = (0..members.len()).collect();
     order.sort_by_key(|&index| {
         let member = &members[index];
@@ -48,6 +49,7 @@ pub(super) fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
     let mut assigned = vec![Partitions::new(); members.len()];
     for index in order {
         for id in members[index].topics.iter() {
+            // `topics` was built from these subscriptions, so it has every id.
             let Some(topic) = topics.get_mut(id) else {
                 continue;
             };

@@ -20,6 +20,7 @@ pub fn assign(subscribers: &Subscribers, assignable: &Partitions) -> Vec<Partiti
     let mut assigned = vec![Partitions::new(); members.len()];
     let all: Vec<usize> = (0..members.len()).collect();
 
+    // If all members subscribe to the same topics, the partitions of all topics form one pool.
     if subscribers.is_uniform {
         let topics = members
             .first()

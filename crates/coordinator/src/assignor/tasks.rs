@@ -158,6 +158,7 @@ struct Assignment<'g> {
     /// The members that have a copy of each task's state, the best first.
     copies: HashMap<&'g TaskId, Vec<usize>>,
     active_quota: Quota,
+    /// The share of active and standby tasks together.
     quota: Quota,
 }
 
@@ -165,6 +166,8 @@ impl<'g> Assignment<'g> {
     fn new(group: &'g TaskGroup) -> Self {
         let members = &group.members;
         let ids: Vec<&str> = members.iter().map(|member| &*member.id).collect();
+        // Kafka breaks ties by the iteration order of its hash maps. `of_hash_map` returns that order for a map's
+        // keys and initial capacity, so that the assignment is the same as Kafka's.
         let order = of_hash_map(&ids, DEFAULT_CAPACITY);
 
         let mut process_ids: Vec<&str> = Vec::new();
@@ -193,7 +196,7 @@ impl<'g> Assignment<'g> {
             .map(|source| i64::from(source.tasks))
             .sum();
         let stateful = group.sources.iter().filter(|source| source.is_stateful);
-        let copies: i64 = stateful.map(|source| i64::from(source.tasks)).sum();
+        let stateful_tasks: i64 = stateful.map(|source| i64::from(source.tasks)).sum();
 
         Self {
             members,
@@ -206,7 +209,7 @@ impl<'g> Assignment<'g> {
             copies: ranked_copies(members, &order),
             active_quota: Quota::new(active, members.len()),
             quota: Quota::new(
-                active + copies * group.standby_replicas as i64,
+                active + stateful_tasks * group.standby_replicas as i64,
                 members.len(),
             ),
         }
@@ -404,6 +407,8 @@ fn ranked_copies<'g>(
     members: &'g [TaskRunner],
     order: &[usize],
 ) -> HashMap<&'g TaskId, Vec<usize>> {
+    // An entry has whether the state was only found on disk, the negated offset, and the member. So the best sorts
+    // first, and ties stay in `order`. A standby task without a report counts as at offset 0.
     let mut copies: HashMap<&TaskId, Vec<(bool, i64, usize)>> = HashMap::new();
     for &place in order {
         let member = &members[place];

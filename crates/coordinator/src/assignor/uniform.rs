@@ -7,6 +7,8 @@ use klamm_protocol::Uuid;
 
 use super::{Partitions, Subscribers};
 
+/// Lets each member keep its partitions up to its share, and then fills the shares with the free ones. The caller
+/// has checked that there is a member.
 pub(super) fn assign(subscribers: &Subscribers) -> Vec<Partitions> {
     let members = &subscribers.members;
     let topics = &members[0].topics;

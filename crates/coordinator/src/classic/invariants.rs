@@ -1,4 +1,8 @@
 //! The invariants of a classic group, checked after every step of a test.
+//!
+//! A parked join or sync is a request that waits for its response. A pending member was told its id and has not
+//! joined with it yet. `pending_sync` has the members that have not sent this generation's `SyncGroup`, and
+//! `offers` counts the members that support each protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -135,14 +135,15 @@ impl ClassicGroup {
             GroupState::Stable if !has_changed && !is_leader => {
                 self.answer_joined(turn, join.member_id, join.parked);
             }
+            // An empty group has no members, so `validate_member` has refused the join already.
             GroupState::Empty => {
                 turn.answer_join(
                     join.parked,
                     join_error(join.member_id, ErrorCode::UNKNOWN_MEMBER_ID),
                 );
             }
-            // The leader of a stable group joins again when it wants a rebalance, as when its
-            // topics have changed.
+            // A rebalance is being prepared, or the subscription has changed, or the leader of a stable
+            // group asks for a rebalance, as it does when the metadata of the topics has changed.
             _ => {
                 let why = if has_changed {
                     "changed its subscription"

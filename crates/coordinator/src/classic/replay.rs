@@ -14,6 +14,8 @@ use crate::turn::Turn;
 
 impl ClassicGroup {
     /// The group as it is written: its generation, and what every member offered and is assigned.
+    /// The caller passes `assignments`, since those of a new generation are written before the members get them. A
+    /// member without an entry gets an empty assignment.
     pub(super) fn metadata_record(
         &self,
         assignments: &BTreeMap<Arc<str>, Vec<u8>>,
@@ -47,6 +49,7 @@ impl ClassicGroup {
             generation: self.generation,
             protocol: protocol.map(|name| name.to_owned().into()),
             leader: self.leader.as_deref().map(|id| id.to_owned().into()),
+            // The record has -1 for an unknown time.
             current_state_timestamp: self.state_since_ms.unwrap_or(-1),
             members: members.collect(),
         };

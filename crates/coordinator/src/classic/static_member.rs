@@ -27,9 +27,11 @@ impl ClassicGroup {
         old_id: &Arc<str>,
         new_id: &Arc<str>,
     ) {
+        // `old_id` comes from `static_members`, so the member exists.
         let Some(old_member) = self.members.get(old_id) else {
             return;
         };
+        // This is kept until the record is committed, for `confirm_replacement` or `revert_replacement`.
         let replacement = StaticReplacement {
             group_id: Arc::clone(&self.id),
             request: join.parked.request,
@@ -39,12 +41,15 @@ impl ClassicGroup {
             old_leader: self.leader.clone(),
         };
 
+        // The member gets the new id and subscription. Its join waits for a response, and `hear_from` restarts its
+        // session.
         self.fence(turn, old_id, new_id);
         self.resubscribe(new_id, join.subscription);
         self.wait_for_join(turn, new_id, join.parked);
         self.hear_from(turn, new_id);
 
         match self.state {
+            // The members would still vote for the same protocol, so the assignment stays valid.
             GroupState::Stable if self.select_protocol() == self.protocol_name => {
                 self.write_replacement(turn, replacement);
             }
@@ -94,6 +99,7 @@ impl ClassicGroup {
         if self.state != GroupState::Stable {
             return;
         }
+        // The join has its response already if the member was removed or replaced, or has joined again.
         let Some(parked) = self.take_replacing_join(replacement) else {
             return;
         };
@@ -125,6 +131,7 @@ impl ClassicGroup {
         };
 
         turn.answer_join(parked, response);
+        // The session restarts with the response, since the member sends no heartbeats while it waits.
         self.hear_from(turn, new_id);
     }
 

@@ -58,7 +58,8 @@ pub(crate) enum ClassicJoined {
 }
 
 impl Draft<'_> {
-    /// Handles a JoinGroup.
+    /// Handles a JoinGroup. `needs_check` says that the metadata of the group's topics may have changed. Each step
+    /// writes records into the draft, whose `state` shows them at once.
     pub(crate) fn join_classic(
         mut self,
         surroundings: &mut Surroundings<'_>,
@@ -87,6 +88,7 @@ impl Draft<'_> {
             return Ok(ClassicJoined::MemberIdRequired(member_id));
         }
 
+        // The subscription is read from the member's preferred protocol, which is its first.
         let offered = request
             .protocols
             .first()
@@ -100,20 +102,26 @@ impl Draft<'_> {
             return Err(Refusal::UnknownMember((&*member_id).into()));
         }
 
+        // Both facts are taken before the member is admitted. A consumer here is a member of the consumer protocol.
         let had_consumers = self.state.subscriptions.classic_members() < self.state.members.len();
         let is_replacing = instance_id.is_some_and(|id| self.state.static_members.contains_key(id));
         let member = self.admit_classic(&member_id, instance_id, is_unknown)?;
         let subscription = subscription_of(join, &member.subscription, &offered);
         let change = self.resubscribe(surroundings, &member, subscription)?;
         let has_changed = change.has_resubscribed();
+        // The group's epoch rises if the subscription has changed, or the metadata really has.
         if has_changed || needs_check {
             self.advance_epoch(surroundings.cluster, has_changed);
         }
 
+        // If a static member has replaced the last consumer, the group becomes a classic one. Its leader assigns
+        // from then on, so no new target is computed.
         let is_downgrade = had_consumers && is_replacing && self.may_downgrade(surroundings);
         if !is_downgrade {
             self.assign_if_due(surroundings);
         }
+        // The member takes a step towards its target, unless a downgrade finds the target out of date. The classic
+        // group then rebalances instead.
         let rebalances = self.state.assignment_epoch < self.state.epoch;
         if !is_downgrade || !rebalances {
             let owned = owned_by(&offered, surroundings.cluster);
@@ -280,6 +288,7 @@ impl ConsumerGroup {
     ) -> Result<SyncGroupResponse<'static>, Refusal> {
         let instance_id = request.group_instance_id.as_deref();
         let member = self.classic_member(&request.member_id, instance_id, request.generation_id)?;
+        // Old versions of the request name no protocol, which passes.
         let is_other = |given: Option<&str>, known| given.is_some_and(|given| Some(given) != known);
         if is_other(
             request.protocol_type.as_deref(),
@@ -295,6 +304,7 @@ impl ConsumerGroup {
             return Err(Refusal::RebalanceInProgress);
         }
 
+        // The assignment is encoded in the version of the member's subscription, or else in version 0.
         let classic = member.subscription.classic.as_deref();
         let metadata = classic
             .and_then(|classic| classic.protocols.first())
@@ -302,6 +312,7 @@ impl ConsumerGroup {
         let version = metadata
             .and_then(|metadata| consumer_protocol::version(metadata))
             .unwrap_or_default();
+        // Each partition is stored with the epoch of its assignment, which the classic protocol lacks.
         let assigned = member.assigned.iter();
         let assigned = assigned
             .map(|(topic, indexes)| (*topic, indexes.keys().copied().collect()))
@@ -332,6 +343,8 @@ fn preferred_protocol(member: &Member) -> Option<&str> {
         .map(|(name, _)| &**name)
 }
 
+/// Returns the subscription of a join. An instance id or rack that it does not name stays as in `old`, and so does
+/// the server-side assignor. A classic member resolves patterns itself, so it has no regex.
 fn subscription_of(
     join: &ClassicJoin<'_>,
     old: &Subscription,

@@ -40,6 +40,7 @@ impl<'g> Draft<'g> {
                 "the migration policy does not allow it",
             ));
         }
+        // This asks for the protocol type `consumer`, as opposed to that of Connect, for example.
         if !classic.uses_consumer_protocol() {
             return Err(Refusal::NotConvertible("its members are not consumers"));
         }
@@ -58,6 +59,7 @@ impl<'g> Draft<'g> {
             )?);
         }
 
+        // A draft is a group with the records that create it. The first one deletes the classic group.
         let mut draft = Self::new(group_id, vec![CoordinatorRecord::group_tombstone(group_id)]);
         draft.write_upgraded(&members, classic.generation(), surroundings.cluster);
         Ok(draft)
@@ -102,7 +104,8 @@ impl<'g> Draft<'g> {
             && count <= surroundings.settings.group_max_size
     }
 
-    /// The classic group of the same members.
+    /// Returns the classic group of the same members, all of which `may_downgrade` has found to be classic.
+    /// `rebalances` says that they have to join again. Without it, each is assigned its target.
     pub(super) fn downgrade(
         mut self,
         surroundings: &Surroundings<'_>,
@@ -211,6 +214,7 @@ fn upgraded(
         ..Subscription::default()
     };
 
+    // Each partition is stored with the epoch in which it was assigned.
     let epoched = assigned.iter().map(|(topic, indexes)| {
         (
             *topic,

@@ -154,6 +154,8 @@ impl Step<'_> {
         next.assigned = kept;
         next.revoking = EpochedPartitions::new();
 
+        // A partition is stored with the epoch in which it was assigned. One that another member still has is added
+        // by a later step.
         for (topic, index) in self.missing() {
             if self.is_free(topic, index) {
                 next.assigned
