@@ -107,8 +107,8 @@ pub(crate) async fn ranges(
         }
     }
 
-    let asked = by_leader.iter().map(async |(leader, led)| {
-        let led: Vec<_> = led.iter().map(|at| partitions[*at]).collect();
+    let asked = by_leader.iter().map(async |(leader, indexes)| {
+        let led: Vec<_> = indexes.iter().map(|at| partitions[*at]).collect();
         // A start that was read after the end could lie beyond it.
         let starts = list_offsets(admin, *leader, &led, EARLIEST).await?;
         let ends = list_offsets(admin, *leader, &led, LATEST).await?;
@@ -116,17 +116,17 @@ pub(crate) async fn ranges(
     });
 
     let mut ranges = vec![Err(ClusterError::not_ready("it has no leader")); partitions.len()];
-    for (led, answers) in by_leader.values().zip(join_all(asked).await) {
+    for (indexes, answers) in by_leader.values().zip(join_all(asked).await) {
         match answers {
             Ok(answers) => {
-                for (at, (start, end)) in led.iter().zip(answers) {
+                for (at, (start, end)) in indexes.iter().zip(answers) {
                     ranges[*at] = start
                         .and_then(|start| Ok(start..end?))
                         .map_err(ClusterError::of_leader);
                 }
             }
             Err(error) => {
-                for at in led {
+                for at in indexes {
                     ranges[*at] = Err(error.clone());
                 }
             }
@@ -135,6 +135,8 @@ pub(crate) async fn ranges(
     ranges
 }
 
+/// Returns the offset or the error of each partition, in their order. It asks as a consumer that reads uncommitted
+/// records, so `LATEST` gives the high watermark.
 async fn list_offsets(
     admin: &Admin,
     leader: i32,
@@ -224,6 +226,7 @@ pub(crate) async fn read(
         let fetched = fetch([(led, offsets.start)].into_iter(), FETCH_BYTES)
             .send(&connection, buffer)
             .await?;
+        // An error of the whole fetch leaves the response without partitions.
         let answer = fetched
             .partitions
             .first()
@@ -236,6 +239,7 @@ pub(crate) async fn read(
         let before = offsets.start;
         for batch in any_batches(fetched.batches(answer)) {
             let batch = batch.map_err(|error| failed(ClusterError::not_ready(error)))?;
+            // The response may go on beyond the wanted offsets.
             if !offsets.is_empty() {
                 take(&batch)?;
                 offsets.start = batch.last_offset().saturating_add(1);
@@ -247,6 +251,7 @@ pub(crate) async fn read(
                 "its leader sends nothing for offset {before}"
             ))));
         }
+        // The next fetch reuses the memory of this response.
         buffer = fetched.into_frame();
     }
     Ok(())

@@ -1,4 +1,7 @@
 //! Finds restore points among the manifests of a backup location.
+//!
+//! A manifest describes the cluster at one time, and manifests are numbered without gaps. The last manifest of each
+//! round of a backup is a restore point. The others only save the round's progress.
 
 use std::fmt;
 use std::str::FromStr;
@@ -149,6 +152,7 @@ pub(crate) async fn around(
     let mut point = None;
     while low < high {
         let middle = store.manifest(low.midpoint(high)).await?;
+        // The newest manifest knows all corrections of the clock, and the corrected times never fall.
         if newest.time_of(&middle) <= time_ms {
             low = middle.number + 1;
             point = middle.newest_point();
@@ -157,11 +161,13 @@ pub(crate) async fn around(
         }
     }
 
+    // Retention has deleted a point whose number is below `first`.
     let before = match point.filter(|(number, _)| *number >= first) {
         Some((number, _)) => Some(store.manifest(number).await?),
         None => None,
     };
 
+    // The search has ended at the first manifest after the time, which need not be a restore point.
     for number in low..=last {
         let manifest = store.manifest(number).await?;
         if manifest.is_point {

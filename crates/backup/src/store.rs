@@ -146,6 +146,7 @@ impl Store {
                 Err(object_store::Error::AlreadyExists { source, .. }) => {
                     match objects.head(&path).await {
                         Err(object_store::Error::NotFound { .. }) => {
+                            // `request` retries this kind of error.
                             Err(object_store::Error::Generic {
                                 store: "the store",
                                 source,
@@ -209,6 +210,7 @@ impl Store {
             Ok(Some(bytes)) if bytes.len() as u64 == range.end - range.start => Ok(bytes),
             Ok(Some(bytes)) => Err(short(range.start + bytes.len() as u64)),
             Ok(None) => Err(Error::missing(key)),
+            // A store refuses a range that begins beyond the object's end. The size tells that from other failures.
             Err(error) => Err(self
                 .size(key)
                 .await?
@@ -333,6 +335,7 @@ impl Store {
     /// Returns the id of the cluster whose backup is here; `None` if there is none. It fails if the
     /// key is wrong.
     pub(crate) async fn cluster_id(&self) -> Result<Option<String>, Error> {
+        // The marker is an object with a line each for the format, the cluster's id and the id of the key, if any.
         let Some(marker) = self.get(format::MARKER).await? else {
             return Ok(None);
         };
@@ -465,6 +468,7 @@ impl Store {
             // The client has no error kind for a listing whose credentials are refused, so the
             // status decides.
             let is_refusal = matches!(status, Some(400 | 401 | 403 | 404 | 416));
+            // `Generic` includes the failures of the network and the server. A local folder is never retried.
             let may_pass = matches!(error, object_store::Error::Generic { .. })
                 && self.location.folder().is_none()
                 && !is_refusal;
@@ -474,6 +478,7 @@ impl Store {
                 return Err(Error::Store(text));
             }
 
+            // Only the first retry is logged.
             if pause == RETRY_PAUSE_MIN {
                 tracing::warn!("{text}; trying again");
             }

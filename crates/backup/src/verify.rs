@@ -1,5 +1,8 @@
 //! Checks a backup from its location alone: every kept manifest, and every object that one of them
 //! names.
+//!
+//! A restore point is the last manifest of a backup's round. A gap stands for records that no point has, and is open
+//! until a person accepts it.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -35,6 +38,7 @@ pub struct Verdict {
 /// Checks all manifests, or only `point`. Without `reads_batches` only the sizes of their objects are compared.
 pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'static, Verdict> {
     Box::pin(async move {
+        // This fails unless the location holds a backup.
         points::required_cluster_id(&store).await?;
         let mut check = Check {
             store: &store,
@@ -63,8 +67,10 @@ pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'st
                         .retain(|lack| manifest.gaps.iter().all(|gap| gap.text != *lack));
                     check.verdict.lacks.extend(gaps::sentences(&store, &open));
                 }
+                // Every offset of the point must lie in an object that exists.
                 check.note(check_coverage(&store, &manifest).await)?;
             }
+            // The backup has no restore point yet.
             Err(Error::Refused(reason)) if point.is_none() => check.verdict.lacks.push(reason),
             Err(error) => check.note(Err(error))?,
         }
@@ -74,6 +80,7 @@ pub fn verify(store: Store, point: Option<u64>, reads_batches: bool) -> Work<'st
             None => store.numbers().await?,
         };
         // The newest goes first, so that an object is judged by the manifest that needs it longest.
+        // Every number in between is tried, so that a missing manifest is noticed.
         for number in numbers
             .first()
             .zip(numbers.last())

@@ -1,5 +1,10 @@
 //! Writes batches into topics as an exact mirror does. Each append names the end that it expects, so after any
 //! failure the ends are probed and the writing goes on there.
+//!
+//! A `Span` has the offsets to restore in one partition, and a `Piece` has some of its batches. A restore to a time
+//! cuts each partition before its first later record, but never below the span's `floor`: the records below that
+//! offset existed at the time, whatever their timestamps say. `bridge` returns batches without records that lead a
+//! log across offsets for which the backup has none.
 
 use std::cell::Cell;
 use std::collections::btree_map::Entry;
@@ -165,6 +170,7 @@ impl<'a> Appends<'a> {
 
 impl Restore {
     /// Brings each partition to the end of its span, or to the chosen time.
+    /// `sent` is called with the bytes of each set of writes.
     pub(super) async fn fill(
         &self,
         appends: &mut Appends<'_>,
@@ -178,6 +184,7 @@ impl Restore {
             .zip(&ends)
             .map(|(span, end)| Cell::new(span.offsets.start.max(*end)))
             .collect();
+        // The spans come either from a backup or from tiered storage, so one of the two streams is empty.
         let mut pieces = source::pieces(&self.store, &self.stages, spans, &needed)
             .chain(tier::pieces(&self.store, spans, &needed));
 
@@ -227,7 +234,7 @@ impl Restore {
                     span.offsets.end
                 };
                 let batches = if goal > end_offset {
-                    bridge(end_offset, goal, &[])
+                    bridge(end_offset, goal, /* lost */ &[])
                 } else {
                     Vec::new()
                 }
@@ -257,8 +264,10 @@ fn take(
     let time_ms = at.time_ms;
     let mut new_bytes = 0..0;
     let mut end = log_end;
+    // Once the cut is found, this has the part of its batch that comes before it, which may be empty.
     let mut cut = None;
 
+    // A piece was checked when it was read, so `flatten` hides no error.
     for batch in any_batches(&piece.bytes).flatten() {
         if batch.last_offset() < log_end.max(span.offsets.start) {
             let skipped_end = new_bytes.end + batch.bytes().len();
@@ -269,6 +278,8 @@ fn take(
             break;
         }
 
+        // The markers of one transaction have different times, so a commit beyond the floor might be restored in only
+        // some of its partitions.
         if at.is_before_commits && batch.last_offset() >= span.floor && is_commit_marker(&batch)? {
             cut = Some(Vec::new());
             break;
@@ -286,16 +297,18 @@ fn take(
 
     let mut batches = piece.bytes;
     batches.keep(new_bytes);
+    // An empty part has no header, and adds nothing.
     if let Some(rest) = &cut
         && let Ok(header) = BatchHeader::parse(rest)
     {
         batches.append(rest);
         end = header.next_offset();
     }
+    // Retention or compaction may have removed the offsets between the log end and the first batch.
     if let Ok(first) = BatchHeader::parse(&batches)
         && first.base_offset > log_end
     {
-        batches.prepend(bridge(log_end, first.base_offset, &[]));
+        batches.prepend(bridge(log_end, first.base_offset, /* lost */ &[]));
     }
     Ok((batches, end, cut.is_some()))
 }
@@ -318,6 +331,7 @@ fn cut_at(
     log_end: i64,
     time_ms: i64,
 ) -> Result<Option<Vec<u8>>, RecordError> {
+    // A batch of an old format is not split, so the cut comes before all of it.
     let AnyBatch::V2(batch) = batch else {
         return Ok(Some(Vec::new()));
     };
@@ -333,6 +347,7 @@ fn cut_at(
             None => return Ok(None),
         }
     };
+    // Either no wanted record comes before the cut, or an earlier attempt has appended the part.
     if cut <= header.base_offset.max(floor) || header.base_offset < log_end {
         return Ok(Some(Vec::new()));
     }

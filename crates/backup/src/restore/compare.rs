@@ -1,4 +1,6 @@
 //! Reads restored topics back from their cluster, and compares them with the backup.
+//!
+//! A span has the offsets that were restored in one partition, and a piece has some of its batches from the backup.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -39,6 +41,7 @@ impl Restore {
         Box::pin(async move {
             let targets: Vec<_> = self.targets.iter().collect();
             let spans: Vec<_> = targets.iter().flat_map(|target| &target.spans).collect();
+            // `source::pieces` reads each span from these offsets on. They are cells because a restore advances them.
             let starts: Vec<_> = spans
                 .iter()
                 .map(|span| Cell::new(span.offsets.start))
@@ -49,6 +52,7 @@ impl Restore {
             while let Some(pieces) = pieces.try_next().await? {
                 for piece in pieces {
                     let offsets = &spans[piece.span].offsets;
+                    // A piece is checked already, but may have batches outside its span.
                     let batches = any_batches(&piece.bytes).flatten();
                     let own = batches.filter(|batch| offsets.contains(&batch.last_offset()));
                     for batch in own {
@@ -57,6 +61,7 @@ impl Restore {
                 }
             }
 
+            // The cluster's partitions come in the order of the spans.
             let partitions = self.partitions(&targets).await?;
             let mut comparison = Comparison::default();
             for ((led, span), expected) in partitions.iter().zip(&spans).zip(expected) {

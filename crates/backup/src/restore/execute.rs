@@ -5,6 +5,10 @@
 //! 2. Each topic is created as a read-only copy, and gets its records and its groups' offsets.
 //! 3. Its producers are reset, as in the promotion of a mirror, and it becomes writable.
 //! 4. Quotas, which could have slowed the rest.
+//!
+//! The roles are those of a mirrored topic: `Copy` in step 2, `Promoting` in step 3, and then `Promoted`. Each has
+//! the next mirror epoch, and a leader takes a write or a probe only in the epoch that it knows. A span has the
+//! offsets to restore in one partition.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -26,6 +30,10 @@ use crate::cluster::{self, Led, retry};
 use crate::limits::{MARKERS_MAX, RESTORE_PATIENCE, TOPICS_PER_REQUEST_MAX};
 use crate::{ClusterError, Error, Work};
 
+/// The mirror epochs of the roles `Copy` and `Promoting`.
+const COPY_EPOCH: i32 = 0;
+const PROMOTING_EPOCH: i32 = 1;
+
 impl Restore {
     /// Runs the restore. `progress` gets the bytes of batches so far. Dropping the future is safe.
     pub fn execute<'a>(&'a self, progress: &'a dyn Fn(u64)) -> Work<'a, Outcome> {
@@ -38,11 +46,14 @@ impl Restore {
                 admin: &self.admin,
                 registry: self.registry.as_ref(),
             };
+            let [before_records, after_records] = &self.changes;
             let mut outcome = Outcome::default();
             for user in &self.users {
                 retry(RESTORE_PATIENCE, async || user.write(&self.admin).await).await?;
             }
-            self.changes[0].apply(cluster, &mut |_| {}).await?;
+            before_records
+                .apply(cluster, /* done */ &mut |_| {})
+                .await?;
 
             let new = self
                 .targets
@@ -71,6 +82,7 @@ impl Restore {
             })
             .await?;
 
+            // These include the topics that an interrupted run has left in `Promoting`.
             let open: Vec<_> = self
                 .targets
                 .iter()
@@ -85,13 +97,14 @@ impl Restore {
             })
             .await?;
 
-            self.changes[1].apply(cluster, &mut |_| {}).await?;
+            after_records.apply(cluster, /* done */ &mut |_| {}).await?;
             Ok(outcome)
         })
     }
 
     /// Sets the settings that a topic had inherited, if this cluster's defaults differ: those might
     /// retain fewer records.
+    /// `PINNED` names the settings whose inherited values a backup stores.
     async fn pin(&self, targets: &[&Target]) -> Result<(), Error> {
         let names: Vec<_> = targets
             .iter()
@@ -108,6 +121,7 @@ impl Restore {
                     let words = format!("the settings of topic {name} cannot be read: ");
                     return Err(ClusterError::from(*code).after(words).into());
                 }
+                // The broker may not know the new topic yet. This error is retried.
                 Some(Err(_)) | None => return Err(not_shown(name)),
             };
 
@@ -154,8 +168,9 @@ impl Restore {
         loop {
             let attempt = async {
                 let partitions = self.partitions(targets).await?;
-                let mut appends = Appends::probe(&self.admin, &partitions, 0).await?;
+                let mut appends = Appends::probe(&self.admin, &partitions, COPY_EPOCH).await?;
                 let sent = |more| progress(bytes.replace(bytes.get() + more) + more);
+                // This appends the batches that each partition still lacks. A failed attempt may have advanced too.
                 let filled = self.fill(&mut appends, &spans, &sent).await;
 
                 let reached: i128 = appends.ends.iter().map(|end| i128::from(*end)).sum();
@@ -219,6 +234,7 @@ impl Restore {
     async fn commit_offsets(&self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), Error> {
         for (name, group) in &self.groups {
             if group.is_share_group {
+                // The states are limited to the restored partitions and their ends, like the offsets below.
                 let states = group.share_states(ends).into_iter();
                 let states: Vec<_> = states
                     .map(|(partition, state)| Destination::new(partition, state))
@@ -233,6 +249,7 @@ impl Restore {
                     .iter()
                     .filter_map(move |(index, (offset, metadata))| {
                         let partition = TopicPartition::new(topic, *index);
+                        // A partition without an end is not written by this run, and gets no offset.
                         let offset = GroupOffset::new(*offset.min(ends.get(&partition)?));
                         Some((
                             partition,
@@ -257,7 +274,7 @@ impl Restore {
         Ok(())
     }
 
-    /// Succeeds once every broker has the role, so that no producer is refused afterwards.
+    /// Succeeds once every leader has the role, so that no producer is refused afterwards.
     async fn set_role(&self, targets: &[&Target], role: MirrorRole) -> Result<(), Error> {
         for targets in targets.chunks(TOPICS_PER_REQUEST_MAX) {
             let names: Vec<_> = targets
@@ -288,6 +305,7 @@ impl Restore {
             }
         }
 
+        // All topics have the same epoch in one role. A probe in it fails until each leader knows the role.
         let Some(epoch) = targets.first().map(|target| target.state(role).epoch) else {
             return Ok(());
         };
@@ -299,6 +317,7 @@ impl Restore {
         retry(RESTORE_PATIENCE, probe).await
     }
 
+    /// Appends an abort marker with the epoch -1 for each restored producer, which makes the log forget its state.
     /// This cluster gives the same producer ids to its own producers, whose records would be taken for duplicates.
     async fn reset_producers(
         &self,
@@ -306,7 +325,7 @@ impl Restore {
         outcome: &mut Outcome,
     ) -> Result<(), Error> {
         let partitions = self.partitions(targets).await?;
-        let mut appends = Appends::probe(&self.admin, &partitions, 1).await?;
+        let mut appends = Appends::probe(&self.admin, &partitions, PROMOTING_EPOCH).await?;
         let numbers: BTreeMap<_, _> = partitions
             .iter()
             .map(|led| led.name.clone())
@@ -321,6 +340,7 @@ impl Restore {
             let mut described = described.map_err(|refusal| {
                 ClusterError::from(refusal).after(format!("the producers of {name}: "))
             })?;
+            // A producer with a negative epoch is reset already.
             described.retain(|producer| producer.producer_epoch >= 0);
 
             let open = described
@@ -330,6 +350,7 @@ impl Restore {
                 .aborted
                 .extend(open.map(|offset| format!("{name} from offset {offset}")));
 
+            // Only an answer about a partition that was not asked for has no number.
             let Some(&at) = numbers.get(&name) else {
                 continue;
             };
@@ -346,6 +367,7 @@ impl Restore {
                         at,
                         MirrorAction::Append {
                             end_offset,
+                            // The log start stays where it is.
                             log_start_offset: -1,
                             batches,
                         },
@@ -354,6 +376,7 @@ impl Restore {
                 end_offset += producers.len() as i64;
             }
         }
+        // This waits until no append is in flight.
         appends.settle(0).await
     }
 }

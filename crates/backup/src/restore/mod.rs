@@ -1,4 +1,8 @@
 //! Plans a restore. Planning reads the backup location and the cluster, and changes neither.
+//!
+//! The source is a restore point of a backup, or a tier: the store of tiered storage, which has no points. A span has
+//! the offsets to restore in one partition. A topic is written as the read-only copy of a mirror is, so its mirror
+//! state says where it comes from, and its role there says how far the restore is.
 
 mod appends;
 mod batches;
@@ -162,13 +166,16 @@ impl Restore {
             )
             .await?;
             let (mut source, moment) = open(&store, options, &states).await?;
+            // The cut says where a restore to a time ends each partition.
             let cut = Cut::of(&source, moment, options);
 
+            // The cluster has gone on if it is the one that was backed up, and has not lost its metadata since.
             let life = Life::of_cluster(&admin).await?;
             let goes_on = source
                 .life
                 .as_ref()
                 .is_some_and(|earlier| earlier.goes_on_in(&life));
+            // A tier has an empty manifest with the number 0.
             let point = Some((source.manifest.number, source.manifest.taken_ms))
                 .filter(|(number, _)| *number > 0);
             let warnings = std::mem::take(&mut source.warnings);
@@ -183,7 +190,8 @@ impl Restore {
             let restores_schemas = has_schemas
                 && options.selection.has(SCHEMAS_TOPIC)
                 && !options.renames.contains_key(SCHEMAS_TOPIC);
-            // A cluster that has gone on still has the ids that its records had, whether or not the backup has them.
+            // Schema ids are not compared if the registry's topic is restored anyway, or the source is a tier. A
+            // cluster that has gone on still has the ids that its records had, even if the backup lacks them.
             let arrival = if restores_schemas
                 || options.skips_schemas
                 || point.is_none()
@@ -191,6 +199,7 @@ impl Restore {
             {
                 Arrival::Imports(Vec::new())
             } else {
+                // A topic that an interrupted restore has begun does not count as the cluster's registry.
                 let is_own = states
                     .get(SCHEMAS_TOPIC)
                     .is_some_and(MirrorState::is_being_restored);
@@ -212,6 +221,7 @@ impl Restore {
                     .iter()
                     .map(|name| format!("the backup has no topic {name} at this time")),
             );
+            // These add warnings and obstacles for the parts that the point or the time cannot give.
             plan.judge_point(&source, options);
             plan.judge_time(&source, cut);
 
@@ -277,16 +287,18 @@ impl Restore {
                 .plan
                 .changes
                 .extend(imports.iter().map(ToString::to_string));
+            // Schemas are imported before the records that name them.
             restore.changes[0].changes.extend(imports);
 
-            let is_whole = selection.is_whole_cluster();
+            let is_whole_cluster = selection.is_whole_cluster();
+            // Users and ACLs that a cluster has deleted since the backup stay deleted.
             let keeps_rights = goes_on && !options.revives_rights;
-            if is_whole && !options.is_only_topics {
+            if is_whole_cluster && !options.is_only_topics {
                 restore.plan_users(&manifest, keeps_rights).await?;
             }
             if !options.is_only_topics {
                 restore
-                    .plan_definitions(manifest.definitions, is_whole, keeps_rights)
+                    .plan_definitions(manifest.definitions, is_whole_cluster, keeps_rights)
                     .await?;
             }
             Ok(restore)
@@ -303,6 +315,7 @@ impl Restore {
         exists: bool,
     ) {
         let name = target.topic.name.clone();
+        // A state counts only if a restore of the same source topic and moment has written it.
         match state.filter(|state| target.state(state.role) == **state) {
             Some(state) if state.role.is_writable() => {
                 target.role = state.role;
@@ -364,10 +377,12 @@ impl Restore {
             }
         }
 
+        // `inherited` has the values that the topic took from its old brokers' defaults.
         let mut configs = state.settings;
         let mut inherited = state.inherited;
         configs.extend(options.settings.clone());
         inherited.retain(|name, _| !configs.contains_key(name));
+        // An unknown name from the options stays, so that the cluster refuses it.
         let is_unknown = |key: &String| {
             klamm_config::table::find(Scope::Topic, key).is_none()
                 && !options.settings.contains_key(key)
@@ -382,6 +397,7 @@ impl Restore {
         let retention_ms = setting("retention.ms")
             .and_then(|ms| ms.parse::<i64>().ok())
             .filter(|ms| *ms >= 0);
+        // A negative timestamp says nothing about the age of a record.
         let is_old = |ms| {
             spans
                 .iter()
@@ -402,6 +418,7 @@ impl Restore {
                 state.replicas
             ));
         }
+        // A topic from a tier has 0 replicas, and gets the cluster's default.
         let replication_factor = options
             .replication_factor
             .or(Some(state.replicas.min(brokers)).filter(|replicas| *replicas > 0));
@@ -527,6 +544,7 @@ async fn open(
     options: &RestoreOptions,
     states: &BTreeMap<String, MirrorState>,
 ) -> Result<(Source, Moment), Error> {
+    // A location has a cluster id only if it holds a backup.
     if store.cluster_id().await?.is_none()
         && let Some(folder) = tier::cluster_folder(store).await?
     {
@@ -548,6 +566,7 @@ async fn open(
         ));
     }
 
+    // This fails if the location is no backup either.
     points::required_cluster_id(store).await?;
     // An interrupted restore stays with its point, although the backup may have newer ones by now.
     let is_chosen = |name: &String| {
@@ -564,6 +583,7 @@ async fn open(
         .unwrap_or(options.moment);
 
     let source = Source::of_backup(store, moment).await?;
+    // The states name the point by its number, so that a later run finds the same one.
     let moment = if moment == Moment::Newest {
         Moment::Point(source.manifest.number)
     } else {

@@ -1,4 +1,8 @@
 //! Decides where a restore ends each partition, and says what the chosen point or time cannot give: sans-IO.
+//!
+//! A warning lets the restore run, and an obstacle stops it. A transaction is torn if it is committed in only some of
+//! its partitions. A restore to a time starts from the last point before it, and adds records from the next point,
+//! which was taken at `Source::next_ms`. A point is whole if it lacks nothing.
 
 use klamm_operations::time::format_time;
 
@@ -12,6 +16,7 @@ use crate::limits::TIMESTAMP_SLACK_MS;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cut {
     /// Before the first record with a later timestamp.
+    /// It is `i64::MAX` if no time was chosen.
     pub(super) time_ms: i64,
     /// Also before the first commit marker. The markers of one transaction have different times, so only the
     /// restore point has each transaction in all its partitions or in none.
@@ -33,7 +38,7 @@ impl Cut {
 }
 
 impl Plan {
-    /// Adds the faults of the restore point, and the earlier lives of the chosen topics.
+    /// Adds the faults of the restore point, and the deleted topics that had one of the chosen names.
     pub(super) fn judge_point(&mut self, source: &Source, options: &RestoreOptions) {
         let manifest = &source.manifest;
         for gone in manifest
@@ -53,6 +58,8 @@ impl Plan {
             ));
         }
 
+        // These name the parts that could not be read, the damaged objects, and the parts that the cluster never
+        // shows.
         let faults = manifest
             .problems
             .iter()
@@ -62,8 +69,8 @@ impl Plan {
             .extend(faults.map(|fault| format!("in the backup, {fault}")));
 
         for gap in &manifest.gaps {
-            // The newest point then shows an empty cluster, which is not the one that the user has
-            // lost.
+            // A gap stands for records that no point has, and is total if the cluster has lost all its topics. The
+            // newest point then shows an empty cluster, which is not the one that the user has lost.
             let is_obstacle = gap.is_total && options.moment == Moment::Newest;
             let list = if is_obstacle {
                 &mut self.obstacles
@@ -90,7 +97,7 @@ impl Plan {
         ));
     }
 
-    /// Adds what a cut at a time cannot give. The spans must have been measured.
+    /// Adds the warnings about a cut at a time. `source::measure` must have filled in the timestamps of the spans.
     pub(super) fn judge_time(&mut self, source: &Source, cut: Cut) {
         let point = source.manifest.number;
         let taken_ms = source.manifest.taken_ms;
@@ -100,6 +107,8 @@ impl Plan {
                  {point}, so a partition also ends before its first later commit; --allow-torn-transactions keeps those"
             ));
         } else if cut.time_ms != i64::MAX && (source.next_ms.is_some() || !source.is_past) {
+            // Records are cut by their timestamps alone: those of the next point, or all of them if the source has no
+            // point from before the time.
             let torn = "a transaction that was committing at this time may be committed in only some partitions";
             self.warnings.push(torn.to_owned());
         }
@@ -107,6 +116,7 @@ impl Plan {
         let Some(next_ms) = source.next_ms else {
             return;
         };
+        // `between_ms` has the oldest and the newest timestamp of a partition's records between the two points.
         let topics_that = |test: &dyn Fn(i64, i64) -> bool| {
             let topics = source.topics.iter().filter(|(_, (_, spans))| {
                 spans

@@ -27,12 +27,17 @@ impl Restore {
             .map(|topic| (topic.source.clone(), topic.name.clone()))
             .collect();
 
-        let listed = self.admin.list_groups(&[], &[]).await?.into_iter();
+        let listed = self
+            .admin
+            .list_groups(/* states */ &[], /* kinds */ &[])
+            .await?
+            .into_iter();
         let active: BTreeSet<_> = listed
             .filter(|group| !matches!(&*group.state, "Empty" | "Dead"))
             .map(|group| group.id)
             .collect();
 
+        // Any broker can say whether the cluster takes a share group's finished records, or only its start offsets.
         let takes_ranges = offers(&self.admin.connection(None).await?, ApiKey::AlterShareState);
 
         for (name, mut group) in std::mem::take(&mut manifest.groups)
@@ -43,6 +48,7 @@ impl Restore {
                 .offsets
                 .keys()
                 .any(|topic| names.get(topic) == Some(topic));
+            // This also drops the offsets of the topics that are not in `names`.
             group.rename_topics(|topic| names.get(topic).cloned());
 
             // A group with members accepts no offsets from outside. That stops the restore only if
@@ -57,6 +63,7 @@ impl Restore {
                     .warnings
                     .push(format!("group {name} has members, and gets no offsets")),
                 _ => {
+                    // The plan warns if a share group will get finished records again.
                     self.plan
                         .warnings
                         .extend(group.repeats(&name, takes_ranges));
@@ -69,6 +76,8 @@ impl Restore {
         Ok(())
     }
 
+    /// Plans the SCRAM credentials to add. With `keeps_rights` the cluster has kept running since the backup, so a
+    /// user that it lacks was deleted.
     pub(super) async fn plan_users(
         &mut self,
         manifest: &Manifest,
@@ -77,7 +86,8 @@ impl Restore {
         let present = if manifest.users.is_empty() {
             Vec::new()
         } else {
-            users::read(&self.admin).await?.0
+            let (credentials, _) = users::read(&self.admin).await?;
+            credentials
         };
         // A user with another password must not get the old one back through another mechanism.
         let is_restored = |credential: &users::Credential| manifest.users.contains(credential);
@@ -125,6 +135,7 @@ impl Restore {
         }
 
         let present = if keeps_rights {
+            // `read_like` reads only the parts that are `Some` in its pattern.
             let like = Definitions {
                 acls: Some(BTreeSet::new()),
                 ..Definitions::default()
@@ -138,6 +149,7 @@ impl Restore {
         } else {
             None
         };
+        // This returns the ACLs to add, also those for renamed topics, and puts its warnings into the plan.
         let wanted = rights::wanted(&stored, present.as_ref(), is_whole, &mut self.plan);
         want.acls = Some(wanted).filter(|acls| !acls.is_empty());
 
@@ -170,6 +182,7 @@ impl Restore {
 
         for mut change in plan.changes {
             if let Change::Settings(_, differences) | Change::Quotas(_, differences) = &mut change {
+                // A value that the cluster has is neither changed nor removed.
                 let kept = differences
                     .extract_if(.., |difference| difference.old.is_some())
                     .filter(|difference| difference.new.is_some());
@@ -182,7 +195,8 @@ impl Restore {
             }
 
             self.plan.changes.push(change.to_string());
-            // Quotas come after the records, because they could slow the restore. Rules could refuse an older topic.
+            // The second list of changes comes after the records. Quotas could slow the restore, and the cluster's
+            // rules for topics could refuse an older topic.
             let is_late = matches!(change, Change::Quotas(..)) || change.topic_rule().is_some();
             self.changes[usize::from(is_late)].changes.push(change);
         }

@@ -13,6 +13,7 @@ use crate::cluster::abridged;
 type Acls = BTreeSet<AclEntry>;
 
 /// Returns the ACLs to add. `stored` are the backup's, and `present` those of a cluster that has gone on since.
+/// `is_whole` says that the whole cluster is restored. A topic's `source` is its name in the backup.
 pub(super) fn wanted(
     stored: &Acls,
     present: Option<&Acls>,
@@ -32,7 +33,7 @@ pub(super) fn wanted(
             .iter()
             .filter(|acl| applies(acl, &topic.source))
         {
-            // If the ACL itself also covers the new name, the topic needs no copy of it.
+            // The topic needs no ACL of its own if this one also covers the new name, and is restored or present.
             if !(applies(acl, &topic.name) && (is_whole || present.is_some())) {
                 wanted.insert(on_topic(acl, &topic.name));
             }
@@ -50,7 +51,8 @@ pub(super) fn wanted(
             .into_iter()
             .flatten()
             .filter(|acl| applies(acl, &topic.name) && !applies(acl, &topic.source));
-        // An earlier run of this restore has added the others.
+        // Rights on the new name alone open the records to more users, so the plan warns of them. Those in `wanted`
+        // are the source's own, which an earlier run of this restore has added.
         let foreign = only_new.filter(|acl| acl.permission == "ALLOW" && !wanted.contains(acl));
         widening.extend(foreign.map(|acl| {
             format!(

@@ -42,6 +42,7 @@ pub(super) async fn plan(
         let warning = format!(
             "the backup has no topic {SCHEMAS_TOPIC}, so schema ids are not compared with this cluster's"
         );
+        // Without a registry's topic, the cluster has no ids that could differ.
         if present.is_some() {
             plan.warnings.push(warning);
         }
@@ -59,8 +60,10 @@ pub(super) async fn plan(
         return Ok(nothing);
     }
 
+    // The cluster's schemas come from its registry if one was given, and otherwise from the registry's topic.
     let have = match (&options.registry, present) {
         (Some(registry), _) => {
+            // `read_like` reads only the parts that are `Some` in its pattern.
             let like = Definitions {
                 schemas: Some(as_schemas(&needed)),
                 ..Definitions::default()
@@ -83,6 +86,7 @@ pub(super) async fn plan(
                 })?;
             as_schemas(&versions)
         }
+        // `with_schemas` selects the registry's topic unless the user has excluded it.
         (None, None) if options.selection.clone().with_schemas().has(SCHEMAS_TOPIC) => {
             return Ok(Arrival::WithTopic);
         }
@@ -151,6 +155,7 @@ fn with_references<'v>(
 
 /// Returns the changes that give a registry the ids that it lacks, and a sentence for each that it cannot get.
 fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>, Vec<String>) {
+    // An id is unique only within a context of the registry.
     let mut ids = BTreeMap::new();
     for (name, present) in &have.subjects {
         let versions = present.versions.iter();
@@ -182,6 +187,7 @@ fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>
     let mut want = as_schemas(with_references(missing, needed));
     // A restore only adds, so the registry's settings and deletion marks stay as they are.
     for (name, wanted) in &mut want.subjects {
+        // A new subject has nothing to keep.
         let Some(present) = have.subjects.get(name) else {
             continue;
         };

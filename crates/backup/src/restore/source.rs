@@ -1,4 +1,11 @@
 //! The topics that a backup location holds at a moment, and the reading of their batches.
+//!
+//! A restore point is a manifest, which names catalogs. A catalog lists packs, the objects with the batches. A pack
+//! consists of extents, each with consecutive batches of one log. A log is one history of a partition: a partition
+//! that was copied again from its start has a new one.
+//!
+//! A restore reads in stages. Stage 0 is the restore point. A restore to a time between two points also has stage 1,
+//! with the records that the later point adds.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
@@ -26,9 +33,9 @@ pub(super) struct Source {
     /// The catalogs of that point, and for a time those of the next one.
     pub(super) stages: Vec<Vec<CatalogRef>>,
     pub(super) warnings: Vec<String>,
-    /// The life of the cluster at that point; `None` for a tier.
+    /// The evidence by which the cluster of that point is recognised; `None` for a tier.
     pub(super) life: Option<Life>,
-    /// Whether that point is whole.
+    /// Whether that point lacks nothing.
     pub(super) is_whole: bool,
     /// Whether that point was taken by the chosen time, so that it can stand for the transactions at that time.
     pub(super) is_past: bool,
@@ -95,6 +102,7 @@ impl Source {
                     "has only the topics, records and group offsets that the cluster still had at",
                 ),
             ),
+            // The backup has no restore point, and `newest` fails with the reason.
             (None, None) => (
                 Self::of_point(points::newest(store).await?, /* is_past */ true),
                 None,
@@ -164,22 +172,26 @@ impl Source {
                 .topics
                 .entry(name.clone())
                 .or_insert_with(|| (state.clone(), Vec::new()));
+            // Another id means that the topic was deleted and created again.
             if known.id != state.id {
                 ending.push(name);
                 continue;
             }
             if state.holds_positions(&name) {
-                // Like the offsets of groups, positions stay those of the earlier point, so they
-                // are never ahead of the data.
+                // Such a topic says how far a program has written other topics, as Connect's offsets do. It stays at
+                // the earlier point like the offsets of groups, so that it is never ahead of the data.
                 continue;
             }
 
             for (index, mut later) in later.into_iter().enumerate() {
+                // `of_point` gives each span exactly one log.
                 let Some((_, (log, offsets))) = later.logs.pop_first() else {
                     continue;
                 };
-                let is_next =
-                    |span: &Span| span.logs[&0].0 == log && offsets.start <= span.offsets.end;
+                let is_next = |span: &Span| {
+                    let (earlier_log, _) = &span.logs[&0];
+                    *earlier_log == log && offsets.start <= span.offsets.end
+                };
                 match spans.get_mut(index) {
                     None => spans.push(Span {
                         logs: [(1, (log, offsets))].into(),
@@ -232,6 +244,7 @@ pub(super) async fn measure(
     };
 
     for (stage, catalogs) in stages.iter().enumerate() {
+        // These are the offsets that no extent has covered yet. The extents of a log come in the order of offsets.
         let mut left = logs_of(stage, spans.iter().map(|span| &**span));
         for catalog in catalogs {
             let mut needed = Vec::new();
@@ -254,6 +267,7 @@ pub(super) async fn measure(
                     let span = &mut *spans[*at];
                     span.bytes += u64::from(extent.bytes);
                     span.oldest_ms = Some(span.oldest_ms.unwrap_or(i64::MAX).min(extent.oldest_ms));
+                    // An extent without bytes stands for offsets that compaction has removed, and has no timestamps.
                     if stage > 0 && extent.bytes > 0 {
                         let (oldest_ms, newest_ms) =
                             span.between_ms.unwrap_or((i64::MAX, i64::MIN));
@@ -325,6 +339,7 @@ pub(super) fn pieces<'a>(
         })
     });
 
+    // A local folder has no round trips to hide, so fewer objects are read ahead.
     let ahead = if store.location.folder().is_some() {
         FILES_AHEAD_MAX
     } else {
@@ -368,6 +383,7 @@ async fn read(store: Store, key: String, wanted: Vec<Wanted>) -> Result<Vec<Piec
     };
 
     let from = first.position.start;
+    // An unencrypted local file is read extent by extent. Any other object takes one request for all of them.
     let file = store.file(&key).await?;
     let fetched = match file {
         Some(_) => Bytes::new(),
@@ -392,6 +408,7 @@ async fn read(store: Store, key: String, wanted: Vec<Wanted>) -> Result<Vec<Piec
         }
         Ok(pieces)
     };
+    // The reads and the checksums run on a blocking thread.
     beside(check).await
 }
 

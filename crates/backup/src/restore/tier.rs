@@ -2,6 +2,10 @@
 //!
 //! Segments of several leaders overlap there, and some are unfinished or belong to a history that an unclean
 //! election ended. The leader epochs of the newest segment decide which offsets of each count.
+//!
+//! The store has a folder `TOPIC-PARTITION-TOPIC_ID` for each partition, and in it a folder for each segment, whose
+//! name has its offsets. A segment's file is split into objects `NAME`, `NAME.0000001` and so on. All but the last
+//! have the same size, which is a power of two.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -72,6 +76,7 @@ pub(super) async fn read(
     // The partitions' folders, by the name and then the id of their topic.
     let mut topics: BTreeMap<String, BTreeMap<String, Vec<(usize, String)>>> = BTreeMap::new();
     for folder in store.folders(cluster).await? {
+        // Folders with other names belong to no partition.
         let parsed = parse_partition_folder(&folder);
         let Some((index, id)) = parsed.filter(|(index, _)| *index < PARTITIONS_MAX) else {
             continue;
@@ -104,6 +109,7 @@ pub(super) async fn read(
                 ));
             }
 
+            // A partition without a folder stays empty.
             let count = folders
                 .iter()
                 .map(|(index, _)| index + 1)
@@ -115,6 +121,7 @@ pub(super) async fn read(
                     span(store, &format!("{cluster}{folder}"), &mut source.warnings).await?;
             }
 
+            // The topic's own settings are unknown, and the cluster's defaults might delete the restored records.
             let settings = [
                 ("retention.ms", "-1"),
                 ("retention.bytes", "-1"),
@@ -141,6 +148,7 @@ pub(super) async fn read(
 
 /// Returns the records of one partition's folder.
 async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result<Span, Error> {
+    // This has the sizes of the objects, by their segment's folder. Those folders sort by their first offset.
     let mut listed: BTreeMap<String, BTreeMap<String, u64>> = BTreeMap::new();
     for object in store.list(folder).await? {
         let Some((segment, _)) = object.location.as_ref().rsplit_once('/') else {
@@ -168,10 +176,12 @@ async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result
         (segment.epochs.clone(), segment.offsets.end)
     });
     for segment in &mut whole {
+        // The history says nothing about the offsets before its first epoch, so they are left out.
         let from = segment
             .offsets
             .start
             .max(history.first().map_or(0, |first| first.start_offset));
+        // Two histories can begin to differ only where one of them begins an epoch.
         let changes = segment
             .epochs
             .iter()
@@ -187,6 +197,7 @@ async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result
     let start = whole.first().map_or(0, |first| first.offsets.start);
     let mut span = Span {
         offsets: start..start,
+        // A restore to a time may end the partition at any offset from the floor on.
         floor: start,
         ..Span::default()
     };
@@ -205,6 +216,7 @@ async fn span(store: &Store, folder: &str, warnings: &mut Vec<String>) -> Result
         }
     }
 
+    // An unfinished segment within the span is either covered by others or named in `lack` already.
     let unfinished = listed
         .keys()
         .zip(found)
@@ -239,6 +251,7 @@ async fn segment(
         return Ok(None);
     };
 
+    // This returns the names and sizes of a file's objects, or nothing if their numbers have a gap.
     let file = |name: String| -> Vec<(String, u64)> {
         let first = format!("{folder}/{name}");
         let count = objects.keys().filter(|key| key.starts_with(&first)).count();
@@ -273,6 +286,7 @@ async fn segment(
     let Ok(epochs) = checkpoint::parse(&String::from_utf8_lossy(epoch_bytes)) else {
         return Ok(None);
     };
+    // The producer snapshot is not restored. It only shows whether the segment is complete.
     if snapshot::decode(snapshot_bytes).is_err() {
         return Ok(None);
     }
@@ -286,6 +300,7 @@ async fn segment(
         epochs,
     };
     if is_doubtful {
+        // The segment is whole if its last batch reaches its end. The number of the span does not matter here.
         let mut pieces = segment.pieces(store, 0);
         let mut last = None;
         while let Some(read) = pieces.next().await {
@@ -306,7 +321,8 @@ async fn segment(
 }
 
 impl Segment {
-    /// Objects are cut anywhere, so the rest of each goes in front of the next.
+    /// Returns the checked batches of each object, as pieces for the span with this number. An object may end within
+    /// a batch, so that rest goes in front of the next one.
     fn pieces<'a>(
         &'a self,
         store: &'a Store,
@@ -318,6 +334,7 @@ impl Segment {
             .buffered(READS_AHEAD_MAX)
             .enumerate()
             .map(move |(at, read)| {
+                let (key, _) = &self.parts[at];
                 let mut bytes = Bytes::from([&rest[..], &read?[..]].concat());
                 if at + 1 < self.parts.len() {
                     rest = bytes.split_off(
@@ -328,10 +345,11 @@ impl Segment {
                     );
                 }
 
-                checksum(&bytes).map_err(|error| {
-                    Error::damaged(&self.parts[at].0, format!("has a wrong batch: {error}"))
-                })?;
+                // This checks the CRC of each batch. A tier has no stored sum to compare the result with.
+                checksum(&bytes)
+                    .map_err(|error| Error::damaged(key, format!("has a wrong batch: {error}")))?;
 
+                // Each part has whole batches, and about the size of one append.
                 let parts = Batches::parts((&bytes[..]).take(bytes.len() as u64));
                 let pieces = parts.map(|part| {
                     part.map(|bytes| Piece {
@@ -342,7 +360,7 @@ impl Segment {
                 });
                 pieces
                     .collect::<io::Result<_>>()
-                    .map_err(|error| unreadable(store, &self.parts[at].0, &error))
+                    .map_err(|error| unreadable(store, key, &error))
             });
         pieces.boxed_local()
     }

@@ -3,6 +3,9 @@
 //! A round fetches the last copied batch again. If the partition has another batch there, it has
 //! lost records that the backup has. It is then copied again into a new log, and earlier restore
 //! points keep the old one.
+//!
+//! A `Log` is the backup's record of one history of the partition. It has the offsets from `start` to `end`, and the
+//! round copies up to `target`. An `Extent` describes the batches that one fetch adds to it.
 
 use std::ops::Range;
 
@@ -82,10 +85,12 @@ impl Cursor {
     /// Adjusts the log and its target to the offsets that the partition has now.
     pub(super) fn align(&mut self, offsets: Range<i64>, ids: &Ids) {
         if offsets.end < self.log.end {
+            // The new log begins at this start.
             self.log.start = offsets.start;
             self.diverge(&format!("it ends at offset {}", offsets.end), ids);
         }
 
+        // The target falls if the partition was truncated, and rises if the log start has passed it.
         self.log.target = self
             .log
             .target
@@ -99,6 +104,7 @@ impl Cursor {
                 let first = self.log.end;
                 let last = offsets.start - 1;
                 // Kafka Streams deletes the records of these topics as soon as it has read them.
+                // A gap makes the backup fail until a person accepts it, and a notice does not.
                 let list = if name.topic.ends_with("-repartition") {
                     &mut self.notices
                 } else {

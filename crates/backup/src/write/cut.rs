@@ -6,6 +6,9 @@
 //! The transactions are read before and after all that. If they are the same, none has committed in between, and each
 //! is either committed in all its partitions and groups or in none. Where commits leave no such moment, Klamm's brokers
 //! are asked to hold them. The check does not rely on that.
+//!
+//! Positions are the offsets of groups, and the topics that say how far a program has written others, as Connect's
+//! offsets do. The draft is the manifest that the backup writes next.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +58,8 @@ pub(super) async fn read(
     draft: &mut Manifest,
 ) -> Vec<String> {
     let began = Instant::now();
-    let listed = admin.list_groups(&[], &[]).await;
+    let listed = admin.list_groups(/* states */ &[], /* kinds */ &[]).await;
+    // A backup that accepts partly committed transactions delays no producer, and gives up sooner.
     let may_hold = !draft.allows_torn_transactions();
     let patience = if may_hold {
         SETTLING_PATIENCE
@@ -87,8 +91,10 @@ pub(super) async fn read(
             return problems;
         }
 
+        // The brokers have ended an older hold by themselves.
         hold = hold.filter(|hold| hold.began.elapsed() < HOLD_MAX);
-        // The next attempt reuses this reading only if it follows at once.
+        // The next attempt follows at once and reuses this reading while commits are held, or until `HOLD_AFTER`.
+        // Otherwise it begins a hold or pauses first, and needs a new reading.
         before = if hold.is_some() || outcome.is_ok() && began.elapsed() < HOLD_AFTER {
             after
         } else {
@@ -208,6 +214,8 @@ fn committing(before: &Transactions, after: &Transactions) -> Vec<String> {
     moving.map(|(id, _)| id.clone()).collect()
 }
 
+/// Returns the state of every transactional id. The list lacks the epoch and the start time, which tell one
+/// transaction from the next, so each id is described too.
 async fn transactions(admin: &Admin) -> Result<Transactions, Error> {
     let mut by_coordinator: BTreeMap<i32, Vec<_>> = BTreeMap::new();
     for listed in admin
@@ -226,6 +234,7 @@ async fn transactions(admin: &Admin) -> Result<Transactions, Error> {
         let connection = admin.connection(Some(coordinator)).await?;
         for described in connection.call(&request).await?.transaction_states {
             let code = described.error_code;
+            // An id may have expired since it was listed.
             if code.is_error() && code != ErrorCode::TRANSACTIONAL_ID_NOT_FOUND {
                 let error = ClusterError::from(code);
                 return Err(error

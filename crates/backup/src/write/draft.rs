@@ -1,4 +1,7 @@
 //! Brings the topics of the next manifest in line with a survey: sans-IO.
+//!
+//! A survey is the cluster as a round finds it at its start. A manifest has a `Log` for each partition, with the
+//! offsets that are copied so far. A `Cursor` extends that log during the round.
 
 use std::collections::BTreeMap;
 
@@ -31,6 +34,7 @@ impl Manifest {
         trust: Trust,
         watched: Option<&Selection>,
     ) -> Vec<Task> {
+        // The times of manifests must not fall, since a restore searches them by time.
         self.taken_ms = self.taken_ms.max(survey.taken_ms);
 
         let is_gone =
@@ -58,6 +62,7 @@ impl Manifest {
             };
             let mut earlier = self.topics.remove(&name).unwrap_or_else(new);
             let mut logs = std::mem::take(&mut earlier.partitions).into_iter();
+            // A topic whose settings could not be read keeps its earlier ones.
             let mut topic = TopicState {
                 id,
                 since_number: earlier.since_number,
@@ -65,11 +70,15 @@ impl Manifest {
             };
 
             let is_compacted = topic.is_compacted();
+            // Topics with the same retention form a class, numbered from 1. Only partitions of one class share
+            // objects.
             let count = classes.len() + 1;
             let class = *classes
                 .entry(topic.setting("retention.ms").map(str::to_owned))
                 .or_insert(count);
-            // A restore or a mirror begins a topic at the first offset that its source still has.
+            // With `is_first`, a log start above 0 is no loss. That holds for a topic that was not selected before,
+            // and for one that a restore or a mirror has created: it begins at the first offset that its source still
+            // has.
             let is_unwatched = logs.len() == 0 && watched.is_none_or(|watched| !watched.has(&name));
             let is_first = is_unwatched || is_copy;
 
@@ -77,6 +86,7 @@ impl Manifest {
                 let mut cursor =
                     Cursor::new(led, logs.next(), ids, is_first, trust == Trust::Known);
                 cursor.is_compacted = is_compacted;
+                // The round copies up to the end of these offsets, or leaves the partition as it is.
                 match offsets {
                     Ok(offsets) => cursor.aim(offsets, ids),
                     Err(error) => cursor.log.problem = Some(error.to_string()),
@@ -85,6 +95,7 @@ impl Manifest {
                 let is_stale =
                     trust == Trust::None || is_compacted && self.is_stale(&topic, &cursor.log);
                 if is_stale && cursor.log.problem.is_none() {
+                    // The partition is copied again from its start, into a new log.
                     cursor.begin_anew(ids);
                 }
 
@@ -141,6 +152,8 @@ impl Manifest {
                     .is_some_and(|began_ms| self.is_erasure_due(began_ms))
     }
 
+    /// Removes a topic, and notes the last restore point that has it. `is_made_again` says that a new topic takes its
+    /// name in this manifest, so the offsets of groups under that name stay.
     pub(super) fn remove_topic(&mut self, name: &str, is_made_again: bool) {
         let Some(topic) = self.topics.remove(name) else {
             return;
@@ -157,6 +170,7 @@ impl Manifest {
         } else {
             "is gone, or no longer selected"
         };
+        // No point has a topic that was first seen after the last one.
         let Some((point, _)) = self
             .earlier_point
             .filter(|(point, _)| *point >= topic.since_number)
@@ -169,7 +183,8 @@ impl Manifest {
             "topic {name} {what}; restore points up to {point} keep its records of their time"
         ));
 
-        // Each life of a name stays listed, because the last one may be an accident of a producer.
+        // Earlier topics of this name stay listed, up to a limit: a producer may have created the last one by
+        // accident.
         self.gone.push(Gone {
             topic: name.to_owned(),
             point,

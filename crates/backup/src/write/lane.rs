@@ -1,6 +1,9 @@
 //! Copies the partitions that one broker is asked for, for the length of a slice.
 //!
 //! Each fetch becomes one object, which is uploaded straight from the received frame while the next is fetched.
+//!
+//! A slice is the time between two manifests of a round. An object is called a pack, and has an extent for each
+//! partition with new batches. A task whose log gets a `problem` is given up for this round.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -58,6 +61,7 @@ pub(super) struct Slice<'a> {
     pub(super) bandwidth: &'a Bandwidth,
     pub(super) next_key: &'a dyn Fn(&str) -> String,
     pub(super) ends: Instant,
+    /// The number of extents so far. One catalog lists them all, so the slice ends when that is full.
     pub(super) extents: Cell<usize>,
 }
 
@@ -153,6 +157,7 @@ impl Slice<'_> {
                         .spawn(async move { store.put(&key, parts.into_iter().collect()).await });
                 }
                 Err(error) => {
+                    // The whole request has failed, so all partitions of this broker wait for fresh metadata.
                     for task in listed.iter_mut().chain(&mut tasks) {
                         task.fail(error.to_string());
                     }
@@ -187,6 +192,7 @@ impl Slice<'_> {
         tasks: &mut [&mut Task],
     ) -> Result<(Vec<Extent>, Vec<Bytes>), Error> {
         self.bandwidth.ready().await;
+        // The permit limits the fetches in memory. It stays with the frame until that is uploaded.
         let room = self.buffers.room.clone().acquire_owned().await;
         let room = room.map_err(|error| Error::Refused(error.to_string()))?;
         let buffer = self.buffers.free.lock().pop();
@@ -224,6 +230,8 @@ impl Slice<'_> {
         let answers = fetched.in_order_of(&fetch);
         let (taken, has_moved) = self.take(&fetched, answers, tasks);
         if !has_moved {
+            // A broker fills its answer in the order of the request, so only the first partition is sure to be
+            // stalled.
             let first = &mut tasks[0];
             let stalled = first
                 .stalled_since
@@ -259,14 +267,17 @@ impl Slice<'_> {
         let mut taken = Vec::new();
         let mut has_moved = false;
         for (task, answer) in tasks.iter_mut().zip(answers) {
+            // A partition that the broker has left out stays due for the next fetch.
             let Some(data) = answer else { continue };
             let records = fetched.batches(data);
+            // The cursor checks the batches, skips those that the backup has, and advances past the new ones.
             match data
                 .error_code
                 .check()
                 .map(|()| task.cursor.take(records, self.ids))
             {
                 Ok(Ok(Taken::Nothing)) => continue,
+                // The cursor has only compared its last batch with the partition's.
                 Ok(Ok(Taken::Moved)) => task.stalled_since = None,
                 Ok(Ok(Taken::Extent(extent, new))) => {
                     let at = data.batches.start;

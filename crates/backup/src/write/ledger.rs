@@ -2,6 +2,10 @@
 //!
 //! A manifest is created only if its number is free, which fences every other writer. A put that was given up
 //! may still arrive, so each attempt after a failure has a name of its own, and objects never change.
+//!
+//! The marker is the object that names the location's cluster. Packs are the objects with the batches, and a manifest
+//! lists them through catalogs. The object `NEWEST` has the last manifest's number, by which `checked_numbers`
+//! notices its loss.
 
 use std::cell::Cell;
 
@@ -47,6 +51,7 @@ impl Ledger {
         if last.cluster_id == cluster_id && owner.is_none() {
             store.create(format::MARKER, marker.clone()).await?;
         }
+        // The marker is read again, because the backup of another cluster may have created it first.
         let owners = [Some(last.cluster_id.clone()), store.cluster_id().await?];
         if let Some(other) = owners
             .into_iter()
@@ -153,13 +158,14 @@ impl Ledger {
         if !packs.is_empty() {
             draft
                 .catalogs
-                .push(self.write_catalog(Catalog { packs }, 0).await?);
+                .push(self.write_catalog(Catalog { packs }, /* level */ 0).await?);
         }
 
         let key = format::manifest_key(draft.number);
         let bytes = Bytes::from(format::encode(&draft)?);
 
-        // An empty mount point takes writes too, and retention frees the numbers of old manifests.
+        // A free number proves nothing if the last manifest is gone. The location may be an empty mount point, or
+        // another writer may be so far ahead that its retention has freed this number. `check_alone` fails for both.
         if self.last.number > 0
             && self
                 .store
@@ -173,6 +179,7 @@ impl Ledger {
         // If the existing object has these bytes, this write has arrived and only its answer was
         // lost.
         if !self.store.create(&key, bytes.clone()).await? && self.occupant(&key).await? != bytes {
+            // Another manifest has the number, so no manifest will name the objects of this attempt.
             let winner = self.store.manifest(draft.number).await?;
             self.store
                 .delete_folder(&format!(
@@ -193,6 +200,7 @@ impl Ledger {
             .put(format::NEWEST, format!("{}\n", self.last.number).into())
             .await?;
         // A writer that slept while retention freed its number must not take the other's objects for strays.
+        // Strays are left only where the writer changes, after a kill or a failure.
         if is_new_writer && self.store.numbers().await?.last() == Some(&self.last.number) {
             self.delete_strays(&self.last).await?;
         }

@@ -3,6 +3,10 @@
 //! A round surveys the cluster, and copies each partition up to the end that it had then. It works in slices, each
 //! of which ends with a manifest, so a killed backup repeats at most one slice. The last manifest of a round is a
 //! restore point.
+//!
+//! The ledger has the chain of manifests, and the draft is the next one. A gap stands for records that no point has,
+//! and is open until a person accepts it. `Trust` says how a round treats the records that are copied already: it
+//! copies them again (`None`), compares their last batch with the cluster (`Stored`), or has done so (`Known`).
 
 mod cursor;
 mod cut;
@@ -107,6 +111,7 @@ impl Backup {
                 .await?
                 .cluster_id;
             if options.reports && !options.is_anew {
+                // This fails if the location is empty although the cluster has a report of a restore point in it.
                 report::check_history(&admin, &store).await?;
             }
 
@@ -121,6 +126,7 @@ impl Backup {
 
             Ok(Self {
                 selection: policy.selection()?,
+                // A rate of 0 means no limit.
                 bandwidth: Bandwidth::new(options.throttle.unwrap_or(0)),
                 admin,
                 options,
@@ -192,6 +198,7 @@ impl Backup {
     }
 
     async fn round(&mut self, progress: &dyn Fn(u64)) -> Result<Round, Error> {
+        // The round stops if another backup writes to the location, the cluster is another, or the clock is wrong.
         self.ledger.check_alone().await?;
         let mut draft = self.ledger.draft();
         let life = Life::of_cluster(&self.admin).await?;
@@ -205,27 +212,33 @@ impl Backup {
             .gaps
             .retain(|gap| gap.number > last_point || open.contains(gap));
 
+        // This is the selection of the round before. A topic outside it has no history that the backup has missed.
         let watched = draft
             .policy
             .replace(self.policy.clone())
             .map(|policy| policy.selection())
             .transpose()?;
         let survey = survey::take(&self.admin, &self.selection, &mut draft).await?;
+        // Another cluster may have taken the address during the survey.
         self.check_cluster().await?;
 
         let ids = Ids::new(draft.last_log_id);
         let before_ms = draft.taken_ms;
         let surveyed_ms = survey.taken_ms;
+        // The draft notes a gap if the cluster has lost its disks. It then takes over the surveyed topics, which
+        // gives a task for each partition.
         draft.check_life(&life, surveyed_ms);
         let mut tasks = draft.adopt(survey, &ids, self.trust, watched.as_ref());
 
+        // Retention waits while objects are missing. The draft only lists the objects that it no longer needs, and
+        // `expire` deletes them once no kept manifest names them.
         let is_intact = self.check_objects(&mut draft).await?;
         let horizon_ms = self
             .due_horizon(&mut draft, before_ms, surveyed_ms)
             .filter(|_| is_intact);
         if horizon_ms.is_some() || self.trust == Trust::None {
             self.ledger
-                .drop_unneeded(&mut draft, self.trust == Trust::None)
+                .drop_unneeded(&mut draft, /* is_anew */ self.trust == Trust::None)
                 .await?;
         }
         if let Some(horizon_ms) = horizon_ms {
@@ -245,6 +258,7 @@ impl Backup {
             copied_bytes += packs.iter().map(Pack::bytes).sum::<u64>();
 
             let refreshed = self.refresh(&mut tasks, &mut draft, &ids).await;
+            // The draft takes over how far each task has come.
             draft.record(&mut tasks, &ids);
             draft.is_point = refreshed.is_ok() && !tasks.iter().any(|task| task.cursor.has_work());
             if draft.is_point || !packs.is_empty() {
@@ -252,6 +266,7 @@ impl Backup {
                 draft = self.ledger.draft();
                 self.trust = Trust::Stored;
             } else {
+                // Nothing was copied. The pause grows with the age of this instant, and so with the slices.
                 cluster::pause_after(began - length).await;
             }
 
@@ -262,6 +277,7 @@ impl Backup {
             }
 
             progress(copied_bytes);
+            // The cluster learns of the progress that this run has saved. `None` says that nothing has failed.
             if self.ledger.last.writer == draft.writer && !self.ledger.last.is_point {
                 self.report(None).await;
             }
@@ -331,6 +347,8 @@ impl Backup {
         ((is_due || !self.is_continuous) && !is_only_copy).then_some(horizon_ms)
     }
 
+    /// Copies from all brokers at the same time until `ends`, and returns the objects that were written. A lane has
+    /// the partitions that are read from one broker: their replica in the backup's rack, or else their leader.
     async fn copy_slice(
         &self,
         tasks: &mut [Task],
@@ -400,7 +418,9 @@ impl Backup {
                         .entry(name.clone())
                         .or_insert_with(|| cluster::partitions_of(now));
                 }
+                // The topic was deleted. A new one of its name is left to the next round.
                 None if known.is_some() => draft.remove_topic(name, /* is_made_again */ false),
+                // An earlier partition of the topic has removed it already.
                 None => {}
             }
         }
@@ -427,6 +447,7 @@ impl Backup {
         )
         .await;
         for (task, range) in failed.into_iter().zip(ranges) {
+            // The cursor adapts to a truncation or a new log start. After an error it only tries its fetch again.
             if let Ok(range) = range {
                 task.cursor.align(range, ids);
             }

@@ -75,6 +75,7 @@ pub(super) fn narrowing(
     next: &Policy,
 ) -> Result<Vec<String>, Error> {
     let mut sentences = Vec::new();
+    // An empty location has the manifest number 0, and nothing to lose.
     let is_shorter =
         |ms: &i64| last.number > 0 && stored.retention_ms.is_none_or(|before| *ms < before);
     if let Some(ms) = next.retention_ms.filter(is_shorter) {
@@ -144,6 +145,7 @@ impl Manifest {
             )))
         };
 
+        // A cluster that does not tell its controller's time counts as agreeing with this clock.
         let lead_ms = controller_ms.map_or(0, |controller_ms| now_ms - controller_ms);
         if lead_ms > CLOCK_LEAD_MS_MAX {
             return wrong(lead_ms, "ahead of the controller's");
@@ -156,11 +158,13 @@ impl Manifest {
             );
         }
 
+        // This clock agrees with the controller's, so the one that dated the last manifest was ahead.
         self.setbacks.push(Setback {
             number: self.number,
             to_ms: now_ms,
         });
         self.taken_ms = now_ms;
+        // The time of the last run of retention, and its pause after a jump, came from that clock too.
         self.swept_ms = self.swept_ms.min(now_ms);
         self.hold = None;
 

@@ -71,11 +71,13 @@ pub(super) async fn check_history(admin: &Admin, store: &Store) -> Result<(), Er
 
 impl Backup {
     /// Tells the cluster the state of the backup. A failure of that is no failure of the backup.
+    /// `failure` is the error that has ended the last round.
     pub(super) async fn report(&mut self, failure: Option<&Error>) {
         if !self.options.reports {
             return;
         }
 
+        // The newest manifest is a restore point if its round has ended, and a whole one if it lacks nothing.
         let last = &self.ledger.last;
         let mut report = backups::Backup::default();
         report.place = self.ledger.store.location.to_string();
@@ -97,6 +99,7 @@ impl Backup {
             .iter()
             .rev()
             .map(|notice| format!("{}: {}", format_time(notice.at_ms), notice.text));
+        // The parts that the cluster never shows to the backup come first, and then its losses, the newest first.
         report.notices = last
             .unread
             .iter()
@@ -105,18 +108,18 @@ impl Backup {
             .take(SENTENCES_MAX)
             .collect();
 
-        let failure = match timeout(REPORT_PATIENCE, publish(&report, &self.admin)).await {
+        let report_failure = match timeout(REPORT_PATIENCE, publish(&report, &self.admin)).await {
             Ok(outcome) => outcome.err().map(|error| error.to_string()),
             Err(_) => Some("the cluster does not answer".to_owned()),
         };
-        if let Some(reason) = &failure
-            && failure != self.report_failure
+        if let Some(reason) = &report_failure
+            && report_failure != self.report_failure
         {
             tracing::warn!(
                 "the backup cannot report its state, so `klamm backup status` is out of date: {reason}"
             );
         }
-        self.report_failure = failure;
+        self.report_failure = report_failure;
     }
 }
 

@@ -6,6 +6,9 @@
 //!
 //! An object that has such records beside others is rewritten without them, once they have stayed
 //! for half the retention.
+//!
+//! The draft is the next manifest. It names catalogs, which list packs, the objects with the batches. A pack consists
+//! of extents, each with consecutive batches of one log, which is one history of a partition.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -45,12 +48,13 @@ impl Ledger {
         is_anew: bool,
     ) -> Result<(), Error> {
         let logs = offsets_of_logs(draft);
+        // `without_erased` notes the damage again if it is still there.
         draft.damage.clear();
 
         for entry in std::mem::take(&mut draft.catalogs) {
             let catalog = match self.store.catalog(&entry).await {
-                // A log that could not be restarted still needs the catalog, so all logs must be
-                // empty.
+                // With `is_anew` each partition is copied again into an empty log. One that could not be reached
+                // keeps its old log, which still needs the catalog.
                 Err(Error::Damaged { .. })
                     if is_anew && logs.values().all(|log| log.is_empty()) =>
                 {
@@ -72,6 +76,7 @@ impl Ledger {
                 packs.push(kept);
             }
 
+            // Earlier manifests name the catalog too, so any change takes a new one.
             if packs == catalog.packs {
                 draft.catalogs.push(entry);
                 continue;
@@ -103,10 +108,12 @@ impl Ledger {
             return Ok(pack.clone());
         }
 
+        // The stored time may lie in the future after a correction of the clock.
         let outdated_ms = pack
             .outdated_ms
             .map_or(draft.taken_ms, |ms| ms.min(draft.taken_ms));
         if draft.is_erasure_due(outdated_ms) {
+            // A damaged pack stays as it is, and the draft names only the first few.
             match self.rewrite(pack, logs).await {
                 Err(Error::Damaged { object, fault }) if draft.damage.len() < SENTENCES_MAX => {
                     draft.damage.push(lost(&object, &fault))
@@ -164,6 +171,7 @@ impl Ledger {
     pub(super) async fn lost_objects(&self, draft: &Manifest) -> Result<Vec<String>, Error> {
         let logs = offsets_of_logs(draft);
         let mut sentences = Vec::new();
+        // This function compares only sizes. A verification that has read the content leaves this list.
         let damaged = crate::damage::listed(&self.store).await?;
 
         let mut note = |outcome: Result<(), Error>| match outcome {
@@ -201,11 +209,14 @@ impl Ledger {
     }
 
     /// Deletes the manifests before the last whole restore point up to `horizon_ms`, and their objects.
+    /// A point is whole if it lacks nothing.
     pub(super) async fn expire(&mut self, horizon_ms: i64) -> Result<(), Error> {
+        // This fails if another backup has written to the location, and otherwise lists the manifests.
         let numbers = self.check_alone().await?;
         let mut oldest_kept = numbers.first().copied().unwrap_or(0);
         for number in &numbers {
             match self.readable(*number).await? {
+                // `time_of` applies the corrections of the clock since that manifest.
                 Some(manifest) if self.last.time_of(&manifest) > horizon_ms => break,
                 Some(manifest) if manifest.is_whole_point() => oldest_kept = *number,
                 _ => {}
@@ -218,6 +229,7 @@ impl Ledger {
             .take_while(|number| *number <= oldest_kept)
         {
             if let Some(manifest) = self.of_chain(number).await? {
+                // Only packs and catalogs are deleted, whatever the list says.
                 let dropped = manifest
                     .dropped
                     .iter()
@@ -227,6 +239,7 @@ impl Ledger {
                     .buffer_unordered(CONCURRENCY_MAX)
                     .try_collect::<()>()
                     .await?;
+                // Strays are the objects that failed attempts have written for this number.
                 self.delete_strays(&manifest).await?;
             }
             if number < oldest_kept {

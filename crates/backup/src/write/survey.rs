@@ -1,4 +1,7 @@
 //! Reads a cluster at the beginning of a round: everything but its records.
+//!
+//! The draft is the next manifest. Its `problems` name the parts that could not be read in this round, and `unread`
+//! those that the cluster never shows to this client.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -67,8 +70,10 @@ pub(super) async fn take(
     let began = Instant::now();
     loop {
         let mut topics = read_topics(admin, selection).await?;
+        // This reads the offsets of the partitions and the groups, at a moment when no transaction commits.
         let problems = cut::read(admin, &mut topics, draft).await;
 
+        // All is read again while a partition waits, as for its leader, so that the offsets are of one moment.
         let mut partitions = topics.values().flat_map(|topic| &topic.partitions);
         let is_waiting =
             partitions.any(|(_, range)| range.as_ref().is_err_and(ClusterError::is_retriable));
@@ -113,9 +118,10 @@ async fn read_definitions(admin: &Admin, draft: &mut Manifest) {
         ..Definitions::default()
     };
 
-    for (name, take) in parts {
+    for (name, move_part) in parts {
+        // `read_like` reads only the parts that are `Some` in its pattern.
         let mut like = Definitions::default();
-        take(&mut like, all.clone());
+        move_part(&mut like, all.clone());
         let cluster = definitions::Cluster {
             admin,
             registry: None,
@@ -123,7 +129,7 @@ async fn read_definitions(admin: &Admin, draft: &mut Manifest) {
         match Definitions::read_like(cluster, &like).await {
             Ok(mut read) => {
                 draft.unread.append(&mut read.unread);
-                take(&mut draft.definitions, read);
+                move_part(&mut draft.definitions, read);
             }
             Err(error) => draft
                 .problems
@@ -139,12 +145,13 @@ async fn read_topics(
     let mut topics = cluster::topics(admin).await?;
     topics.retain(|name, _| selection.has(name) && !is_own(name));
     let names: Vec<_> = topics.keys().map(|name| &**name).collect();
-    let mut states = cluster::configs(admin, &names, None, |configs| {
+    let mut states = cluster::configs(admin, &names, /* names */ None, |configs| {
         (is_copy(&configs), state_of(configs))
     })
     .await?;
 
-    // A partition that is being reassigned lists its old and its new replicas.
+    // A partition that is being reassigned lists its old and its new replicas, so its target counts instead. `None`
+    // asks for all reassignments. If that fails, the replicas count as they are listed.
     let moves = admin
         .list_partition_reassignments(None)
         .await
@@ -161,13 +168,14 @@ async fn read_topics(
         let state = states
             .remove(&*topic.name)
             .unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR));
-        let unread = match &state {
+        // `cut::read` replaces the empty range, and skips a topic without settings.
+        let offsets = match &state {
             Ok(_) => Ok(0..0),
             Err(code) => Err(ClusterError::from(*code).after("its settings cannot be read: ")),
         };
         let partitions = cluster::partitions_of(topic)
             .into_iter()
-            .map(|led| (led, unread.clone()))
+            .map(|led| (led, offsets.clone()))
             .collect();
 
         let is_copy = state.as_ref().is_ok_and(|(is_copy, _)| *is_copy);
@@ -204,6 +212,7 @@ async fn check_rights(
     let mut unlisted = BTreeSet::new();
     let mut has_answer = false;
     let mut failure = Error::not_ready("no broker answers");
+    // A broker that times out is skipped.
     for answer in join_all(asked).await.into_iter().flatten() {
         match answer {
             Ok(directories) => {
@@ -224,6 +233,8 @@ async fn check_rights(
         return Err(failure);
     }
 
+    // The topic exists once the cluster has had a transaction. An entry in `committing` says that the point may have
+    // a transaction in only some of its partitions.
     if unlisted.contains(TRANSACTIONS_TOPIC) && !cut::sees_all_transactions(admin).await? {
         draft
             .committing
@@ -248,7 +259,7 @@ async fn check_rights(
             .is_err_and(|refusal| refusal.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
     });
 
-    // The options of a run replace the whole stored selection, so the advice repeats it.
+    // The options of a run replace the whole stored selection, so the advice repeats it, quoted for a shell.
     let (included, excluded) = selection.names();
     let options = included
         .iter()
