@@ -42,6 +42,7 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
+    /// Builds the parts from the bottom up. `tier` is the state of tiered storage, if that is enabled.
     pub(crate) fn new(
         node: Arc<Node>,
         security: Security,
@@ -49,6 +50,7 @@ impl Broker {
         log_dirs: Arc<LogDirs>,
         tier: Option<Arc<TierState>>,
     ) -> Self {
+        // `Peers` sends requests to other nodes, with this node's id as the client id.
         let peers = |dialer| {
             Peers::new(
                 node.environment().clone(),
@@ -61,6 +63,7 @@ impl Broker {
         let controller_client =
             Arc::new(ControllerClient::new(node.clone(), controller, controllers));
 
+        // A follower calls this when its leader has the wanted offset only in tiered storage.
         let start_from_tier = tier.clone().map(TierState::follower_start);
         let store = tier.as_ref().map(|tier| tier.store().clone());
         let replicas = Arc::new(Replicas::new(

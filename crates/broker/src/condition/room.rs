@@ -21,10 +21,13 @@ pub(crate) struct Room {
 impl Room {
     /// Takes a measurement. `free_bytes_min` is `klamm.disk.free.bytes.min`.
     pub(crate) fn measured(&mut self, now_ms: i64, space: Space, free_bytes_min: u64) {
+        // The limit is at most 5 % of the volume, so that a small one is not always nearly full. The mark for a full
+        // disk stays well below the limit.
         self.limit_bytes = free_bytes_min.min(space.total_bytes / 20);
         let full_bytes = FULL_DISK_BYTES.min(self.limit_bytes / 4);
 
         // Leaving a state takes more room than entering it, so that catching up does not bring it back at once.
+        // States are ordered with the worst last.
         let is_below = |bytes, state| {
             space.usable_bytes
                 < if self.state >= state {

@@ -75,6 +75,8 @@ pub(crate) enum Closed {
 }
 
 /// Serves a connection until it ends or moves to another worker.
+/// The client's `seat` names its worker and its listener, and `unread` has the bytes that an earlier worker received
+/// and did not handle.
 pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
     let Client {
         seat,
@@ -122,8 +124,6 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
         Err(closed) => closed,
     };
 
-    // Requests before the one that ends the connection are still answered, as they would be if they
-    // came one at a time.
     if matches!(
         closed,
         Closed::Unauthenticated | Closed::Request(RequestError::LoginFailed(_))
@@ -131,6 +131,8 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
         // The delay slows down password guessing.
         tokio::time::sleep(connection.failed_login_delay()).await;
     }
+    // Requests before the one that ends the connection are still answered, as they would be if they came one at a
+    // time.
     if matches!(
         closed,
         Closed::Unauthenticated
@@ -143,6 +145,7 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
     }
 
     connection.report(&closed);
+    // The share sessions of this connection end with it.
     broker
         .shared_partitions()
         .disconnected(connection.peer.connection_id);
@@ -154,6 +157,8 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
         Closed::CutOff | Closed::Request(RequestError::CutOff)
     ) && connection.peer.is_franz_go()
     {
+        // The socket then closes with a TCP reset. franz-go tries the next broker at once after that, but may wait
+        // five seconds after an orderly close.
         resetter.arm();
     }
 }
@@ -233,6 +238,7 @@ impl Connection {
             awaits_login.then(|| idle_limit.min(Duration::from_millis(AUTHENTICATION_MS_MAX)));
 
         Self {
+            // The read buffer comes from this worker's pool, and begins with the unread bytes.
             inbound: Inbound::resume(worker_pool(), frame_bytes_max.max(0) as usize, unread),
             memory: RequestMemory::of(&broker, &peer),
             peer,
@@ -403,7 +409,8 @@ impl Connection {
     fn handle_frame(&mut self, range: Range<usize>) -> Result<(), Closed> {
         let frame = self.inbound.frame(range);
         let mut outcome = dispatch::handle(&self.broker, &self.peer, frame, self.last_read)?;
-        // The frames of a login hold secrets, and may have no request header.
+        // The request may get a span if tracing is on. The frames of a login get none: they hold secrets, and may
+        // have no request header.
         if let Some(spans) = self.broker.metrics().spans()
             && self.login_deadline.is_none()
         {
@@ -427,14 +434,17 @@ impl Connection {
                 self.is_held = true;
                 self.unanswered.push_back(Answer::Waiting(waiting));
             }
+            // The login has failed, and the connection ends after this answer.
             Outcome::Last(response) => {
                 self.ready_bytes += response.bytes.len();
                 self.unanswered.push_back(Answer::Ready(response));
                 return Err(Closed::Unauthenticated);
             }
+            // A Produce with `acks=0` has no answer.
             Outcome::Silent => {}
         }
 
+        // A completed login lifts the deadline and the small limit on frames.
         if self.login_deadline.is_some() && !self.peer.session.awaits_login() {
             self.login_deadline = None;
             self.inbound
@@ -461,7 +471,8 @@ impl Connection {
                 continue;
             };
             let polled = waiting.as_mut().poll(cx);
-            // The release is taken in any case, so that it cannot count for the next request.
+            // A handler may release the later requests before its answer is ready. `take_release` resets that flag,
+            // and comes first so that the flag cannot count for the next request.
             if is_holding && (self.peer.take_release() || polled.is_ready()) {
                 self.is_held = false;
             }
@@ -491,6 +502,7 @@ impl Connection {
         Ok(())
     }
 
+    /// Counts an answer in the metrics, and adds it to the bytes to send.
     fn queue(&mut self, response: Response) {
         let Response {
             bytes,
@@ -499,6 +511,7 @@ impl Connection {
             received_at,
             error_codes,
         } = response;
+        // The first answer after the login applies `socket.send.buffer.bytes`. The kernel sizes a follower's buffer.
         let is_follower = self.peer.meter.is_follower();
         if let Err(error) = self.send_buffer.prepare(&self.stream, api, is_follower) {
             let peer = self.peer.address;
@@ -518,6 +531,7 @@ impl Connection {
                 .fetch_add(record_bytes as u64, Relaxed);
         }
 
+        // The records are not in `bytes`. Each slice of a log file comes with the position at which it belongs.
         let mut sent = 0;
         for (at, slice) in slices {
             self.outbound.push_bytes(&bytes[sent..at]);

@@ -95,11 +95,13 @@ pub(crate) async fn accept_all(
         match listener.accept().await {
             // The node is sick. A closed connection sends a client to the next broker; an open one would hang.
             Ok(accepted) if role == ListenerRole::Broker && broker.condition().is_closed() => {
+                // Dropping the stream then sends a TCP reset, after which franz-go also moves on at once.
                 if let Ok(stream) = accepted.attach(broker.socket_buffers()) {
                     Resetter::of(&stream).arm();
                 }
             }
             Ok(accepted) => {
+                // The pacer enforces the connection rates, and closes a connection whose address exceeds its own.
                 let Some(accepted) = pacer
                     .admit(broker.security(), broker.connections(), accepted)
                     .await
@@ -109,6 +111,7 @@ pub(crate) async fn accept_all(
 
                 entrance.wait_for_room(&broker).await;
                 if is_limited {
+                    // This waits for a free place under the node's `max.connections`, and takes it.
                     broker
                         .connections()
                         .place(|| connections_max(&broker))
@@ -136,6 +139,8 @@ fn connections_max(broker: &Broker) -> usize {
     descriptors_of_clients(environment.disk.open_files_max())
 }
 
+/// Starts the task that serves an admitted connection. `number` counts the listener's connections, and spreads them
+/// over the workers.
 fn hand_over(
     broker: &Arc<Broker>,
     accepted: Accepted,
@@ -151,6 +156,7 @@ fn hand_over(
 
     let role = entrance.role;
     let security = broker.security().listener(&entrance.name);
+    // While the workers hang in a disk, a spare thread serves the latest records to the followers.
     let is_on_spare_thread = role == ListenerRole::Broker && broker.condition().is_rescuing();
     let mut peer = Peer {
         connection_id,
@@ -169,6 +175,7 @@ fn hand_over(
         meter: Default::default(),
     };
 
+    // This lists the connection with its cutter, by which another thread can close it if its worker hangs.
     let note = move |broker: &Broker, peer: &Peer, cutter| {
         if role == ListenerRole::Broker {
             broker
@@ -203,7 +210,10 @@ fn hand_over(
             };
             match accepted.attach(sizes) {
                 Ok(stream) => {
+                    // `attach` has bound the socket to this thread, and a kernel socket needs a new cutter after
+                    // that.
                     note(&broker, &peer, stream.cutter().or(cutter));
+                    // This does the TLS handshake if the listener has one, and returns `None` if that fails.
                     if let Some(stream) = handshake::secure(&broker, stream, &mut peer).await {
                         let peer = Arc::new(peer);
                         let hang_ups = broker.hang_ups();

@@ -146,7 +146,7 @@ impl RequestMemory {
         peer: &Peer,
         last_read: Instant,
     ) -> Result<(), TooSlow> {
-        // Its turn also comes while the connection is not read, and the time counts from then.
+        // The memory may be granted while the connection is not being read, and the time limits count from the grant.
         self.poll_turn(cx);
 
         while !matches!(self.state, Reservation::Idle | Reservation::Exempt(_))
@@ -163,6 +163,7 @@ impl RequestMemory {
                 // A join or a long poll may wait for the very requests that wait for its bytes.
                 Reservation::Handling { .. } if !self.has_records => self.state = Reservation::Idle,
                 Reservation::Waiting(_) => {
+                    // The longer interval only makes the warning rarer.
                     interval = ARRIVAL_MAX;
                     tracing::warn!(
                         "a request from {} has waited {} s for memory; queued.max.request.bytes is used up",

@@ -213,6 +213,7 @@ impl Driver {
             return Ok(false);
         };
         let version = controller.image().metadata_version();
+        // The quorum only reserves the offsets, and refuses if this node does not lead.
         let Ok(slot) = self.parts.quorum.append(records.len()) else {
             return Ok(false);
         };
@@ -225,6 +226,7 @@ impl Driver {
             version,
         )?;
         self.parts.log.append(&bytes, slot.epoch, timestamp_ms)?;
+        // Any append restarts the idle time after which a no-op record is due.
         self.parts.noop_records.begin(now_ms);
 
         // The controller applies its records before they are committed, so that the next decision
@@ -238,6 +240,7 @@ impl Driver {
             &records,
         )?;
 
+        // The batch is replayed into the node's published image once it is committed.
         self.uncommitted.push_back(LogBatch {
             base_offset: slot.base_offset,
             last_offset: slot.base_offset + records.len() as i64 - 1,
@@ -257,12 +260,14 @@ impl Driver {
                 tracing::info!("the controller of this node is no longer active");
             }
             if let Leadership::Following { leader_id, .. } = leadership {
+                // If this node succeeds that leader, its event blames silence unless it learns of another cause.
                 self.former_leader = Some(FormerLeader {
                     id: leader_id,
                     end: LeadEnd::Silent,
                 });
             }
 
+            // The events about committed decisions are sent now, and the others are dropped.
             self.end_explanations();
             // The next leader may still commit these decisions, so their callers learn only
             // NOT_CONTROLLER.
@@ -272,6 +277,7 @@ impl Driver {
 
         self.tell_of_takeover(epoch);
         let image = self.loader.image().clone();
+        // These records abort a metadata transaction that was left open, and give a new cluster its first metadata.
         let first = bootstrap_records(
             &image,
             self.loader.in_transaction(),
@@ -291,6 +297,7 @@ impl Driver {
             now_ms,
         ));
 
+        // The timers of the periodic elections and of the no-op record start now.
         self.parts.elections.begin(now_ms);
         self.parts.noop_records.begin(now_ms);
         self.append(first, None)

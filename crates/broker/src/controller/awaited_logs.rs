@@ -48,6 +48,7 @@ impl AwaitedBrokers {
         }
         self.told.clone_from(&self.seen);
 
+        // The end of all waits is a change too, but gets no event.
         let first = awaited.first()?.partition;
         let topic = &controller.image().topics.by_id(first.topic_id)?.name;
         let index = first.partition;

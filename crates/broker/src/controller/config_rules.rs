@@ -34,6 +34,7 @@ fn scope(kind: ConfigResourceType) -> Option<Scope> {
 impl ConfigRules for NodeConfigRules {
     /// Validates against the settings that all brokers share. Only a broker itself knows the
     /// settings in its file.
+    /// `by_broker` says that a broker has checked the changes against that file already.
     fn validate(
         &self,
         stored: &ConfigsImage,
@@ -43,11 +44,14 @@ impl ConfigRules for NodeConfigRules {
     ) -> Result<(), String> {
         let stored = |resource: &ConfigResource| values(stored.of(resource).into_iter().flatten());
         let current = stored(resource);
+        // The layers are this node's file and the dynamic settings of all brokers, without those of a single one.
+        // Stored values that are invalid are left out.
         let (layers, _) = self
             .layers
             .with_dynamic(&stored(&ConfigResource::all_brokers()), &Values::new());
         let defaults = TopicConfig::defaults(&layers);
 
+        // `OtherBroker` and `OtherBrokers` check only names and single values, which needs no broker's file.
         let altered = match resource.kind {
             ConfigResourceType::Topic => Resource::Topic(&defaults),
             ConfigResourceType::Broker if !resource.name.is_empty() => Resource::OtherBroker,

@@ -100,6 +100,7 @@ impl Loader {
     async fn load(self) -> Result<Snapshot, DownloadError> {
         let log = self.log.clone();
         let id = self.source.id;
+        // `blocking` runs disk work on a helper thread. Its own error says that the node is stopping.
         let file = self
             .environment
             .blocking(move || log.begin_snapshot(id))
@@ -118,15 +119,17 @@ impl Loader {
                 .await?
                 .map_err(DownloadError::Write)?;
 
-            // The loop, which holds the other end, may be gone.
+            // Progress shows that the leader is alive, and restarts the fetch timeout. The driver may be gone.
             let _ = self
                 .answers
                 .send(PeerAnswer::snapshot_progress(self.source.from));
+            // `size` is that of the whole snapshot.
             if position >= piece.size {
                 break;
             }
         }
 
+        // The file is synced and decoded here, and gets its name when the driver installs it.
         let log = self.log.clone();
         Ok(self
             .environment
@@ -161,6 +164,7 @@ impl Loader {
 
         let (piece, bytes) = SnapshotPiece::from_wire(response).map_err(DownloadError::Refused)?;
         piece.info.error.check().map_err(DownloadError::Refused)?;
+        // An empty piece would make `load` ask for the same position for ever.
         if piece.id != id || piece.position != position || bytes.is_empty() {
             return Err(DownloadError::OtherPiece { position });
         }

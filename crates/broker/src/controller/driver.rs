@@ -160,8 +160,11 @@ pub(crate) struct Driver {
     /// What the last flush was to write into the ledger.
     reached: Option<Reached>,
     pub(super) snapshot: Option<Work<SnapshotEnd>>,
+    /// The running check of the log's files for damage.
     pub(super) check: Option<Work<Checked>>,
+    /// Keeps this node from following a quorum with another history, such as one that was formatted again.
     pub(super) history: History,
+    /// The reasons why this node cannot take part in the quorum, which are reported if they last.
     pub(super) obstacles: Obstacles,
     pub(super) publications: mpsc::UnboundedSender<Publication>,
     pub(super) has_published: bool,
@@ -172,6 +175,7 @@ pub(crate) struct Driver {
     pub(super) former_leader: Option<FormerLeader>,
     pub(super) explanations: Explanations,
     pub(super) awaited_brokers: AwaitedBrokers,
+    /// Adds this controller to the voters, and keeps its entry there up to date.
     joining: Joining,
     pub(super) known_commits: KnownCommits,
     /// Callers that wait until the other nodes know of this node's resignation.
@@ -198,6 +202,7 @@ impl Driver {
             local.endpoints.clone(),
             parts.outbound.clone(),
         );
+        // An observer first fetches this committed batch again, to see whether the leader has the same history.
         let last_change = last_change(&parts.batches, parts.committed_offset);
         Self {
             history: History::new(&parts.quorum, last_change),
@@ -281,12 +286,16 @@ impl Driver {
 
         let mut stopping = self.parts.stopping.clone();
         loop {
+            // Each turn checks the invariants, starts the disk work that is due, and publishes the status and the
+            // events about committed decisions.
             self.check_quorum();
             self.start_flush();
             self.start_check();
             self.tell_status();
             self.explain();
 
+            // A due timer runs here, since it comes last below and could starve. The yield lets the other tasks of
+            // this thread run, even if the next timer is due at once.
             let wait = self.time_to_deadline();
             if wait.is_zero() {
                 self.tick().await?;
@@ -518,6 +527,7 @@ impl Driver {
 
     /// Takes what another node answered.
     async fn on_answer(&mut self, answer: PeerAnswer) -> Result<(), DriverError> {
+        // The quorum would take the answer to an older request for that of its latest one.
         if !self.outbound.is_current(&answer) {
             return Ok(());
         }
@@ -534,6 +544,7 @@ impl Driver {
                 self.obstacles.on_other_cluster(now_ms);
                 quorum.on_request_failed(now_ms, from)
             }
+            // The node refuses connections. If it was the leader, the event of the next election names this cause.
             Answered::Gone => {
                 if let Some(former) = &mut self.former_leader
                     && former.id == from
@@ -569,11 +580,13 @@ impl Driver {
         let outputs = match read {
             Ok((mut fetched, batches)) => {
                 self.obstacles.on_fetched(fetched.info, now_ms);
+                // A leader that lacks a batch which is committed here stops this node, so that its log stays intact.
                 if let Err(OtherHistory { end_offset }) =
                     self.history.judge(&mut fetched, batches.first())
                 {
                     return Err(self.refuse_leader(end_offset).await);
                 }
+                // The quorum sees only offsets and epochs. `carry_out` takes the batches to append from this field.
                 self.fetched = batches;
                 if fetched.high_watermark >= 0 {
                     self.heard_high_watermark = Some(fetched.high_watermark);
@@ -582,8 +595,10 @@ impl Driver {
                     .quorum
                     .handle_fetch_response(now_ms, from, &fetched)
             }
+            // The batch is intact but cannot be decoded, so another fetch would not help.
             Err(FetchedError::Records(error)) => return Err(error.into()),
             Err(error) => {
+                // The same answer may come many times a second, so the warnings are limited.
                 if self.obstacles.is_bad_answer_news(now_ms) {
                     tracing::warn!("ignoring metadata records fetched from node {from}: {error}");
                 }
@@ -593,6 +608,7 @@ impl Driver {
 
         self.carry_out(outputs).await?;
         self.fetched = FetchedBatches::default();
+        // The first image is published once it has reached the leader's high watermark.
         self.publish_first();
         Ok(())
     }
@@ -601,6 +617,7 @@ impl Driver {
         &mut self,
         loaded: Result<Snapshot, DownloadError>,
     ) -> Result<(), DriverError> {
+        // The result comes from this download, so there always is one.
         let Some(Download {
             id, from, epoch, ..
         }) = self.download.take()
@@ -619,6 +636,7 @@ impl Driver {
         }
 
         match loaded {
+            // The snapshot replaces the log and the image.
             Ok(snapshot) => self.install(id, snapshot).await,
             Err(error) => {
                 if self.obstacles.is_bad_answer_news(self.now_ms()) {

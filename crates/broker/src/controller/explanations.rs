@@ -112,6 +112,7 @@ impl Explanations {
                 .fetch_add(changes.elected.count + changes.unclean.count, Relaxed);
             counts.unclean.fetch_add(changes.unclean.count, Relaxed);
             if changes.broker.is_some() {
+                // A change of a broker is told at once. The sums are older, so they go first.
                 events.extend(self.take_sums());
                 events.push(changes.event(cause));
             } else if let Some((_, _, sum)) =
@@ -174,6 +175,7 @@ impl Changes {
             topic_id: change.topic_id,
             partition: change.partition_id,
         };
+        // A partition that the image lacks has no earlier state to compare with.
         let Some((topic, before)) = image
             .topics
             .by_id(id.topic_id)
@@ -195,7 +197,9 @@ impl Changes {
             _ => self.elected.add(one()),
         }
 
+        // A record has an ISR or replicas only if they change.
         let Some(isr) = &change.isr else { return };
+        // A replica that a reassignment removes does not count as having left the ISR.
         let is_replica = |id: &&i32| {
             change
                 .replicas
@@ -272,6 +276,7 @@ impl Changes {
                 .map(|(id, partitions)| format!("broker {id} joined the ISR of {partitions}")),
         );
 
+        // `appended` drops empty changes, so there is a first part.
         parts[0] = format!("{}, because {}", parts[0], self.reason(cause));
         let has_lost =
             self.broker.is_some_and(|(_, state)| state == FENCED) || !self.left.is_empty();
@@ -287,6 +292,7 @@ impl Changes {
         Event::new(kind, subject, &parts.join("; ")).warning_if(is_warning)
     }
 
+    /// Returns the words after "because". The broker that the event is about is called "it".
     fn reason(&self, cause: Cause) -> String {
         let (broker_id, what) = match cause {
             Cause::Request(api) => return format!("of the request {api}"),

@@ -19,6 +19,7 @@ impl Driver {
             return Ok(());
         };
 
+        // The controller validates the whole request, and asks the quorum about `kraft.version` through `check`.
         let quorum = &self.parts.quorum;
         let check = |level| {
             quorum
@@ -32,14 +33,16 @@ impl Driver {
         let Decision { records, response } = controller.update_features(request, &kraft_version);
         let FeatureUpdate {
             response,
-            kraft_version,
+            kraft_version: new_level,
         } = response;
 
-        if let Some(level) = kraft_version {
+        if let Some(level) = new_level {
+            // The level has just passed `check`. Should the quorum refuse it all the same, the request is dropped.
             let Ok(outputs) = self.parts.quorum.raise_kraft_version(level) else {
                 return Ok(());
             };
             tracing::info!("kraft.version is raised to {level}");
+            // This appends the quorum's control records. The answer below waits for their commit too.
             self.carry_out(outputs).await?;
         }
 

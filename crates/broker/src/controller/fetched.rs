@@ -60,9 +60,11 @@ impl FetchedBatches {
 
 /// Reads a Fetch response. A partial batch at the end is dropped, and comes whole with the next
 /// Fetch.
+/// `Fetched` has only the offsets and epochs, for the quorum. The driver appends the `FetchedBatches`.
 pub(super) fn read(
     response: FetchResponse<'static>,
 ) -> Result<(Fetched, FetchedBatches), FetchedError> {
+    // The response must have exactly one topic with one partition.
     let mut topics = response.responses;
     let (Some(mut topic), true) = (topics.pop(), topics.is_empty()) else {
         return Err(FetchedError::OtherLog);

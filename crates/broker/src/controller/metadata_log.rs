@@ -199,11 +199,13 @@ impl MetadataLog {
                     });
                 }
                 next = batch.last_offset + 1;
+                // Only a batch that has records from `offset` on is kept.
                 if next > offset {
                     decoded.push(batch);
                 }
             }
 
+            // A read that brings nothing is right only at the log end.
             if next == offset {
                 let end = self.log.log_end_offset();
                 return if offset < end {
@@ -250,6 +252,7 @@ impl MetadataLog {
         data: &FileSlice,
     ) -> Result<Vec<u8>, MetadataLogError> {
         let mut bytes = vec![0; data.length];
+        // The segment's name is not known here, so an error names the folder.
         disk::read_exact_at(&*data.file, &mut bytes, data.position)
             .map_err(|source| self.file_error("", source))?;
 
@@ -265,7 +268,8 @@ impl MetadataLog {
                 .map_err(|source| self.damaged(next, source))?
                 .header();
 
-            // Only the first batch may begin before the offset.
+            // The CRC covers neither the offset nor the epoch, so both are compared with the log's own. Only the
+            // first batch may begin before the offset.
             let is_in_place = header.base_offset == next
                 || next == offset && (header.base_offset..header.next_offset()).contains(&offset);
             let epoch = self.log.epoch_for_offset(next);
@@ -274,6 +278,7 @@ impl MetadataLog {
             }
             next = header.next_offset();
         }
+        // The log returns whole batches, so a rest means that a length is wrong.
         if !all.rest().is_empty() {
             return Err(misplaced(next));
         }

@@ -60,10 +60,12 @@ impl Obstacles {
 }
 
 impl Driver {
-    /// Publishes the obstacle for the errors of others, and tells it when it is due.
+    /// Puts the obstacle into the node's status, from which the errors of the start and the registration quote it. An
+    /// obstacle that lasts also gets a warning event, which is repeated.
     pub(super) fn tell_obstacles(&mut self, now_ms: i64) {
         let quorum = &self.parts.quorum;
         let own_id = quorum.local().key.id;
+        // A loss means that this node's files lack records or a vote that they once had.
         let has_loss = !quorum.loss().is_none();
         if std::mem::replace(&mut self.obstacles.had_loss, has_loss) && !has_loss {
             let text = "the metadata log is whole again";

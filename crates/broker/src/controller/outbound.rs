@@ -206,6 +206,7 @@ impl Outbound {
     pub(super) fn send(&mut self, to: i32, request: Request, voters: &VoterSet) {
         let sent = Some(self.latest.add(to, matches!(request, Request::Fetch(_))));
         let answers = self.answers.clone();
+        // The quorum awaits an answer to every request, so an unknown address is reported as a failure.
         let Some(address) = self.address(to, voters) else {
             // The loop, which holds the other end, may be gone.
             let _ = answers.send(PeerAnswer {

@@ -38,12 +38,14 @@ impl Driver {
                 }
                 Output::AppendFetched { end_offset, .. } => self.append_fetched(end_offset)?,
                 Output::Send { to, mut request } => {
+                    // An observer's first Fetch asks for a committed batch again, to compare the leader's history.
                     self.history.redirect(&mut request);
                     self.outbound
                         .send(to, request, self.parts.quorum.current_voters());
                 }
                 Output::FetchSnapshot { from, id } => self.download(from, id),
                 Output::HighWatermark(high_watermark) => self.commit(high_watermark)?,
+                // This starts or stops the active controller.
                 Output::Leadership(leadership) => self.follow(leadership)?,
                 Output::CommittedIsMissing { high_watermark, .. } => {
                     return Err(self.refuse_leader(high_watermark).await);
@@ -184,12 +186,15 @@ impl Driver {
             last_timestamp_ms: snapshot.last_contained_log_timestamp_ms,
         };
         let image = MetadataImage::from_snapshot(&snapshot.records, provenance)?;
+        // A snapshot that knows neither this broker nor any of its topics has another history, as after the
+        // controllers were formatted again. It must not replace what may be the last copy of the metadata.
         let own = self.committed_image()?;
         if is_unrelated(&own, &image, self.parts.quorum.local().key.id) {
             return Err(self.refuse_leader(own.provenance.last_offset + 1).await);
         }
         self.history.confirm();
 
+        // A running check of the files and a running flush are about the log that is replaced now.
         self.uncommitted.clear();
         self.call_check_off();
         self.finish_flush().await?;
@@ -201,6 +206,7 @@ impl Driver {
             .await??;
 
         let old = std::mem::replace(&mut self.loader, MetadataLoader::new(image.clone()));
+        // This checks the invariants of the new image.
         self.check_image();
         let voters = snapshot.quorum.voters.as_ref().map(VoterSet::from_record);
         let kraft_version = snapshot.quorum.kraft_version;

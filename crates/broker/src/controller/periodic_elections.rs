@@ -1,5 +1,8 @@
 //! Periodic elections: leadership goes back to the preferred replicas and leaves brokers in maintenance
 //! and damaged logs, and leaderless partitions get an unclean leader if their topic allows it.
+//!
+//! An announcement is a record that warns a leader of its replacement. The leader then lets its followers catch up,
+//! so that no record with `acks=1` is lost.
 
 use klamm_config::BrokerConfig;
 use klamm_controller::{Controller, Decision};
@@ -85,7 +88,8 @@ impl PeriodicElections {
         self.damage = Planned::at(now_ms);
     }
 
-    /// The records of the elections that are due. Where one step was not enough, the next follows at once.
+    /// Returns the records of one kind of election that is due. A step elects a limited number of leaders, and stays
+    /// due if there may be more.
     pub(super) fn hold(
         &mut self,
         now_ms: i64,
@@ -105,7 +109,8 @@ impl PeriodicElections {
 
         if now_ms >= self.next_unclean_ms {
             let elected = controller.elect_unclean_leaders();
-            let wait_ms = if elected.response {
+            let may_be_more = elected.response;
+            let wait_ms = if may_be_more {
                 0
             } else {
                 self.unclean_interval_ms

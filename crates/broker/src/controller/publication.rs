@@ -31,7 +31,8 @@ pub(super) async fn publish_all(
 ) {
     let mut published: Option<Arc<MetadataImage>> = None;
     let mut waiting = Vec::new();
-    // Answers without an image try nothing again, so they must not put the next attempt off.
+    // A publisher that could not apply all of an image gets it again at `retry_at`. That is a fixed time, so that
+    // publications with only answers do not put it off.
     let next_attempt = || Instant::now() + Duration::from_millis(UNOPENED_RETRY_MS);
     let mut retry_at = next_attempt();
 

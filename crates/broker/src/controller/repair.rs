@@ -68,6 +68,7 @@ impl Driver {
 
         let now_ms = self.now_ms();
         let checks = &mut self.parts.checks;
+        // A doubt is the note that a read for another node has failed. It stays in the log until the pause is over.
         let doubt = if now_ms >= checks.not_before_ms {
             self.parts.log.take_doubt()
         } else {
@@ -81,6 +82,7 @@ impl Driver {
         checks.is_for_request = doubt.is_some();
 
         let log = self.parts.log.clone();
+        // Appends go on during the check, so the files must have at least this much.
         let expected = Expected {
             end_offset: self.parts.quorum.log().end_offset,
             log_bytes: log.log().size(),
@@ -134,6 +136,7 @@ impl Driver {
             }
         }
 
+        // The damage stays for now. A leader that cannot serve another node because of it lets another voter lead.
         let retry_ms = self.parts.checks.rewrite_not_before_ms;
         self.parts.checks.request(retry_ms);
         let quorum = &self.parts.quorum;
@@ -153,11 +156,14 @@ impl Driver {
         if self.loader.in_transaction() {
             return Ok(false);
         }
+        // No other job may be at work on the files while they are replaced.
         self.call_check_off();
         self.finish_flush().await?;
         self.finish_snapshot().await?;
 
         let contents = self.contents_in_memory()?;
+        // The first step writes the snapshot, and keeps the old files in a folder with this number in its name. The
+        // log is still usable if that fails.
         let unique = self.parts.environment.random.next_u128();
         let log = self.parts.log.clone();
         let reason = damage.to_owned();
@@ -175,6 +181,7 @@ impl Driver {
             }
         };
 
+        // The second step replaces `quorum-state` and the segments. A failure here stops the node.
         let log = self.parts.log.clone();
         let quorum = &self.parts.quorum;
         let epoch = quorum.epoch();
@@ -199,6 +206,7 @@ impl Driver {
         Ok(true)
     }
 
+    /// Encodes the committed image as a snapshot, and the uncommitted batches as the log behind it.
     fn contents_in_memory(&self) -> Result<Contents, DriverError> {
         let quorum = &self.parts.quorum;
         let image = self.loader.image();
@@ -227,6 +235,7 @@ impl Driver {
                 }
                 BatchContents::Metadata(records) => {
                     let version = loader.image().metadata_version();
+                    // Only the version is read from this loader, so its provenance does not matter.
                     loader.apply(records, image.provenance)?;
                     encode_metadata_batch(offset, epoch, batch.timestamp_ms, records, version)?
                 }

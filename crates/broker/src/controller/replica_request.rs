@@ -70,6 +70,7 @@ impl LeaderEndpoints {
 
 impl Driver {
     /// Answers a request. The caller may be gone by then.
+    /// The quorum's outputs are carried out first, so a vote is durable before its answer leaves.
     pub(super) async fn serve(&mut self, request: ReplicaRequest) -> Result<(), DriverError> {
         let now_ms = self.now_ms();
         let quorum = &mut self.parts.quorum;
@@ -81,6 +82,7 @@ impl Driver {
             }
             ReplicaRequest::BeginEpoch(request, address, reply) => {
                 let (answer, outputs) = quorum.handle_begin_epoch(now_ms, &request);
+                // Only the address of an accepted leader is remembered.
                 if let Some(address) = address.filter(|_| answer.error == ErrorCode::NONE) {
                     self.outbound.learn(address);
                 }
@@ -89,6 +91,7 @@ impl Driver {
             }
             ReplicaRequest::EndEpoch(request, reply) => {
                 let (answer, outputs) = quorum.handle_end_epoch(now_ms, &request);
+                // If this node is elected next, its event names the resignation as the cause.
                 if let Some(former) = &mut self.former_leader {
                     former.end = LeadEnd::Resigned;
                 }
@@ -96,6 +99,7 @@ impl Driver {
                 self.tell(reply, answer);
             }
             ReplicaRequest::Fetch(request, reply) => {
+                // The only voter waits before it stops, until the fetches show that all know its last commit.
                 self.known_commits.on_fetch(&request, now_ms);
                 let (answer, outputs) = quorum.handle_fetch(now_ms, &request);
                 self.carry_out(outputs).await?;

@@ -21,6 +21,7 @@ impl ControllerClient {
     pub(crate) async fn create_topics(&self, topics: Vec<CreatableTopic<'static>>) -> Failures {
         let request = CreateTopicsRequest {
             topics,
+            // The wait is limited by `ask_controller` below.
             timeout_ms: i32::MAX,
             ..CreateTopicsRequest::default()
         };
@@ -29,6 +30,7 @@ impl ControllerClient {
             .iter()
             .map(|topic| topic.name.to_string())
             .collect();
+        // A broker that has lost its cluster would only keep its client waiting for that timeout.
         if self.node().is_cut_off() {
             return names
                 .into_iter()
@@ -81,6 +83,7 @@ impl ControllerClient {
             tracing::warn!("topic {name} was not created automatically: {reason}");
         }
 
+        // The caller looks the topics up next, and this node's metadata lags a moment. The wait is bounded.
         let created = response
             .topics
             .iter()

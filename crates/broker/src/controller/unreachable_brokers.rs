@@ -42,13 +42,17 @@ pub(crate) async fn watch(client: Arc<ControllerClient>) {
             .filter(others)
             .cloned()
             .collect();
+        // A suspect needs another broker to be compared with.
         if brokers.len() < 2 {
             let _ = images.changed().await;
             continue;
         }
 
         // Each dial takes a place in the backlog of a paused process, and a full backlog looks like a cut.
+        // A broker that was just examined is therefore left alone for one timeout.
         reached.retain(|_, at| at.elapsed() < timeout);
+        // Two thirds of the timeout in silence make a suspect, and the dial takes the last third. Just after an
+        // election nobody has fetched from this node yet, so only the lost controller is one.
         let heard = heard(&client, timeout * 2 / 3).await;
         let is_suspect = |id| match predecessor {
             Predecessor::Lost { node_id, .. } => id == node_id,
@@ -70,6 +74,7 @@ pub(crate) async fn watch(client: Arc<ControllerClient>) {
             .await;
             reached.extend(answering.into_iter().map(|id| (id, Instant::now())));
         }
+        // The pause delays a fencing by only a small part of the timeout.
         sleep(timeout / 20).await;
     }
 }
@@ -160,7 +165,8 @@ async fn heard(client: &ControllerClient, within: Duration) -> BTreeSet<i32> {
         .collect()
 }
 
-/// Fences the suspects that are cut off. Returns those that answer.
+/// Fences the suspects that have been silent for `timeout`, and accept no connection within `limit`. Returns the
+/// others.
 async fn examine(
     client: &ControllerClient,
     suspects: &[Arc<BrokerRegistration>],
@@ -182,12 +188,14 @@ async fn examine(
     for (broker, is_reached) in suspects.iter().zip(&answers) {
         let broker_id = broker.id;
         let epoch = broker.epoch;
+        // If no broker is reached at all, the fault may be on this node's side.
         if *is_reached || heard.contains(&broker_id) || !answers.contains(&true) {
             answering.push(broker_id);
             continue;
         }
 
         let cause = Cause::Unreachable { broker_id };
+        // This fails only if this node is no longer the active controller.
         let _ = client
             .handle()
             .decide_because(cause, move |controller, _| {

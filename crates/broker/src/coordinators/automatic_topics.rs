@@ -67,6 +67,7 @@ impl Coordinators {
                     setting("retention.ms", -1),
                 ],
             ),
+            // This is `__remote_log_metadata`, the topic of tiered storage.
             METADATA_TOPIC => {
                 new_metadata_topic(&klamm_config::RemoteConfig::new(&self.node().layers()))
             }

@@ -1,4 +1,7 @@
 //! The group coordinator's settings, taken from the broker's.
+//!
+//! A `Ranged` is a setting that a group may override within a range. Its bounds are 0 and `i32::MAX` where the broker
+//! has no setting for them.
 
 use klamm_config::BrokerConfig;
 use klamm_coordinator::assignor::ConsumerAssignor;

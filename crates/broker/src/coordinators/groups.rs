@@ -137,7 +137,9 @@ impl Machine for Shard {
         Self::finish_loading(self, end_offset, now);
     }
 
+    /// Encodes a write as one batch: a transaction's marker, offsets within a transaction, or plain records.
     fn batch(write: &Write<'_>, now_ms: i64) -> Result<AcceptedBatch<'static>, EncodeError> {
+        // The append replaces the base offset 0.
         let mut builder = BatchBuilder::new(0);
         match write.transactional_batch() {
             Some(TransactionalBatch::Marker(marker)) => {

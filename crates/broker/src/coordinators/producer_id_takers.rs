@@ -47,6 +47,7 @@ pub(crate) struct Taker {
 }
 
 impl Taken {
+    /// Returns the counts for the hour that `now_ms` lies in.
     fn at(self, now_ms: i64) -> Self {
         match (now_ms - self.since_ms) / HOUR_MS {
             0 => self,
@@ -78,6 +79,7 @@ impl ProducerIdTakers {
     ) -> Result<(), TooManyIds> {
         let name = (user.to_owned(), stem(client_id));
         let mut takers = self.0.lock();
+        // A full table forgets the client with the fewest ids, so many new names cannot push a greedy one out.
         if takers.len() >= PRODUCER_ID_TAKERS_MAX && !takers.contains_key(&name) {
             let least = takers
                 .iter()

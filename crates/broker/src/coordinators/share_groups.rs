@@ -40,7 +40,8 @@ impl Coordinators {
             .await
     }
 
-    /// The same, with ranges. The group's coordinator is told last, so it assigns no new partition without them.
+    /// Does the same as `start_share_states`, and also stores the records that were delivered already. The group's
+    /// coordinator is told last, so it assigns no new partition without them.
     pub(crate) async fn start_share_states_with(
         self: &Arc<Self>,
         start: &ShareStateStart,
@@ -63,6 +64,7 @@ impl Coordinators {
             };
 
             let mut stored = self.ask_share_coordinator(&key, request).await;
+            // An initialisation carries only the start offset, so the ranges take a write of their own.
             if let Some(ranges) = ranges.get(&(key.topic_id, key.partition))
                 && stored.is_ok()
             {

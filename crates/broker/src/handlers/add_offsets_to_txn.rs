@@ -31,15 +31,19 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         );
 
         // Producers of transaction version 2 leave this request out.
+        let client_version = 0;
+        // The coordinator on this broker adds the group's partition to the transaction. If the producer's last
+        // transaction is still ending, it waits for that until the deadline.
         let error = add_here(
             broker.coordinators(),
             &producer,
             [partition],
-            0,
+            client_version,
             retry_deadline(broker.coordinators()),
         )
         .await;
 
+        // Older versions get INVALID_PRODUCER_EPOCH in place of PRODUCER_FENCED.
         let error_code = known_error(error, version, FENCED_SINCE);
         Ok(AddOffsetsToTxnResponse {
             error_code,

@@ -24,6 +24,7 @@ use crate::security::authorization::Resource;
 /// From this version on the request is a broker's.
 const BROKERS_SINCE: i16 = 4;
 /// From this version on a producer is told that it is fenced.
+/// Before it, `known_error` gives `INVALID_PRODUCER_EPOCH` instead.
 const FENCED_SINCE: i16 = 2;
 /// The transaction version that producers speak whose partitions a broker adds.
 const ADDING_VERSION: i16 = 2;
@@ -64,6 +65,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             let errors = match answer {
                 Answer::Known(errors) => errors,
                 Answer::Awaited(reply) => {
+                    // `markers::wait` waits for any reply of the coordinator, and gets none if the broker stops.
                     let mut error =
                         error_of(markers::wait(reply).await.ok_or(RequestError::Stopping)?);
                     // The previous transaction is still ending. A retry here spares the producer

@@ -56,6 +56,7 @@ async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, Reque
     let patience_ms = broker.config().controller_quorum_request_timeout_ms.max(1) as u64;
     let deadline = Instant::now() + Duration::from_millis(patience_ms);
 
+    // This node's quorum first says whether it could add the voter, so that a refusal needs no connection to it.
     let id = addition.key.id;
     let asked = broker
         .controller()

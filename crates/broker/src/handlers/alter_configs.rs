@@ -47,6 +47,8 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
 
     let asked: Vec<_> = request.resources.iter().map(asked).collect();
     let order = Order::of(&asked);
+    // This node answers for loggers, and for resources that are repeated, not allowed, or invalid with its own file.
+    // `part` separates those from the resources that go to the controller.
     let verdicts = config_changes::judge(context, &asked, validate_only);
     let (resources, answered) = config_changes::part(request.resources, verdicts);
     let answered: Vec<_> = answered
@@ -70,6 +72,7 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
             Some(others) => others.await?,
             None => AlterConfigsResponse::default(),
         };
+        // The answers of both nodes are put back into the order of the request.
         response.responses.extend(answered);
         response
             .responses

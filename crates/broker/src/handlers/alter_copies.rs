@@ -1,5 +1,8 @@
 //! AlterCopies v0, one of Klamm's extensions: a person starts this broker's scrub, or accepts the losses of some of
 //! its copies. Partitions that are not here are passed over, so one request serves all brokers.
+//!
+//! A copy is a replica on this broker. A scrub reads all logs to find damage. Accepting a replica's losses gives up
+//! the offsets that its repair still waits for.
 
 use std::sync::Arc;
 
@@ -17,8 +20,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
     if request.starts_scrub {
         let configured = replicas.node().config().klamm_scrub_bytes_per_second as u64;
+        // A negative rate stands for the configured one.
         let rate = u64::try_from(request.scrub_bytes_per_second).unwrap_or(configured);
         replicas.repairs().scrubs.request(rate);
+        // The metadata log is checked too.
         context.broker.controller().check_log();
     }
 
@@ -40,6 +45,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             .blocking(move || accept_all(&replicas, &partitions))
             .await;
         Ok(AlterCopiesResponse {
+            // The helper thread fails only if the broker is stopping.
             error_code: accepted.unwrap_or(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             ..Default::default()
         })

@@ -70,7 +70,8 @@ fn start(broker: &Arc<Broker>, replica: &TopicPartition, path: &Path) -> Result<
         .and_then(|directory| directory.id())
         .ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
 
-    // A reassignment names the directory before the replica is here. The answer is an error all the same.
+    // A reassignment names the directory before the replica is here, so the choice is remembered for any valid topic
+    // name. The answer is then an error all the same.
     if reason_invalid(&replica.topic).is_none() {
         broker
             .replicas()
@@ -92,7 +93,9 @@ fn start(broker: &Arc<Broker>, replica: &TopicPartition, path: &Path) -> Result<
         broker.environment().clock.now_ms(),
     );
     match started {
+        // The future replica exists now, and a task copies the log into it.
         Ok(true) => replica_move::start(broker.replicas(), partition, target),
+        // The replica is in that directory already.
         Ok(false) => {}
         Err(MoveError::NoReplica(_)) => return Err(ErrorCode::REPLICA_NOT_AVAILABLE),
         Err(MoveError::NoDirectory) => return Err(ErrorCode::LOG_DIR_NOT_FOUND),

@@ -17,6 +17,7 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: AlterShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
+    // Share groups may be turned off in this cluster.
     if let Some(reason) = GroupProtocol::Share.refusal(context.broker) {
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
         let error_message = Some(reason.into());
@@ -34,9 +35,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
     let broker = context.broker.clone();
     context.respond_after(async move {
+        // The group's coordinator answers this call with no other variant.
         let GroupResponse::AlterShareGroupOffsets(altered) = group_reply::wait(reply).await? else {
             return Ok(AlterShareGroupOffsetsResponse::default());
         };
+        // If it agrees, `start` names the states that the share coordinators must now initialise.
         let (mut response, start) = *altered;
         if let Some(start) = start {
             let errors = broker.coordinators().start_share_states(&start).await;
@@ -50,6 +53,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             }
         }
 
+        // An error of the whole group comes without results for topics.
         if !response.error_code.is_error() {
             response.responses.extend(refused);
         }
@@ -78,6 +82,7 @@ fn take_refused(
                 });
 
                 let image = context.broker.image();
+                // Only a client that may describe the topic learns its id.
                 let known = image
                     .topics
                     .by_name(&topic.topic_name)

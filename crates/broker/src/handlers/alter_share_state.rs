@@ -37,6 +37,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             ..AlterShareStateResponse::default()
         })
     };
+    // Share groups may be turned off in this cluster.
     if let Some(reason) = GroupProtocol::Share.refusal(context.broker) {
         return refuse(ErrorCode::UNSUPPORTED_VERSION, reason.to_string());
     }
@@ -50,6 +51,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             );
         }
     }
+    // A partition with only a start offset needs no second write at its share coordinator.
     ranges.retain(|_, ranges| !ranges.batches.is_empty());
 
     let offsets = start_offsets(&request);
@@ -59,6 +61,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
     let broker = context.broker.clone();
     context.respond_after(async move {
+        // The group's coordinator answers this call with no other variant.
         let GroupResponse::AlterShareGroupOffsets(altered) = group_reply::wait(reply).await? else {
             return Ok(AlterShareStateResponse {
                 error_code: ErrorCode::UNKNOWN_SERVER_ERROR,
@@ -141,6 +144,7 @@ fn ranges_of(partition: &AlteredPartition) -> Option<Ranges> {
         let state = RecordState::from_id(range.delivery_state)?;
         let is_in_order = next_offset <= range.first_offset
             && (range.first_offset..offset_end).contains(&range.last_offset);
+        // The next delivery adds one to the count. No record can be acquired, since the group has no members.
         let has_count = (0..i16::MAX).contains(&range.delivery_count);
         if !is_in_order || !has_count || state == RecordState::Acquired {
             return None;

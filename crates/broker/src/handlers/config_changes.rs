@@ -138,6 +138,7 @@ pub(crate) fn judge(
 /// Checks settings of this broker, or of all brokers, as they would be afterwards.
 fn check(broker: &Broker, asked: &Asked<'_>) -> Result<(), String> {
     let name = asked.resource_name;
+    // The layers are this broker's file and its dynamic settings. An empty name stands for all brokers.
     let layers = broker.layers();
     let resource = if name.is_empty() {
         Resource::ClusterDefault(&layers)
@@ -158,6 +159,7 @@ fn check(broker: &Broker, asked: &Asked<'_>) -> Result<(), String> {
         return Ok(());
     }
 
+    // The TLS and SASL settings of this broker's listeners must still load after the edits.
     let (after, _) = layers.with_dynamic(layers.cluster(), &alter::apply(&current, &edits));
     let names: Vec<_> = edits.iter().map(|edit| edit.name.as_str()).collect();
     let checked =

@@ -11,6 +11,7 @@ use crate::response::HandlerResult;
 use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
+    // The cluster or this broker may have the protocol turned off.
     if let Some(reason) = GroupProtocol::Consumer.refusal(context.broker) {
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
         let error_message = Some(reason.into());
@@ -22,6 +23,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
 
     let request: ConsumerGroupHeartbeatRequest<'_> = context.decode(&mut body)?;
+    // A regular expression may take long, so such a request begins again on the thread for heavy ones.
     context.leave_worker_if(
         request
             .subscribed_topic_regex
@@ -29,6 +31,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             .is_some_and(|regex| !regex.is_empty()),
     )?;
 
+    // The number becomes the id of a member that brings none, and is unused otherwise.
     let random = if request.member_id.is_empty() {
         context.broker.random_u128()
     } else {
@@ -38,6 +41,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         shard.consumer_group_heartbeat(
             caller,
             &request,
+            // A regular expression matches only the topics that the client may describe.
             &|topic| context.may_list(Resource::Topic(topic)),
             random,
         )

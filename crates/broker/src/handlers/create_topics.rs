@@ -31,8 +31,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let broker = context.broker.clone();
     let peer = context.peer.clone();
     let request = request.into_static();
+    // The new partitions count against the client's `controller_mutation_rate`.
     let mut mutations = context.mutations(STRICT_QUOTA_SINCE);
+    // The closure runs on the active controller, and its response leaves once its records are committed.
     context.decide(move |controller, step| {
+        // The response has a new topic's settings only if the client may describe them.
         let may_describe = |name: &str| {
             broker
                 .security()

@@ -228,6 +228,7 @@ pub(crate) fn describe(context: &RequestContext<'_>, mut body: Reader<'_>) -> Ha
                 .chain(&token.renewers)
                 .any(|party| party == principal)
         };
+        // The request's filter matches the requester and the renewers too.
         let is_named = owners
             .as_ref()
             .is_none_or(|owners| owners.iter().any(is_party));
@@ -262,6 +263,7 @@ fn described(
     secret: &str,
     version: i16,
 ) -> DescribedDelegationToken<'static> {
+    // Principals are stored as `TYPE:NAME`. One without a type counts as a user.
     let split = |principal: &str| {
         let (kind, name) = principal
             .split_once(':')

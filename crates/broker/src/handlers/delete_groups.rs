@@ -19,6 +19,7 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DeleteGroupsRequest<'_> = context.decode(&mut body)?;
+    // The coordinator first names the share states that must go with a group. Other kinds of groups have none.
     let ending = |group_id: &str| {
         let reply = context
             .check(Operation::Delete, Resource::Group(group_id))
@@ -39,6 +40,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
 
     let broker = context.broker.clone();
+    // The second call to the coordinator outlives `context`, so it needs its own copy of the client's identity.
     let caller = group_reply::OwnedCaller::of(context);
     context.respond_after(async move {
         let mut results = Vec::with_capacity(groups.len());
@@ -61,6 +63,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             let deleted = caller.call(&broker, &group_id, |shard, caller| {
                 shard.delete_groups(caller, &[&group_id])
             });
+            // The coordinator answers this call with no other variant.
             if let GroupResponse::DeleteGroups(deleted) = group_reply::wait(deleted).await? {
                 results.extend(deleted);
             }

@@ -39,6 +39,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let replicas = context.broker.replicas().clone();
     let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
     context.respond_after(async move {
+        // A helper thread moves all log starts and writes them to disk. Only then are the replicas waited for.
         let begun = environment
             .blocking(move || store(&replicas, topics.into_iter().map(begin).collect()))
             .await;

@@ -16,6 +16,7 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let mut request: DeleteShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
+    // Share groups may be turned off in this cluster.
     if let Some(reason) = GroupProtocol::Share.refusal(context.broker) {
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
         let error_message = Some(reason.into());
@@ -40,10 +41,12 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
     let broker = context.broker.clone();
     context.respond_after(async move {
+        // The group's coordinator answers this call with no other variant.
         let GroupResponse::DeleteShareGroupOffsets(deleted) = group_reply::wait(reply).await?
         else {
             return Ok(DeleteShareGroupOffsetsResponse::default());
         };
+        // If it agrees, `end` names the states that the share coordinators must now delete.
         let (mut response, end) = *deleted;
         if let Some(end) = end {
             let errors = broker.coordinators().end_share_states(&end).await;
@@ -52,6 +55,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 .extend(ended_topics(&broker.image(), &end, &errors));
         }
 
+        // An error of the whole group comes without results for topics.
         if !response.error_code.is_error() {
             response.responses.extend(refused);
         }

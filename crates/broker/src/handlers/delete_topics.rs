@@ -45,7 +45,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
 
     let request = request.into_static();
+    // The deleted partitions count against the client's `controller_mutation_rate`.
     let mut mutations = context.mutations(STRICT_QUOTA_SINCE);
+    // The closure runs on the active controller, and its response leaves once its records are committed.
     context.decide(move |controller, _| {
         let mut decision = controller.delete_topics(&request, &mut |count| mutations.charge(count));
         decision.response.throttle_time_ms = mutations.wait_ms;
@@ -61,6 +63,8 @@ fn refuse_topic(
     name: Option<&str>,
     topic_id: Uuid,
 ) -> Option<DeletableTopicResult<'static>> {
+    // The controller refuses an entry with both a name and an id, or with neither. The right to delete on the cluster
+    // covers all topics, and `may_see` checks it without an entry in the audit log.
     let is_malformed = name.is_some() != topic_id.is_zero();
     if is_malformed
         || context
@@ -82,6 +86,7 @@ fn refuse_topic(
     {
         // The controller's image is newer, and may have a name for the id that was never checked.
         None => ErrorCode::UNKNOWN_TOPIC_ID,
+        // A deletion by name also needs the right to describe the topic.
         Some(Ok(())) if is_visible || name.is_none() => return None,
         Some(_) if is_visible && known.is_none() => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         Some(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,

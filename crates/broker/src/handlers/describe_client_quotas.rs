@@ -31,6 +31,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     }
 
     let image = context.broker.image();
+    // An entity is a list of pairs of a type and a name. A strict filter allows no types beyond its own.
     let is_wanted = |entity: &QuotaEntity| {
         (!request.strict || entity.0.len() == request.components.len())
             && request

@@ -32,6 +32,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     // Without registrations the list would be empty, and a client would wait for a controller for good.
     let image = context.broker.image();
     let has_registrations = image.metadata_version().supports_controller_registration();
+    // An image without features is still empty, so its version says nothing.
     let has_metadata = image.features.iter().next().is_some();
     if expected == CONTROLLERS && has_metadata && !has_registrations {
         let message =
@@ -46,6 +47,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let (brokers, controller_id) = match context.peer.role {
         ListenerRole::Broker => {
             let mut brokers = brokers(&image, context.peer, request.include_fenced_brokers);
+            // A broker that is cut off from its cluster leaves itself out.
             brokers.retain(|broker| !context.broker.is_shunned(broker.broker_id));
 
             // Any live broker forwards requests to the controller, so connections are spread over
@@ -56,8 +58,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 .map(|broker| broker.broker_id)
                 .collect();
             let index = context.peer.connection_id % live.len().max(1) as u64;
-            let some = live.get(index as usize).copied().unwrap_or(-1);
-            (brokers, some)
+            let controller_id = live.get(index as usize).copied().unwrap_or(-1);
+            (brokers, controller_id)
         }
         ListenerRole::Controller => (
             controllers(&image, context.peer),

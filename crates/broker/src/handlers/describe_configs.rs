@@ -1,6 +1,7 @@
 //! DescribeConfigs v1–4: settings of topics, brokers, groups and client metrics, with where each comes from.
 //!
-//! It also serves the old spellings of DescribeNode and DescribeScramKeys.
+//! It also serves the old spellings of two of Klamm's extensions. DescribeNode names a setting `klamm.node.FACT`, and
+//! gets that fact, a JSON document about the node, in pieces. DescribeScramKeys has a resource type of its own.
 
 use std::collections::BTreeSet;
 
@@ -34,6 +35,8 @@ type Refusal = (ErrorCode, String);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeConfigsRequest<'_> = context.decode(&mut body)?;
+    // A request that would hold up its worker begins again on the thread for heavy ones: one for many resources, for
+    // facts or for keys. The other checks limit the size of the response.
     context.leave_worker_if(request.resources.len() > LIGHT_CONFIG_RESOURCES_MAX)?;
     context.check_repeats(
         request
@@ -107,6 +110,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
+/// Returns all settings of a resource. `layers` has this node's file and the dynamic settings of brokers.
 fn entries(
     broker: &Broker,
     image: &MetadataImage,
@@ -127,6 +131,7 @@ fn entries(
         ConfigResourceType::Broker if name.is_empty() => Ok(describe::cluster_default(layers)),
         ConfigResourceType::Broker if name.parse() == Ok(broker.node_id()) => {
             let mut entries = describe::broker(layers);
+            // Klamm's version is no real setting, so only a client that names it gets it.
             if is_named(asked, VERSION_SETTING) {
                 entries.push(version_entry());
             }

@@ -11,6 +11,7 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeGroupsRequest<'_> = context.decode(&mut body)?;
+    // A request that repeats names too often is refused, since each repeat costs a whole description.
     context.check_repeats(request.groups.iter())?;
 
     let described = request.groups.iter().map(|group_id| {

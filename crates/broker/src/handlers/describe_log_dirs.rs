@@ -33,10 +33,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .image()
         .metadata_version()
         .supports_cordoned_log_dirs();
-    let described = context.broker.environment().clone();
+    let environment = context.broker.environment().clone();
 
     context.respond_later(async move {
-        let directories = described
+        let directories = environment
             .blocking(move || dirs.describe())
             .await
             .map_err(|_| RequestError::Stopping)?;

@@ -15,6 +15,7 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeProducersRequest<'_> = context.decode(&mut body)?;
+    // A request that repeats partitions too often is refused, since each repeat costs a whole description.
     let topics = request.topics.iter();
     context.check_repeats(topics.flat_map(|topic| {
         topic

@@ -44,6 +44,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             .map_err(|_| RequestError::Stopping)?;
         Ok(match described {
             Some(quorum) => answer(&quorum, &broker.image(), version),
+            // This node does not lead the quorum.
             None => DescribeQuorumResponse {
                 error_code: ErrorCode::NOT_LEADER_OR_FOLLOWER,
                 ..Default::default()

@@ -68,6 +68,7 @@ fn asked_of(
     context: &RequestContext<'_>,
     group: &DescribeShareGroupOffsetsRequestGroup<'_>,
 ) -> Result<Vec<Asked>, ErrorCode> {
+    // Share groups may be turned off in this cluster.
     if GroupProtocol::Share.refusal(context.broker).is_some() {
         return Err(ErrorCode::UNSUPPORTED_VERSION);
     }
@@ -94,6 +95,7 @@ fn asked_of(
         .coordinators()
         .groups()
         .read(index, |shard| shard.share_group_partitions(&group.group_id))?;
+    // Deleted topics, and those that the client may not describe, are left out.
     let existing = consumed.into_iter().filter_map(|(topic_id, partitions)| {
         let topic = image
             .topics
@@ -150,8 +152,8 @@ async fn describe(
     }
 }
 
-/// Fills in a partition's offset and lag. A partition without a state is reported as unknown, not
-/// as an error.
+/// Fills in a partition's offset and lag. A partition whose state is missing or cannot be read is reported as
+/// unknown, not as an error.
 async fn describe_partition(
     broker: &Arc<Broker>,
     key: &ShareStateKey,
@@ -174,15 +176,18 @@ async fn describe_partition(
 
     described.start_offset = start_offset;
     described.leader_epoch = leader_epoch;
+    // A negative value is unknown, and so is the lag then.
     if start_offset < 0 || delivery_complete_count < 0 {
         return;
     }
 
     match end_offset(broker, key.topic_id, topic, key.partition).await {
         Ok(end_offset) => {
+            // The records behind the start offset that are finished already are no lag.
             described.lag = end_offset - start_offset - i64::from(delivery_complete_count)
         }
         Err(error_code) => {
+            // A partition with an error has the protocol's defaults in its other fields.
             described.error_code = error_code;
             described.start_offset = 0;
             described.leader_epoch = 0;

@@ -40,6 +40,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let asked: Vec<_> = asked.collect();
 
     let group_id = request.group_id.into_owned();
+    // These are the share partitions that this broker leads. `SessionPartition` is only their key here.
     let shares = context.broker.shared_partitions().clone();
     context.respond_later(async move {
         let mut response = DescribeShareStateResponse::default();

@@ -14,6 +14,7 @@ use crate::security::authorization::Resource;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeTransactionsRequest<'_> = context.decode(&mut body)?;
+    // A request that repeats ids too often is refused, since each repeat costs a whole description.
     context.check_repeats(request.transactional_ids.iter())?;
 
     let broker = context.broker;

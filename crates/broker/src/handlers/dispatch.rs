@@ -615,20 +615,24 @@ pub(crate) fn handle(
     frame: &[u8],
     received_at: Instant,
 ) -> HandlerResult {
+    // After SaslHandshake v0, the messages of a login have no request header.
     if peer.session.awaits_raw_message() {
         return authentication::answer_raw(broker.security(), peer, frame, received_at);
     }
 
     let mut reader = Reader::request(frame);
     let (api, header) = header::decode_request(&mut reader).map_err(RequestError::Header)?;
+    // The spare thread stands in for hanging workers. It serves only these requests, and only during the rescue.
     if peer.is_on_spare_thread && !(broker.condition().is_rescuing() && RESCUE.contains(&api)) {
         return Err(RequestError::CutOff);
     }
     let entry = find(api, peer.role).ok_or(RequestError::NotServed(api))?;
     broker.metrics().received(api, header.request_api_version);
 
+    // Another request in the middle of a login gets an error, and `Outcome::Last` then ends the connection.
     if let Admission::Refused(error_code) = peer.session.admit(api)? {
-        let context = RequestContext::new(broker, peer, &header, api, 0, received_at);
+        let context =
+            RequestContext::new(broker, peer, &header, api, /* now_ms */ 0, received_at);
         let refuse = entry.denial().ok_or(RequestError::NotAuthenticated(api))?;
         return Ok(match refuse(&context, reader, error_code)? {
             Outcome::Respond(response) => Outcome::Last(response),
@@ -638,6 +642,7 @@ pub(crate) fn handle(
 
     let version = header.request_api_version;
     let now_ms = broker.environment().clock.now_ms();
+    // The client cannot know the served versions yet, so it gets its error in version 0.
     if api == ApiKey::ApiVersions && !is_served(broker, api, version) {
         let header = RequestHeader {
             request_api_version: 0,
@@ -649,6 +654,7 @@ pub(crate) fn handle(
     check_version(broker, api, version)?;
 
     let context = RequestContext::new(broker, peer, &header, api, now_ms, received_at);
+    // The connection's traffic is counted by user and client id, and the user is known only after the login.
     if !peer.session.awaits_login() {
         let name = || {
             (
@@ -659,6 +665,7 @@ pub(crate) fn handle(
         peer.meter.received(frame.len(), name);
     }
 
+    // A test may inject a fault, such as an error, a delay or a lost response.
     if let Some(faults) = broker.faults()
         && let Some(verdict) = faulted::verdict(faults, &context, &header, &reader)
     {

@@ -12,6 +12,7 @@ use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: EndShareWaitsRequest<'_> = context.decode(&mut body)?;
+    // `topic_id` also checks the client's right. `SessionPartition` only names the partition, and needs no session.
     let at =
         topic_id(context, Operation::Read, &request.topic_name).map(|topic_id| SessionPartition {
             topic_id,

@@ -22,6 +22,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let broker = context.broker.clone();
     let version = context.version;
     context.respond_after(async move {
+        // A backup may hold commits for a moment, while it reads the ends of all partitions.
         if request.committed {
             broker.coordinators().commit_hold().wait().await;
         }
@@ -38,8 +39,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                     shard.wants_producer_id(&request.transactional_id)
                 })
         };
-        // A producer that is not known is refused, and needs no new id.
-        let unused = if raises_epoch && wants_id() {
+        // A producer whose epoch cannot rise any further needs a new id. If none can be had, the coordinator answers
+        // with a retriable error.
+        let unused_producer_id = if raises_epoch && wants_id() {
             broker
                 .coordinators()
                 .producer_ids()
@@ -67,10 +69,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                     &producer,
                     request.committed,
                     client_version,
-                    unused,
+                    unused_producer_id,
                 )
             });
 
+        // This waits for the coordinator's reply, which comes before the markers are written.
         Ok(answer(
             markers::wait(reply).await.ok_or(RequestError::Stopping)?,
             version,

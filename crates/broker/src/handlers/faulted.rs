@@ -37,6 +37,7 @@ pub(super) fn verdict(
 }
 
 /// Does what a verdict says. `serve` carries the request out.
+/// `refusal` answers it with an error, if its API has such an answer. `RequestError::Fault` closes the connection.
 pub(super) fn carry_out<'c, 'b>(
     verdict: Verdict,
     context: RequestContext<'c>,
@@ -53,6 +54,8 @@ pub(super) fn carry_out<'c, 'b>(
         Verdict::Cut => Err(RequestError::Fault),
         Verdict::Delay(delay) => {
             let outcome = serve(context, body)?;
+            // The delayed answer holds later requests back only if the real one does. A request without an answer,
+            // and the last answer of a failed login, are not delayed.
             let later = match outcome {
                 Outcome::Silent | Outcome::Last(_) => return Ok(outcome),
                 Outcome::BlocksConnection(_) => Outcome::BlocksConnection,
@@ -69,6 +72,7 @@ pub(super) fn carry_out<'c, 'b>(
             // Later requests wait, so that only this one is carried out without the client's knowledge.
             Ok(Outcome::BlocksConnection(Box::pin(async move {
                 let response = outcome.response(api, received_at).await?;
+                // Only a success is lost, and `lost` tells the test of it.
                 if !response.error_codes.is_empty() {
                     return Ok(response);
                 }

@@ -10,6 +10,13 @@
 //! wait for `fetch.min.bytes`.
 //!
 //! The worker reads only what is cached. From the first partition that needs more, a helper thread goes on.
+//!
+//! A session parks its idle partitions: fetches skip them until they change. To count a follower is to tell the
+//! partition's leader how far that follower's log goes, which moves the high watermark and the ISR.
+//!
+//! Followers have two extensions. With pipelining, several fetches are in flight, and each is served in its turn.
+//! With the relay, a follower in another rack gets records through an object store, to which the leader writes in
+//! numbered beats. Its fetches then bring only the records that its finished beats have not.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -83,6 +90,7 @@ pub(super) fn serve(
         context.account(Quota::Fetch)
     };
     let mut limits = Limits::new(context.broker, request, account.as_ref());
+    // This is `Some` for a consumer that may be sent to a replica in its rack.
     let nearby = Nearby::of(context.broker.replicas(), reader, &request.rack_id);
 
     let (mut plan, session) = match plan(context, session, reader) {
@@ -94,6 +102,7 @@ pub(super) fn serve(
             });
         }
     };
+    // A follower's large session waits only briefly just after this broker has got new leaderships.
     if let Some(wait_ms) = session.as_ref().and_then(SessionFetch::wait_ms_max) {
         limits.deadline = limits
             .deadline
@@ -101,6 +110,7 @@ pub(super) fn serve(
     }
 
     if let Some(turn) = &mut turn {
+        // The reads go on where the earlier answers have ended, which the follower may not have received yet.
         turn.continue_runs(&mut plan.partitions, session.as_ref());
     }
 
@@ -130,9 +140,11 @@ pub(super) fn serve(
         turn,
     };
     if let Some(turn) = &fetch.turn {
+        // A pipelined fetch has counted the partitions that it names on arrival. This keeps the idle ones caught up.
         turn.count_unnamed(context.broker.replicas(), reader, fetch.served());
     }
 
+    // Replication is exempt from the request quota, but a client that only claims to be a follower is not.
     let is_refused = |found: &Found| matches!(found, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     context
         .is_exempt
@@ -292,6 +304,8 @@ impl Fetch {
             let partition = match found {
                 Ok(partition) => {
                     let mut one = self.read_one(partition, wanted, max_bytes, min_one_batch, pass);
+                    // The offset is in tiered storage. `serve` starts a read there, or takes the result of one. The
+                    // partition stays `is_remote` while that read runs.
                     if one.is_remote && fetched.awaiting_remote < TIER_READS_PER_FETCH_MAX {
                         self.remote_wish(wanted, (!min_one_batch).then_some(room), pass)
                             .serve(partition, &mut one);
@@ -338,6 +352,7 @@ impl Fetch {
         }
     }
 
+    /// Reads one partition. It also counts a follower, or sends a consumer to a nearer replica.
     fn read_one(
         &self,
         partition: &Arc<Partition>,
@@ -356,6 +371,7 @@ impl Fetch {
         let offered_end = self.offered_end(partition);
         let mut fetched =
             partition.fetch_below(offered_end, wanted, max_bytes, min_one_batch, self.reader);
+        // Records that the throttle withholds must not end the wait, or the follower would fetch in a busy loop.
         fetched.has_more &= !is_held_up;
         fetched.is_throttled = self.is_throttled(partition);
 
@@ -519,11 +535,13 @@ impl Fetch {
 
     /// Waits for enough bytes, for an error, or for the request's time to pass.
     async fn wait(mut self) -> Result<Response, RequestError> {
+        // A session has its own signal, which its parked partitions use too. Any other fetch gets a new one.
         let woken = self
             .session
             .as_ref()
             .map(SessionFetch::woken)
             .unwrap_or_default();
+        // A read from tiered storage may take longer than the request's own wait.
         let remote_wait_ms = self
             .broker
             .tier()
@@ -535,6 +553,7 @@ impl Fetch {
 
         // Registering comes before each read that is followed by a wait. An append in between is
         // then either read, or wakes this task.
+        // The registrations last as long as `places` holds them.
         let mut places = self.register(&woken);
         let mut is_registered = true;
         loop {
@@ -595,6 +614,7 @@ impl Fetch {
     fn answer(&self, mut fetched: Fetched) -> Result<Response, RequestError> {
         let klamm_offer = self.note_in_pipeline(&mut fetched);
         let bytes = fetched.bytes;
+        // The session compares these summaries with its last answer, and says for each partition whether it is sent.
         let notes: Vec<PartitionAnswer> = fetched
             .partitions
             .iter()
@@ -636,6 +656,7 @@ impl Fetch {
             self.broker.environment().clock.monotonic_ms(),
         );
 
+        // The metrics count the replicated bytes that leave the rack.
         if matches!(self.reader, Reader::Follower { .. }) {
             for (partition, answer) in self.found.iter().zip(&fetched.partitions) {
                 if let (Ok(partition), bytes @ 1..) = (partition, answer.record_bytes()) {
@@ -656,6 +677,7 @@ impl Fetch {
             .zip(fetched.partitions)
             .zip(is_sent);
         for (((key, _), partition), _) in answers.filter(|(_, sent)| *sent) {
+            // Only a consumer's partitions have these counters.
             if let Some(traffic) = &partition.traffic {
                 self.broker.metrics().fetched(
                     traffic,

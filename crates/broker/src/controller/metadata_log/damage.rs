@@ -47,7 +47,9 @@ impl MetadataLog {
         &self,
         expected: Expected,
     ) -> Result<Option<Damage>, MetadataLogError> {
-        let survey = Survey::of(&*self.disk, &self.dir, None)?;
+        // The survey reads all snapshots and segments. Its `tail` is about bad bytes behind the last usable batch,
+        // and its `damage` about all others.
+        let survey = Survey::of(&*self.disk, &self.dir, /* epoch_max */ None)?;
         let damaged = |what: String| Ok(Some(Damage::new(&self.dir, what)));
         if survey.damage.is_some() {
             return Ok(survey.damage);
@@ -72,6 +74,7 @@ impl MetadataLog {
             return damaged(error.to_string());
         }
         if let Some(Doubt::Batches(offset)) = expected.doubt {
+            // The read that has failed is repeated. It is no damage if the log has dropped that offset since.
             match self.read(offset, READ_BYTES) {
                 Err(MetadataLogError::Read(ReadError::OffsetOutOfRange { .. })) | Ok(_) => {}
                 Err(error) if error.may_be_damage() => return damaged(error.to_string()),

@@ -18,6 +18,7 @@ use crate::limits::SNAPSHOT_BYTES_MAX;
 
 /// Gives the snapshots, the segments and `quorum-state` of a folder second names in a new folder beside it, and
 /// returns that. `None` if there are no such files. They must be replaced or removed afterwards, and not changed in place.
+/// `unique` goes into the folder's name, and `reason` into a file in it.
 pub(crate) fn keep_aside(
     disk: &dyn Disk,
     dir: &Path,
@@ -33,11 +34,12 @@ pub(crate) fn keep_aside(
     let folder = dir.with_file_name(folder_name(&metadata_name(), FolderKind::Stray, unique));
     let keep = || {
         disk.create_dir(&folder)?;
+        // The metadata has credentials, so other users must not read it.
         make_private(disk, &folder);
         for name in &names {
             let path = dir.join(name);
             let kept = folder.join(format!("{name}{KEPT_SUFFIX}"));
-            // A disk without hard links has to copy, and cannot copy an unreadable file.
+            // On a disk without hard links, `link` copies the file. That fails for an unreadable one, which is moved.
             disk.link(&path, &kept)
                 .or_else(|_| disk.rename(&path, &kept))?;
         }

@@ -40,6 +40,8 @@ pub(super) fn scan(file: &dyn File, mut visit: impl FnMut(Piece<'_>)) -> io::Res
                 visit(Piece::Batch(batch));
             }
             Err(error) => {
+                // A damaged length cannot be trusted, so the next batch is searched byte by byte. The stretch is
+                // reported once, with a read error as its cause if there was one.
                 if !is_searching {
                     let what = match window.unreadable.take() {
                         Some(what) => what,
@@ -53,7 +55,7 @@ pub(super) fn scan(file: &dyn File, mut visit: impl FnMut(Piece<'_>)) -> io::Res
         }
     }
 
-    // The zeros that stand for unreadable bytes may be the right ones.
+    // A batch passes its CRC if its unreadable bytes were zeros anyway. The read error is still damage.
     if let Some(what) = window.unreadable {
         visit(Piece::Damage(what));
     }

@@ -86,6 +86,7 @@ impl Survey {
         } = Files::of(disk, dir)?;
         let mut survey = Self::default();
 
+        // The oldest comes first, so the newest intact snapshot remains.
         for (id, path) in snapshots {
             survey.named_offset = id.end_offset;
             match Self::check_snapshot(disk, &path)? {
@@ -93,6 +94,7 @@ impl Survey {
                 Some(damage) => survey.damage = Some(damage),
             }
         }
+        // `BOOTSTRAP` is the id of the formatting's snapshot, which ends at offset 0.
         let id = survey.snapshot_id().unwrap_or(SnapshotId::BOOTSTRAP);
         survey.start_offset = id.end_offset;
         survey.end = OffsetAndEpoch {
@@ -129,6 +131,7 @@ impl Survey {
         disk: &dyn Disk,
         dir: &Path,
     ) -> Result<Self, MetadataLogError> {
+        // Without a batch, nothing can show that the two logs are the same.
         let Some(last) = batches(&self.batches).flatten().last() else {
             return Ok(self.clone());
         };
@@ -142,6 +145,7 @@ impl Survey {
 
         let mut stage = Stage::Searching;
         for (_, path) in &Files::of(disk, dir)?.segments {
+            // An unreadable segment is skipped. If batches were being taken, the next one is then out of order.
             scan_file(disk, path, |piece| {
                 stage = match (stage, piece) {
                     (Stage::Searching, Piece::Batch(batch)) if batch.bytes() == last.bytes() => {
@@ -324,7 +328,7 @@ impl Walk {
         }
     }
 
-    /// Returns what is wrong with the batch's place.
+    /// Adds a batch to the usable part if it continues that. Returns what is wrong with its offset or its epoch.
     fn take_batch(&mut self, batch: &Batch<'_>) -> Option<String> {
         let header = batch.header();
         let epoch = header.partition_leader_epoch;
@@ -343,6 +347,7 @@ impl Walk {
         let end = self.survey.end;
         let is_first = self.survey.batches.is_empty();
         let is_replaced = is_first && (next_offset <= end.offset || epoch < end.epoch);
+        // The first usable batch may begin before the snapshot's end.
         let continues =
             !is_replaced && (base_offset == end.offset || is_first && base_offset < end.offset);
 

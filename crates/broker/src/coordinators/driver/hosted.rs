@@ -35,6 +35,7 @@ pub(crate) struct Hosted<M: Machine> {
     /// A copy of the machine's next deadline on the monotonic clock, which the timer task reads
     /// without the lock. `i64::MAX` for none.
     deadline_ms: AtomicI64,
+    /// Wakes the timer task when the deadline moves closer.
     rescheduled: Arc<Notify>,
     /// Notified whenever records of the machine are appended or committed.
     pub(super) changes: Arc<Notify>,
@@ -42,6 +43,7 @@ pub(crate) struct Hosted<M: Machine> {
 
 struct HostedState<M: Machine> {
     machine: M,
+    /// Checks the machine's invariants.
     checker: Checker,
     /// The requests without an answer yet. The map is ordered, so that dropping it wakes them in
     /// the same order in every run.
@@ -56,6 +58,8 @@ struct HostedState<M: Machine> {
 }
 
 impl<M: Machine> Hosted<M> {
+    /// Returns a coordinator that refuses requests with `COORDINATOR_LOAD_IN_PROGRESS`. The log is replayed into
+    /// another machine, which `loaded` puts in the place of this one.
     pub(super) fn new(
         partition: Arc<Partition>,
         settings: M::Settings,

@@ -120,6 +120,7 @@ fn replay<M: Machine>(partition: &Partition, machine: &mut M) -> Result<i64, Loa
     }
 }
 
+/// Replays a batch's records from the offset `from` on, and returns the offset behind the batch.
 fn replay_batch<M: Machine>(
     batch: &AnyBatch<'_>,
     from: i64,
@@ -131,6 +132,7 @@ fn replay_batch<M: Machine>(
         reason,
     };
 
+    // The machine takes a producer id to mean that the record waits for its transaction's marker.
     let (producer_id, is_control) = match batch {
         AnyBatch::V2(batch) => {
             let header = batch.header();
@@ -154,6 +156,7 @@ fn replay_batch<M: Machine>(
         if record.offset < from {
             continue;
         }
+        // Other control records, and records without a key, hold no state of a coordinator.
         if is_control {
             if let Ok(marker) = EndTxnMarker::parse(&record) {
                 machine.replay_marker(record.offset, producer_id, marker.committed);

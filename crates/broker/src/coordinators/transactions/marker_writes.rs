@@ -32,6 +32,7 @@ pub(crate) async fn write_here(
             let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
             for (at, &partition_index) in topic.partition_indexes.iter().enumerate() {
                 let replicas = coordinators.replicas();
+                // The first append after a start reads from the disk, which a helper thread does here in advance.
                 replicas.prepare_appends(&topic.name, partition_index).await;
                 let (error_code, wait) =
                     match append(coordinators, marker, &topic.name, partition_index) {
@@ -82,6 +83,7 @@ impl Wait {
     }
 }
 
+/// Appends a marker to one partition. Returns `None` if there is no commit to wait for.
 fn append(
     coordinators: &Arc<Coordinators>,
     marker: &WritableTxnMarker<'_>,
@@ -113,7 +115,7 @@ fn append(
 
     let now_ms = coordinators.node().environment().clock.now_ms();
     let appended = match partition.append_marker(producer, end, is_v2, now_ms) {
-        // The transactions in a copy are the source's. This cluster's coordinator has nothing to end there.
+        // A mirror writes this topic, so its transactions are those of the source cluster, and none ends here.
         Err(AppendError::ReadOnlyCopy { .. }) => return Ok(None),
         appended => appended.map_err(|error| error.error_code())?,
     };

@@ -3,6 +3,9 @@
 //! For each partition of `__transaction_state` that is led here one task asks its shard for markers, for as
 //! long as this broker coordinates. A marker that cannot be written now stays with the shard, which hands it
 //! out again.
+//!
+//! A shard is the coordinator of one such partition. A relayed topic is replicated to other racks through an object
+//! store, so its markers take longer to commit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -109,6 +112,7 @@ async fn send(coordinators: &Arc<Coordinators>, partition: i32, markers: Vec<Tra
     while let Some((markers, results)) = answers.recv().await {
         for marker in &markers {
             let producer = (marker.producer_id, marker.producer_epoch);
+            // A transaction stays in the map until its last leader has answered, so this finds it.
             let Some(sent) = sent.get_mut(&producer) else {
                 continue;
             };

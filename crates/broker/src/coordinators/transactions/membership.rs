@@ -108,6 +108,7 @@ impl Membership {
         )
     }
 
+    /// Asks the coordinator on another broker. Returns an error code for each partition, in their order.
     async fn ask_at(&self, coordinators: &Arc<Coordinators>, leader_id: i32) -> Vec<ErrorCode> {
         let Some((host, port)) = coordinators.node().peer_address(leader_id) else {
             return self.all(ErrorCode::COORDINATOR_NOT_AVAILABLE);
