@@ -36,6 +36,8 @@ use klamm_connect_api::{Error, Plugin, Plugins};
 
 /// Returns Kafka's built-in plug-ins and the connectors of this crate, except those of [`exec_plugins`].
 pub fn plugins() -> Plugins {
+    // `strict` has the worker report the settings that a connector does not define. Its argument has the rules for
+    // those of Confluent's or Debezium's connector for the same system; `NONE` has no such rules.
     Plugins::built_in()
         .with_all(transforms::plugins())
         .with_all([

@@ -33,10 +33,12 @@ pub(crate) struct RedisSink {
     login: RedisConnectionInfo,
     is_stream: bool,
     key_format: String,
+    /// Warns of two topics that write to the same keys.
     merges: Merges,
     length_max: Option<u64>,
     checks_types: bool,
     connection: Option<MultiplexedConnection>,
+    /// A detached stand-in until `attach` sets the task's context.
     context: SinkTaskContext,
 }
 
@@ -74,10 +76,12 @@ impl Writer for RedisSink {
 
     fn new(config: &Config) -> Result<Self, Error> {
         let url: String = config.get("connection.url")?;
+        let checks_host_name = true;
         let tls = url
             .starts_with("rediss:")
-            .then(|| klamm_dial::tls(config, "connection.ca.file", true))
+            .then(|| klamm_dial::tls(config, "connection.ca.file", checks_host_name))
             .transpose()?;
+        // `open` adds TLS to the socket itself, so the Redis library gets the URL without it.
         let info = url
             .replacen("rediss://", "redis://", 1)
             .into_connection_info()
@@ -182,8 +186,8 @@ impl RedisSink {
         Ok(key)
     }
 
-    /// Adds the commands of a record. Returns the key if they add to its value instead of replacing
-    /// it.
+    /// Adds the commands of a record. Returns the key if they add to its value instead of replacing it, since only
+    /// then the key's type matters.
     fn add(
         &self,
         key: String,
@@ -191,7 +195,9 @@ impl RedisSink {
         commands: &mut Pipeline,
     ) -> Result<Option<String>, Error> {
         let fields = match Change::of(record) {
+            // A stream gets the whole value, even if that is a change event.
             _ if self.is_stream => fields(Typed::from(&record.value)),
+            // The event has a placeholder for a large value that did not change. Replacing the hash would lose it.
             Change::Put(row)
                 if row
                     .fields_or("value")
@@ -209,6 +215,7 @@ impl RedisSink {
         let kept_key = (self.is_stream && !fields.is_empty()).then(|| key.clone());
         match (self.is_stream, fields.is_empty()) {
             (false, true) => commands.cmd("DEL").arg(key),
+            // `DEL` removes the fields that the row no longer has.
             (false, false) => commands
                 .cmd("DEL")
                 .arg(&key)
@@ -221,6 +228,7 @@ impl RedisSink {
                 .arg(self.length_max.map(|max| ("MAXLEN", "~", max)))
                 .arg("*")
                 .arg(fields),
+            // A stream's entry needs at least one field.
             (true, true) => commands,
         };
         Ok(kept_key)

@@ -39,6 +39,7 @@ pub(crate) struct Webhook {
 
 impl Reader for Webhook {
     fn config() -> ConfigDef {
+        let default_format = "json";
         ConfigDef::new()
             .define(
                 Setting::string("listen")
@@ -50,7 +51,7 @@ impl Reader for Webhook {
                     .non_empty()
                     .doc("Topic for the bodies."),
             )
-            .define(TextFormat::setting("json"))
+            .define(TextFormat::setting(default_format))
             .define(
                 Setting::password("token")
                     .optional()
@@ -140,6 +141,7 @@ impl Webhook {
         delivery.await.map_err(unavailable)
     }
 
+    /// Checks a request's method and token, before its body is read.
     fn admit(&self, head: &Parts) -> Result<(), Refusal> {
         if head.method != Method::POST && head.method != Method::PUT {
             return Err((
@@ -149,6 +151,8 @@ impl Webhook {
         }
 
         let Some(token) = &self.token else {
+            // Without a token any web page could post here through a browser, so the guard refuses requests that
+            // come from such pages.
             let refuse = |foreign| {
                 (
                     StatusCode::FORBIDDEN,
@@ -158,6 +162,7 @@ impl Webhook {
             return self.guard.check_head(head).map_err(refuse);
         };
 
+        // The comparison takes constant time, so that its duration does not reveal the token's bytes.
         let is_token = |given: &[u8]| bool::from(given.ct_eq(token.as_bytes()));
         let bearer = head
             .headers

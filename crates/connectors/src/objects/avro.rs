@@ -68,7 +68,8 @@ fn record_schema(fields: &[(String, Shape)], record: &str) -> Json {
     json!({ "type": "record", "name": record, "fields": list })
 }
 
-/// Writes a value in its stored form, with the type that [`schema`] gives to its shape.
+/// Writes a value with the type that [`schema`] gives to its shape, the type of its column. The value is already
+/// converted for storage: a struct is a map without its nulls, a date or time a number, and a decimal bytes.
 fn put(out: &mut Vec<u8>, shape: &Shape, value: &Value) -> Result<(), &'static str> {
     match (shape, value) {
         (Shape::Struct(fields), Value::Map(_)) => {
@@ -91,6 +92,7 @@ fn put(out: &mut Vec<u8>, shape: &Shape, value: &Value) -> Result<(), &'static s
             out.put_bytes(bytes)
         }
         (Shape::Scalar(Kind::Boolean), Value::Boolean(truth)) => out.put_boolean(*truth),
+        // Avro encodes an `int` as it does a `long`.
         (Shape::Scalar(Kind::Int16 | Kind::Int32 | Kind::Date), Value::Int32(number)) => {
             out.put_long((*number).into())
         }
@@ -101,7 +103,8 @@ fn put(out: &mut Vec<u8>, shape: &Shape, value: &Value) -> Result<(), &'static s
         ) => out.put_long(*number),
         (Shape::Scalar(Kind::Float32), Value::Float32(number)) => out.put_float(*number),
         (Shape::Scalar(Kind::Float64), Value::Float64(number)) => out.put_double(*number),
-        // An integer that a double would change has the shape `LargeInteger`.
+        // A column of doubles may have integers too. The cast is exact, since an integer that a double would change
+        // has the shape `LargeInteger`.
         (Shape::Scalar(Kind::Float64), Value::Int64(number)) => out.put_double(*number as f64),
         _ => return Err("a value does not have the type of its field"),
     }

@@ -87,6 +87,8 @@ pub(super) fn credentials(config: &Config) -> Result<Login, Error> {
     }
 }
 
+/// Returns the first source of credentials that the environment names. With `Login::Instance`, the S3 client reads
+/// the variables itself, and uses the web identity, the container's role or the machine's.
 fn chain(variable: impl Fn(&str) -> Option<String>) -> Result<Login, Error> {
     let has = |name| variable(name).is_some();
     let refuse = |reason: &str| {
@@ -122,6 +124,7 @@ fn chain(variable: impl Fn(&str) -> Option<String>) -> Result<Login, Error> {
 
     let is_container =
         has("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") || has("AWS_CONTAINER_CREDENTIALS_FULL_URI");
+    // The S3 client ignores a full URI without a token file, and would use the machine's role instead.
     if is_container
         && !has("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
         && !has("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")

@@ -1,7 +1,11 @@
 //! Keeps the values of a renamed column in one column of a topic's files, if its records have ids.
 //!
 //! Files that were written cannot change, so a column keeps the first name that the sink has seen.
-//! The names are numbered objects in the journal, which tasks share as they do the schemas.
+//! The list of columns has numbered versions in the store's folder `_journal`, which all tasks share.
+//!
+//! Change capture puts an id for each column into a row's schema, and the id survives a rename. Ids count within a
+//! series, and a table that is made again begins another. A column's mark is the series and id of its source
+//! column.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -56,6 +60,8 @@ impl Columns {
             return Ok(());
         };
         let has_ids = |row: &&Schema| Series::of(row).is_some();
+        // The row is the `after` of a change event, or else the whole value. Without ids no rename can be
+        // recognized.
         let image = whole.field_schema("after").filter(has_ids);
         let Some(row) = image.or(Some(whole).filter(has_ids)) else {
             return Ok(());
@@ -101,6 +107,7 @@ impl Known {
         fields: &Fields,
     ) -> Result<(), Failure> {
         loop {
+            // The plan needs the newest version, so all versions after the known one are read first.
             let next = folder
                 .clone()
                 .join(format!("{:020}.json", self.version + 1));
@@ -132,6 +139,7 @@ impl Known {
 
     /// Notes the names that differ, and returns the columns with those that the fields add.
     fn planned(&mut self, fields: &Fields) -> Vec<Column> {
+        // The plan finds each field's column by its id, or else by its name.
         let plan = Plan::new(&self.columns, fields, Policy::Append);
         let mut columns = self.columns.clone();
         self.names.clear();
@@ -149,6 +157,7 @@ impl Known {
                 }
                 FieldTarget::New | FieldTarget::Taken => {
                     let mut name = field.name.clone();
+                    // Another field has the column of this name, so this one gets `NAME__ID`, with 0 for no id.
                     if target == FieldTarget::Taken {
                         let is_used = |name: &str| {
                             columns.iter().any(|column| column.name == name)

@@ -28,6 +28,8 @@ impl Layout for Confluent {
         let text =
             |name: &str, default: &str, doc: &str| Setting::string(name).default(default).doc(doc);
         let interval = |name: &str, doc: &str| Setting::long(name).default("-1").doc(doc);
+        // A later definition replaces an earlier one: `store.url` and `s3.region` differ from those of
+        // `object-sink`.
         Location::config()
             .and(aws::config())
             .define(
@@ -109,6 +111,7 @@ impl Layout for Confluent {
     }
 
     fn new(config: &Config) -> Result<(Self, Plan), Error> {
+        // An interval that is not positive, such as the default of -1, is turned off.
         let interval = |name| {
             config
                 .get::<i64>(name)
@@ -126,6 +129,7 @@ impl Layout for Confluent {
             partitioner: Partitioner::new(config)?,
             skips_tombstones: chosen(config, "behavior.on.null.values")? == "ignore",
             delimiter: config.get("file.delim")?,
+            // The width is capped, since `format!` panics at a very large one.
             offset_width: config
                 .get::<usize>("filename.offset.zero.pad.width")?
                 .min(u8::MAX.into()),
@@ -221,6 +225,7 @@ fn format(config: &Config) -> Result<Format, Error> {
             lines(
                 Line::PlainJson(Plain {
                     has_numeric_decimals,
+                    // A map entry whose key is no text is written as `[key, value]`.
                     has_named_entries: false,
                 }),
                 "\n",
@@ -265,6 +270,7 @@ fn format(config: &Config) -> Result<Format, Error> {
     };
     Ok(Format {
         encoding,
+        // As in Confluent's sink, only Connect's logical types become types of the file, and not Debezium's.
         types: Types::OfConnect,
         extension,
     })

@@ -3,6 +3,9 @@
 //! Readers such as DuckDB take the types of the first file, and round the values of later ones to
 //! them. So a column only grows to a type from which no reader rounds. A value that it cannot hold
 //! exactly goes to a column beside it, whose name ends in the value's type.
+//!
+//! Such a value is said to spill. A shape is the type of a column or of a whole row: `known` is that of the earlier
+//! files, and `own` that of the draft, the file that is about to be written.
 
 use klamm_columns::plan::{self, Retyping};
 use klamm_connect_api::data::{Decimal, Value};
@@ -20,7 +23,8 @@ pub(super) fn fit(known: &mut Shape, draft: &mut Draft) -> Vec<String> {
     spills
 }
 
-/// Returns false, and has changed nothing, if only the struct around these values can fit them.
+/// Fits the values of one column, by widening `known` or by fitting the fields within them. Returns `false`, and
+/// has changed nothing, if the caller has to convert or spill them.
 fn fit_within(
     known: &mut Shape,
     own: &mut Shape,
@@ -55,6 +59,8 @@ fn fit_within(
     }
 }
 
+/// Fits each field of these structs into its column, and adds the path of each column of spilled values to
+/// `spills`.
 fn fit_fields(
     known: &mut [(String, Shape)],
     own: &mut Vec<(String, Shape)>,
@@ -62,6 +68,7 @@ fn fit_fields(
     path: &str,
     spills: &mut Vec<String>,
 ) {
+    // A struct's value is a map, or else a null, which needs no fitting.
     let mut rows = Vec::from_iter(rows.into_iter().filter_map(|row| match row {
         Value::Map(row) => Some(row),
         _ => None,
@@ -72,6 +79,7 @@ fn fit_fields(
     while let Some((name, shape)) = own.get_mut(at) {
         at += 1;
         let earlier = known.iter_mut().find(|(other, _)| other == name);
+        // A new field needs no fitting, and neither does one that its column takes as it is.
         let Some((_, column)) = earlier.filter(|(_, column)| !agrees(column, shape)) else {
             continue;
         };
@@ -89,6 +97,7 @@ fn fit_fields(
             continue;
         }
 
+        // The field takes the column's type. Each value is converted to it if that is exact, and spills otherwise.
         let misfit = std::mem::replace(shape, column.clone());
         let mut beside = format!("{name}__{}", label(&misfit));
         while own.iter().any(|(other, _)| *other == beside) {
@@ -145,6 +154,7 @@ fn converted(column: &Shape, own: &Shape, value: &Value) -> Option<Value> {
         _ => {}
     }
 
+    // Only texts and numbers are converted, a number by way of its digits.
     let (column, field) = kind(column).zip(kind(own))?;
     let is_text = |kind| matches!(kind, Kind::Text | Kind::Numeric | Kind::Json | Kind::Uuid);
     let text = match (field, value) {
@@ -154,12 +164,14 @@ fn converted(column: &Shape, own: &Shape, value: &Value) -> Option<Value> {
         }
         (Kind::Float32, Value::Float32(number)) => number.to_string(),
         (Kind::Float64, Value::Float64(number)) => number.to_string(),
+        // A field of doubles may have integers among its values.
         (Kind::Int16 | Kind::Int32 | Kind::Int64 | Kind::Float64, _) => value.as_i64()?.to_string(),
         _ => return None,
     };
 
     match column {
         _ if is_text(column) => Some(text.into()),
+        // The files store both kinds in 32 bits.
         Kind::Int16 | Kind::Int32 => text.parse().ok().map(Value::Int32),
         Kind::Int64 => text.parse().ok().map(Value::Int64),
         Kind::Float32 if plan::holds(column, field, &text) => text.parse().ok().map(Value::Float32),
@@ -173,6 +185,7 @@ fn converted(column: &Shape, own: &Shape, value: &Value) -> Option<Value> {
             is_exact.then_some(Value::Float64(number))
         }
         Kind::Decimal { precision, scale } => {
+            // A decimal without a precision has `PRECISION` digits in the file.
             let bounded = Kind::decimal(precision.or(Some(PRECISION)), scale);
             let number = text.parse::<Decimal>().ok()?.with_scale(scale)?;
             plan::holds(bounded, field, &text).then(|| number.to_bytes().into())

@@ -37,6 +37,7 @@ pub(super) enum Encoding {
 #[derive(Clone, Copy)]
 pub(super) enum Line {
     Json,
+    /// JSON as Confluent's sink writes it.
     PlainJson(Plain),
     Bytes,
 }
@@ -90,6 +91,8 @@ impl Format {
         false
     }
 
+    /// Converts a record's value for its file. For Avro and Parquet it returns the row with its shape, the types of
+    /// its columns. For lines, which have no columns, it returns the line's bytes and `Shape::Unknown`.
     pub(super) fn prepare(&self, value: &SchemaAndValue) -> Result<(Shape, Value), Error> {
         let whole = Typed::from(value);
         let line = match (&self.encoding, &value.value) {
@@ -112,6 +115,7 @@ impl Format {
             }
             #[cfg(any(feature = "avro", feature = "parquet"))]
             _ => {
+                // A row needs a column, so a value without fields becomes the column `value`.
                 let fields = whole.fields().filter(|fields| !fields.is_empty());
                 return super::shape::of_fields(
                     fields.unwrap_or_else(|| vec![("value", whole)]),

@@ -141,6 +141,7 @@ impl Journal {
         self.publish(entries).await
     }
 
+    /// Carries out the three steps in this module's description.
     async fn append(
         &mut self,
         next_offset: Option<i64>,
@@ -173,7 +174,8 @@ impl Journal {
             outcome => outcome?,
         };
 
-        // The number is also free if its commit was superseded and deleted.
+        // The creation also succeeds if another task has used this number, committed again, and deleted the older
+        // commit. Only the listing shows that.
         let entries = self.entries().await?;
         if newest_commit(&entries) != number {
             return Err(FENCED.into());

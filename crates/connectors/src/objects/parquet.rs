@@ -14,7 +14,9 @@ use super::format::Draft;
 use super::shape::{PRECISION, Shape};
 use crate::types::Kind;
 
+/// Returns the file for a draft's rows. The draft's shape is the tree of their types.
 pub(super) fn encode(draft: &Draft, compression: Compression) -> Result<Vec<u8>> {
+    // `field` makes an optional group. The root has no repetition, so it takes only the fields of that group.
     let root = Type::group_type_builder("schema")
         .with_fields(field("", &draft.shape)?.get_fields().to_vec())
         .build()?;
@@ -34,7 +36,8 @@ pub(super) fn encode(draft: &Draft, compression: Compression) -> Result<Vec<u8>>
         .zip(physical)
         .map(|(path, physical)| {
             let mut column = Column::new(physical)?;
-            // The root is always present and has no level.
+            // `add` counts a level for each value that is present. The row itself has none, so the count begins at
+            // -1.
             let root = Levels {
                 definition: -1,
                 repetition: 0,
@@ -76,11 +79,13 @@ fn primitive(name: &str, kind: Kind) -> Result<Type> {
         Kind::Int64 => of(Physical::INT64, None),
         Kind::Float32 => of(Physical::FLOAT, None),
         Kind::Float64 => of(Physical::DOUBLE, None),
+        // `Numeric` has no fixed scale, which a decimal of Parquet needs.
         Kind::Text | Kind::Numeric | Kind::Json | Kind::Uuid => {
             of(Physical::BYTE_ARRAY, Some(LogicalType::String))
         }
         Kind::Bytes => of(Physical::BYTE_ARRAY, None),
         Kind::Date => of(Physical::INT32, Some(LogicalType::Date)),
+        // The first argument of `time` and `timestamp` is `isAdjustedToUTC`, which holds only for an `Instant`.
         Kind::Time => of(
             Physical::INT64,
             Some(LogicalType::time(false, TimeUnit::MICROS)),

@@ -107,6 +107,8 @@ impl Partitioner {
         }
     }
 
+    /// Returns a partitioner by time. It translates `pattern` from Joda-Time into Java's `SimpleDateFormat`, which
+    /// `DateFormat` implements.
     fn by_time(config: &Config, pattern: &str, duration_ms: i64) -> Result<Self, Error> {
         if duration_ms <= 0 || pattern.is_empty() || given(config, "timezone")?.is_none() {
             return Err(Error::config(
@@ -117,6 +119,7 @@ impl Partitioner {
         // Every second part stands outside of quotes.
         let mut parts: Vec<String> = pattern.split('\'').map(str::to_owned).collect();
         for letters in parts.iter_mut().step_by(2) {
+            // `MMM` is the name of a month, which would depend on the locale.
             if letters.contains("MMM")
                 || letters.contains(|c: char| c.is_ascii_alphabetic() && !LETTERS.contains(c))
             {
@@ -163,6 +166,7 @@ impl Partitioner {
                 let local_us = ms.checked_mul(1000).and_then(|us| zone.local(us));
                 let local_ms =
                     local_us.ok_or_else(|| Error::data("its time is beyond the calendar"))? / 1000;
+                // The folder is named after the start of the record's period, in local time.
                 names.extend(
                     format
                         .format(local_ms / duration_ms * duration_ms)

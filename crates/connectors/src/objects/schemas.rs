@@ -2,6 +2,9 @@
 //!
 //! The schema only grows: a file gets all fields that earlier ones had, with their types. Its versions are
 //! numbered objects in the journal, each created on the condition that it does not exist, so tasks share them.
+//!
+//! The journal is the store's folder `_journal`. A `Shape` is a schema, and a `Draft` a file that is not written
+//! yet. Versions count from 1, so the number 0 means that none was read.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -73,6 +76,7 @@ impl Schemas {
 
         let (number, known) = self.known.get_mut(topic).ok_or("the schema was not read")?;
         loop {
+            // Other tasks may have stored newer versions, which are read first.
             match self.store.get(&path(*number + 1)).await {
                 Ok(newer) => {
                     *known = Shape::from_stored(&newer.bytes().await?).ok_or("it is malformed")?;
@@ -85,6 +89,8 @@ impl Schemas {
 
             let mut merged = known.clone();
             if self.keeps_types {
+                // Values that their column cannot hold exactly move to further columns. Each path begins with a
+                // dot.
                 for column in fitting::fit(&mut merged, draft) {
                     let message = format!(
                         "{topic}{column} has the values that do not fit the type which their field has in earlier \
@@ -106,10 +112,12 @@ impl Schemas {
             }
 
             merged.merge(shape.clone());
+            // The stored version covers the file. After storing a new one, the next round ends here too.
             if merged == *known {
                 *shape = merged;
                 return Ok(());
             }
+            // Before the first version there are no earlier files to warn about.
             if let Some(field) = known.first_widened(&merged).filter(|_| *number > 0) {
                 let message = format!(
                     "{topic}{field} had only integers or nulls in earlier files, and has another type from now on. A reader \

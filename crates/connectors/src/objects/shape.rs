@@ -246,6 +246,7 @@ pub(super) fn of_fields(
     ))
 }
 
+/// Returns the shape of a field, and its value in the stored form.
 fn of_value(field: Typed<'_>, types: Types) -> Result<(Shape, Value), Error> {
     if let Some((kind, value)) = types.logical(field)? {
         let stored = if value.is_null() {
@@ -254,6 +255,7 @@ fn of_value(field: Typed<'_>, types: Types) -> Result<(Shape, Value), Error> {
             stored(
                 kind,
                 Typed {
+                    // The value is converted already, and the field's schema no longer describes it.
                     schema: None,
                     value: &value,
                 },
@@ -262,6 +264,7 @@ fn of_value(field: Typed<'_>, types: Types) -> Result<(Shape, Value), Error> {
         return Ok((Shape::Scalar(kind), stored.ok_or_else(|| misfit(kind))?));
     }
 
+    // Only a null has no kind, so its shape comes from the schema alone.
     let Some(guessed) = Kind::of_value(field.value) else {
         return Ok((Shape::of_schema(field.schema, types), Value::Null));
     };
@@ -272,6 +275,8 @@ fn of_value(field: Typed<'_>, types: Types) -> Result<(Shape, Value), Error> {
         {
             of_fields(fields, types)
         }
+        // This is a scalar, or becomes JSON text: an empty struct has no column, and a map with a schema has data
+        // for keys.
         _ => {
             let kind = field.schema.map_or(guessed, |schema| types.kind(schema));
             let is_large = |number: i64| number as f64 as i128 != i128::from(number);
@@ -308,6 +313,7 @@ fn misfit(kind: Kind) -> Error {
     ))
 }
 
+/// Returns a scalar in its stored form; `None` if a column of this kind cannot hold it.
 fn stored(kind: Kind, field: Typed<'_>) -> Option<Value> {
     let value = field.value;
     Some(match kind {
@@ -318,7 +324,8 @@ fn stored(kind: Kind, field: Typed<'_>) -> Option<Value> {
         Kind::Float64 => value.as_f64()?.into(),
         Kind::Text | Kind::Numeric | Kind::Json | Kind::Uuid => field.text().into(),
         Kind::Bytes => value.as_bytes()?.into(),
-        // Query engines take the largest integer and its negative for the infinite dates and timestamps.
+        // Query engines take the largest integer and its negative for the infinite dates and timestamps. An integer
+        // date is in days already, and only `i32::MIN` has to change.
         Kind::Date if matches!(value, Value::Int32(_)) => {
             Value::Int32(value.as_i64()?.max((-i32::MAX).into()) as i32)
         }
@@ -329,6 +336,7 @@ fn stored(kind: Kind, field: Typed<'_>) -> Option<Value> {
             .filter(|us| (0..=DAY_MS * 1000).contains(us))?
             .into(),
         Kind::Timestamp | Kind::Instant => {
+            // A time with digits below a microsecond is refused instead of being cut.
             match kind
                 .micros(value)
                 .filter(|_| finer_digits(value).is_empty())?

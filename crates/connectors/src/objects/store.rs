@@ -1,5 +1,5 @@
-//! Turns the sink's settings into those of `klamm-remote`, which opens the store. Under the short names,
-//! S3 has no default endpoint, and the machine's own credentials are used only on request.
+//! Turns the sink's settings into those of `klamm-remote`, which opens the store. In `object-sink`, unlike under
+//! Confluent's class name, S3 has no default endpoint, and the machine's own credentials are used only on request.
 
 use std::sync::Arc;
 
@@ -99,7 +99,8 @@ impl Location {
         }
     }
 
-    /// The endpoint and the bucket come with the names of their settings.
+    /// Returns the part of a bucket below `prefix`, without contacting it. The endpoint and the bucket come with
+    /// the names of their settings, for errors. `access` has the role to assume and the proxy.
     pub(super) fn bucket(
         config: &Config,
         login: Login,
@@ -121,6 +122,7 @@ impl Location {
         let _ = endpoint.set_username("");
         let _ = endpoint.set_password(None);
 
+        // A bucket's name may have only the characters of a topic's name, which `topic_name` leaves unchanged.
         if bucket.is_empty() || bucket != crate::names::topic_name(bucket) {
             return Err(Error::config(format!(
                 "{bucket_setting} has no valid bucket name"
@@ -133,12 +135,14 @@ impl Location {
                 error.reason()
             ))
         };
+        // An empty list of settings gives the defaults.
         let mut remote = klamm_remote::settings([]).map_err(unusable)?;
         remote.endpoint = Some(endpoint.into());
         remote.region = Some(config.get("s3.region")?);
         remote.ca_file = config.get("connection.ca.file")?;
         remote.request_timeout_ms = REQUEST_TIMEOUT.as_millis() as i64;
 
+        // These go straight to the S3 client, under its own names.
         let mut options = Vec::new();
         match &login {
             Login::Instance { metadata_endpoint } => {

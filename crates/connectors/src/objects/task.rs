@@ -1,4 +1,7 @@
 //! The object sink's task: it collects each partition's records, and writes them when they are due.
+//!
+//! A draft is the records of one future file, and its shape is their schema. A partition's journal publishes its
+//! files and its next offset in one atomic commit.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -118,18 +121,22 @@ impl<L: Layout> SinkTask for Task<L> {
 }
 
 impl<L: Layout> Task<L> {
+    /// Buffers a record, and writes its partition if that has `flush.size` records.
     async fn add(&mut self, record: SinkRecord) -> Result<(), Error> {
         let partition = record.origin();
+        // `None` is a tombstone that is skipped. An error is the record's fault, and is reported further down.
         let mut prepared = self.layout.place(&record).and_then(|place| {
             place
                 .map(|place| Ok((place, self.format.prepare(&record.value)?)))
                 .transpose()
         });
 
+        // A field that the source has renamed gets the name that its column has in earlier files.
         if let Ok(Some((_, (shape @ Shape::Struct(_), value)))) = &mut prepared {
             self.columns.name(&record, shape, value).await?;
         }
 
+        // `parts` says whether the record has to begin new files, as with a rotation by the records' times.
         let first = self
             .buffers
             .get(&partition)
@@ -149,6 +156,7 @@ impl<L: Layout> Task<L> {
             bytes: 0,
         };
         let buffer = self.buffers.entry(partition.clone()).or_insert_with(empty);
+        // The next commit also moves past records that are skipped or rejected.
         buffer.next_offset = record.offset + 1;
         match prepared {
             Ok(Some((place, (shape, value)))) => buffer.add(place, record.offset, shape, value),
@@ -179,6 +187,7 @@ impl<L: Layout> Task<L> {
             .map(|(partition, _)| partition.clone())
     }
 
+    /// Encodes a partition's buffered records as files, and publishes them.
     async fn write(&mut self, partition: &TopicPartition) -> Result<(), Error> {
         let (Some(buffer), Some(journal)) = (
             self.buffers.remove(partition),
@@ -193,9 +202,9 @@ impl<L: Layout> Task<L> {
         for (folder, drafts) in buffer.drafts {
             for mut draft in drafts {
                 if self.format.has_schema() {
-                    self.schemas
-                        .conform(folder.split('/').next().unwrap_or(&folder), &mut draft)
-                        .await?;
+                    // All files of a topic share one schema, and each folder begins with its topic.
+                    let topic = folder.split('/').next().unwrap_or(&folder);
+                    self.schemas.conform(topic, &mut draft).await?;
                 }
 
                 let name =
@@ -218,6 +227,7 @@ impl<L: Layout> Task<L> {
         }
 
         journal.commit(Some(buffer.next_offset), files).await?;
+        // The group's offset follows that of the journal, through `pre_commit`.
         self.context.request_commit();
         Ok(())
     }

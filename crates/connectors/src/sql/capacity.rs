@@ -43,6 +43,7 @@ impl Capacity {
             .filter_map(|number| number.parse().ok())
             .collect();
         let is_postgres = dialect == Dialect::Postgres;
+        // Unless a type of time says otherwise, it has six digits of a second in PostgreSQL, and none in MySQL.
         let digits = numbers
             .first()
             .map_or(if is_postgres { 6 } else { 0 }, |digits| *digits as usize);
@@ -63,6 +64,7 @@ impl Capacity {
             ("time", _) => Self::Time(digits),
             ("timestamp" | "datetime", _) => Self::Timestamp {
                 digits,
+                // PostgreSQL's `timestamp without time zone` ignores the offset in a literal.
                 drops_zone: is_postgres && name.contains("without"),
             },
             _ => Self::Any,
@@ -108,17 +110,19 @@ impl Capacity {
     /// Whether the column would change this text. A text of another form passes, since the database
     /// refuses it.
     fn changes_text(self, text: &str) -> bool {
-        let number = |fits: &dyn Fn(&Digits) -> bool| {
+        let is_changed_unless = |fits: &dyn Fn(&Digits) -> bool| {
             Digits::parse(text).is_some_and(|digits| !fits(&digits))
         };
-        let has_count = |text: &str| text.contains(|c| matches!(c, '1'..='9'));
+        let is_nonzero = |text: &str| text.contains(|c| matches!(c, '1'..='9'));
         match (self, Clock::find(text)) {
-            (Self::Integer, _) => number(&|digits| digits.scale() <= 0),
+            (Self::Integer, _) => is_changed_unless(&|digits| digits.scale() <= 0),
             (Self::Scale(scale), _) => {
-                number(&|digits| digits.scale() <= scale || !has_count(text))
+                // Zero fits even a column with a negative scale.
+                is_changed_unless(&|digits| digits.scale() <= scale || !is_nonzero(text))
             }
             (Self::ScaledFloat32(scale), _) => {
-                // Change capture sends the stored float with all its digits.
+                // Change capture sends the stored float with all its digits. Such a text exceeds the scale, but
+                // passes if rounding it to the scale leads back to the same float.
                 let stored = |number: f64| {
                     format!("{number:.*}", scale.max(0) as usize)
                         .parse::<f32>()
@@ -129,17 +133,17 @@ impl Capacity {
                         .parse()
                         .is_ok_and(|number| stored(number) == Ok(number))
             }
-            (Self::Float32, _) => number(&Digits::fits_f32),
-            (Self::Float64, _) => number(&Digits::fits_f64),
+            (Self::Float32, _) => is_changed_unless(&Digits::fits_f32),
+            (Self::Float64, _) => is_changed_unless(&Digits::fits_f64),
             (Self::IntegerOrFloat64, _) => {
-                text.parse::<i64>().is_err() && number(&Digits::fits_f64)
+                text.parse::<i64>().is_err() && is_changed_unless(&Digits::fits_f64)
             }
-            (Self::Date, Some(clock)) => has_count(clock.whole) || has_count(clock.fraction),
+            (Self::Date, Some(clock)) => is_nonzero(clock.whole) || is_nonzero(clock.fraction),
             (Self::Time(digits), Some(clock)) => {
-                has_count(clock.date) || clock.fraction.len() > digits
+                is_nonzero(clock.date) || clock.fraction.len() > digits
             }
             (Self::Timestamp { digits, drops_zone }, Some(clock)) => {
-                clock.fraction.len() > digits || (drops_zone && has_count(clock.zone))
+                clock.fraction.len() > digits || (drops_zone && is_nonzero(clock.zone))
             }
             _ => false,
         }

@@ -36,7 +36,8 @@ pub(super) async fn rights(
     }))
 }
 
-/// An upsert needs a unique key of exactly its columns; any will do while the records' key is not known.
+/// Returns a problem unless the table has a unique key of exactly these columns, which an upsert needs. Empty
+/// `columns` mean that the records' key is not known yet, and then any unique key will do. SQLite is not checked.
 pub(super) async fn key(
     database: &mut Database,
     table: &TableName,
@@ -44,6 +45,7 @@ pub(super) async fn key(
 ) -> Result<Option<Problem>, Error> {
     let dialect = database.dialect;
     let name = database.dialect.table(table);
+    // Each row has a unique key and one of its columns. The slice of `indkey` leaves out the `INCLUDE` columns.
     let query = match dialect {
         Dialect::MySql => dialect.unique_keys_query(table),
         Dialect::Postgres => format!(
@@ -56,6 +58,7 @@ pub(super) async fn key(
     };
     let rows = database.query(query).await?.rows;
 
+    // `folded` puts a name in lower case if the database ignores its case.
     let wanted: BTreeSet<_> = columns
         .iter()
         .map(|column| dialect.folded(column))

@@ -106,6 +106,7 @@ impl Database {
             ),
             #[cfg(feature = "sqlite")]
             "sqlite" => {
+                // Not every connector defines this setting. A sink that creates tables also creates the file.
                 let creates = config.get::<Option<bool>>("auto.create")? == Some(true);
                 (
                     Dialect::Sqlite,
@@ -268,7 +269,7 @@ impl Database {
             .and_then(|error| error.code())
             .unwrap_or_default();
         let is_data = match self.dialect {
-            // SQLITE_TOOBIG, SQLITE_CONSTRAINT and SQLITE_MISMATCH.
+            // The low byte is the primary result code: SQLITE_TOOBIG, SQLITE_CONSTRAINT or SQLITE_MISMATCH.
             Dialect::Sqlite => code
                 .parse::<u32>()
                 .is_ok_and(|code| matches!(code & 0xff, 18..=20)),
@@ -285,6 +286,7 @@ impl Database {
                 .any(|class| code.starts_with(class)),
         };
 
+        // The sink's upsert for MySQL overflows on purpose if it meets another row, and the error quotes that sum.
         if is_data && text(error).contains(&format!("{OVERFLOW} + ")) {
             return Error::data("another row has the same value in a unique key");
         }
@@ -422,6 +424,7 @@ driver!(
     }
 );
 
+/// Converts a driver's rows. `cell` reads one value as the bytes that the database prints, or `None` for a null.
 fn collect<R: Row>(
     rows: &[R],
     cell: fn(&R, usize) -> sqlx::Result<Option<Vec<u8>>>,

@@ -316,6 +316,7 @@ impl Dialect {
                 .iter()
                 .map(|key| format!("CAST({key} AS BINARY) <=> CAST(VALUES({key}) AS BINARY)"))
                 .collect();
+            // For the same row the sum adds 0, and the first key column is assigned to itself.
             let guard = format!(
                 "{0} = IF({OVERFLOW} + (NOT ({1})), {0}, NULL)",
                 keys[0],

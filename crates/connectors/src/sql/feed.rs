@@ -1,4 +1,7 @@
 //! Polls a table or a query, page by page, for the rows after the last timestamp or id, or for all its rows.
+//!
+//! A role is what a column does for the order of the rows: `timestamp` or `incrementing`. The timestamp comes
+//! first.
 
 use std::time::{Duration, Instant};
 
@@ -69,7 +72,7 @@ pub(super) fn subquery(query: &str) -> String {
 }
 
 impl Pager {
-    pub(super) fn config(delay_ms: &str) -> ConfigDef {
+    pub(super) fn config(default_delay_ms: &str) -> ConfigDef {
         let mode = Setting::string("mode").one_of(&[
             "incrementing",
             "timestamp",
@@ -77,7 +80,7 @@ impl Pager {
             "bulk",
         ]);
         let delay = Setting::long("timestamp.delay.interval.ms")
-            .default(delay_ms)
+            .default(default_delay_ms)
             .at_least(0);
         Database::config()
             .define(
@@ -226,6 +229,7 @@ impl Pager {
             .map(drop)
     }
 
+    /// Reads the rows after the feed's position as records, and moves the position to the last of them.
     async fn page(&mut self, feed: &mut Feed) -> Result<Vec<SourceRecord>, Error> {
         let dialect = self.database.dialect;
         let condition = self.next_page(feed);
@@ -241,7 +245,8 @@ impl Pager {
             ));
         }
 
-        // A full page may end among rows of one timestamp, and the next page would miss the rest of them.
+        // With a timestamp alone, a full page may end among rows of one time, and the next page would miss the rest
+        // of them. So all rows of that time are fetched again, without a limit.
         if let ([(_, columns)], Some(time)) = (feed.order.as_slice(), position.get(TIMESTAMP))
             && page.rows.len() == self.page_size
         {
@@ -251,10 +256,12 @@ impl Pager {
             page.rows.extend(self.fetch(feed, &condition).await?.rows);
         }
 
+        // The offset also names the server, the database and the ordering columns, for `check_offset`.
         let identity = self.identity.fields(dialect, &feed.order);
         let mut records = feed.records(page)?;
         let offset = feed.style.offset(&position)?;
         let offset = Map::merged(offset.into_iter().chain(identity));
+        // Only the last record carries the offset, so a restart never resumes within a page.
         let last = records
             .pop()
             .map(|last| last.at(feed.partition.clone(), offset));
@@ -290,6 +297,7 @@ impl Pager {
             .map_while(|(role, _)| feed.position.get(role));
         let bounds: Vec<_> = bounds.map(|value| self.bound(value)).collect();
 
+        // `poll` does not page a feed without an order. Before the first row there are no bounds.
         let first = &columns[0];
         let mut condition = match bounds.as_slice() {
             [] => format!("{first} IS NOT NULL"),
@@ -302,6 +310,8 @@ impl Pager {
 
         let (first_role, _) = &feed.order[0];
         if *first_role == TIMESTAMP {
+            // Rows within the delay are left for a later poll, since transactions with earlier times may still
+            // commit. For a column of local times, the limit moves by the zone's lead over UTC.
             let settled = jiff::Timestamp::now()
                 .as_second()
                 .saturating_sub(self.delay_seconds);

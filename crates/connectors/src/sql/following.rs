@@ -1,7 +1,8 @@
 //! Renames and drops the columns of the sinks' own tables, as the planner says.
 //!
-//! A column's comment is its mark, so the two change together. A column that has another comment is
-//! known only by its name. Each statement leaves a table from which the next plan continues.
+//! A column's mark has the id of its source column, by which it is recognized after a rename. The mark is the
+//! column's comment, so the two change together. A column that has another comment is known only by its name. Each
+//! statement leaves a table from which the next plan continues.
 
 use klamm_columns::plan::{self, FieldTarget, Fields, Mark, Moment, Plan, Policy};
 use klamm_connect_api::{Error, SinkTaskContext};
@@ -63,6 +64,7 @@ impl Following<'_> {
 
         let columns = Vec::from_iter(table.columns());
         let mut comments = Vec::new();
+        // A target is the column of one field. It has a mark only if that has to be stored.
         for target in &plan.targets {
             let FieldTarget::Column {
                 index,
@@ -73,6 +75,7 @@ impl Following<'_> {
                 continue;
             };
             let known = columns[*index];
+            // A user's own comment is never overwritten.
             if !known.comment.is_empty() && parse(&known.comment).is_none() {
                 continue;
             }

@@ -1,4 +1,6 @@
 //! Looks for rows that polling passes over, and warns of them.
+//!
+//! A feed is a polled table or query, and its position is the ordering value of the last row that was read.
 
 use std::time::Instant;
 
@@ -14,8 +16,8 @@ pub(super) struct Probes {
     pub(super) last: Option<Instant>,
     /// The rows that the feed has read.
     pub(super) rows: usize,
-    /// The counter and the rows at the last two recounts, the older first. So each row is counted again for at
-    /// least one whole interval.
+    /// The position and `rows` at the last two recounts, the older first. So each row is counted again for at least
+    /// one whole interval.
     marks: Vec<(Option<Value>, usize)>,
 }
 
@@ -51,23 +53,27 @@ impl Pager {
 
         let column = self.expression(columns);
         let position = feed.position.get(INCREMENTING).cloned();
+        // The count begins at the older mark. If no row was read since then, there is nothing to count.
         let oldest = feed
             .probes
             .marks
             .first()
             .cloned()
             .filter(|(_, rows)| *rows < feed.probes.rows);
+        // Only the newer mark stays, beside the one of this recount.
         feed.probes
             .marks
             .drain(..feed.probes.marks.len().saturating_sub(1));
         feed.probes.marks.push((position.clone(), feed.probes.rows));
+        // `bound` gives the position as an SQL literal. A feed that has never read a row has none.
         let Some(last) = position.map(|position| self.bound(&position)) else {
             return Ok(());
         };
 
         let name = &feed.name;
         let from = &feed.from;
-        // PostgreSQL has no MAX of every type that it can order.
+        // The first check finds a table that ends below the position. It sorts, because PostgreSQL has no MAX of
+        // every type that it can order.
         let top = format!(
             "SELECT {column} AS top FROM {from} WHERE {column} IS NOT NULL ORDER BY 1 DESC LIMIT 1"
         );
@@ -81,6 +87,7 @@ impl Pager {
             warnings.set(&format!("{name} behind"), &message);
         }
 
+        // The second check finds more rows between the mark and the position than the feed has read there.
         let Some((first, rows)) = oldest else {
             return Ok(());
         };

@@ -1,4 +1,6 @@
 //! Converts a record into the cells of a row, by `pk.mode` and `pk.fields`.
+//!
+//! A placeholder is Debezium's stand-in for a large value that an update has left unchanged.
 
 use klamm_connect_api::config::Config;
 use klamm_connect_api::data::{TIMESTAMP, Value};
@@ -89,6 +91,7 @@ fn for_topic<'e>(entries: &'e [String], topic: &'e str) -> impl Iterator<Item = 
 }
 
 impl Layout {
+    /// Reads the settings of the key. `jdbc` is set under the class names of Confluent's and Debezium's sinks.
     pub(super) fn new(
         config: &Config,
         dialect: Dialect,
@@ -106,6 +109,7 @@ impl Layout {
             ("kafka", 3) => KeyMode::Kafka,
             ("record_key", _) => KeyMode::RecordKey,
             ("record_value", 1..) => KeyMode::RecordValue,
+            // These classes are more lenient: without names all fields are the key, and `none` ignores any names.
             ("record_value", 0) if jdbc.is_some() => KeyMode::RecordValue,
             ("none", count) if count == 0 || jdbc.is_some() => KeyMode::None,
             (mode, count) => {
@@ -125,6 +129,7 @@ impl Layout {
     }
 
     /// Returns the cells of the primary key, and then those of the other fields of `row`.
+    /// A delete has no `row`. A key or a value without fields counts as a single field.
     pub(super) fn cells(
         &self,
         record: &SinkRecord,
@@ -149,6 +154,7 @@ impl Layout {
         let mut cells = match self.mode {
             KeyMode::None => Vec::new(),
             KeyMode::Kafka => {
+                // `sql-sink` takes the name from before the transforms, so that merged topics cannot share a key.
                 let topic = if self.jdbc.is_some() {
                     &record.topic
                 } else {
@@ -192,6 +198,8 @@ impl Layout {
             }
         }
 
+        // A field that is a column of the key has its cell already.
+        let is_key = false;
         for (name, field) in fields {
             let column = self.name(name);
             if self
@@ -200,7 +208,7 @@ impl Layout {
                 .is_none_or(|jdbc| jdbc.wants(&record.topic, name))
                 && cells[..key_count].iter().all(|key| key.name != column)
             {
-                cells.push(self.cell(name, field, false)?);
+                cells.push(self.cell(name, field, is_key)?);
             }
         }
         Ok(cells)
@@ -237,6 +245,8 @@ impl Layout {
         }
     }
 
+    /// Returns the cell of a field: its literal and type for a new column, and its forms for columns of other
+    /// types.
     pub(super) fn cell(&self, name: &str, field: Typed<'_>, is_key: bool) -> Result<Cell, Error> {
         let dialect = self.dialect;
         dialect.check_name(name)?;
@@ -251,12 +261,14 @@ impl Layout {
             is_unchanged,
         };
 
+        // A placeholder may still be sent, and a JSON column accepts it only as a JSON string.
         if is_unchanged {
             return Ok(Cell {
                 forms: vec![(Holder::Json, dialect.string(&format!("\"{UNAVAILABLE}\"")))],
                 ..cell(field)
             });
         }
+        // `logical::read` converts those of Debezium's types that need it, and returns `None` for any other field.
         let Some(logical) =
             logical::read(field).map_err(|error| Error::data(format!("field {name}: {error}")))?
         else {
@@ -267,6 +279,8 @@ impl Layout {
             return self.for_jdbc_tables(plain, field);
         };
 
+        // Such a type is written as readable text. `form` says how the record encodes it, and a column that holds
+        // this encoding gets the raw value instead.
         let kind = logical.kind;
         let form = logical.form;
         let text = logical.readable();
@@ -279,7 +293,8 @@ impl Layout {
             schema: None,
             value: field.value,
         });
-        // These are texts only in form, and a column of numbers takes their raw value.
+        // Without a kind the cell widens no column. A column of numbers takes the raw value, and must not become
+        // text.
         if kind == Kind::Text {
             cell.kind = None;
         }
@@ -301,13 +316,14 @@ impl Layout {
         Ok(cell)
     }
 
-    /// Confluent's sink stores Debezium's times as numbers, Connect's too in SQLite, and otherwise a moment as
-    /// the time in `db.timezone`.
+    /// Adds the forms for tables that Confluent's sink has created. That sink stores Debezium's times as numbers,
+    /// Connect's too in SQLite, and otherwise a timestamp as the local time in `db.timezone`.
     fn for_jdbc_tables(&self, mut cell: Cell, field: Typed<'_>) -> Result<Cell, Error> {
         let (Some(jdbc), Some(schema)) = (&self.jdbc, field.schema) else {
             return Ok(cell);
         };
 
+        // `as_ms` has a value for Connect's times. Debezium's are integers whose schema has a name.
         let number = field
             .value
             .as_ms()
@@ -316,6 +332,7 @@ impl Layout {
         if let Some(number) = number {
             cell.forms.push((Holder::Integer, number.to_string()));
         }
+        // A new column gets no zone either, where `sql-sink` would choose `timestamptz`.
         if schema.name() == Some(TIMESTAMP) && self.dialect == Dialect::Postgres {
             cell.column_type = Some("timestamp".to_owned());
         }
@@ -330,9 +347,10 @@ impl Layout {
                     cell.name
                 ))
             })?;
+            let without_zone = Some("");
             cell.forms.push((
                 Holder::LocalTime,
-                self.dialect.string(&moment_text(local, Some(""))),
+                self.dialect.string(&moment_text(local, without_zone)),
             ));
         }
         Ok(cell)

@@ -1,4 +1,10 @@
 //! The SQL sink: applies a batch in one transaction, in the order of its records.
+//!
+//! A cell is one column's value as an SQL literal, and a script collects the statements of the transaction. A
+//! placeholder is Debezium's stand-in for a large value that an update has left unchanged.
+//!
+//! Change capture gives each field an id that survives a rename. The sink marks the columns of its own tables with
+//! these ids, in their comments, and so follows the source's renames and drops.
 
 use std::collections::HashMap;
 
@@ -37,6 +43,7 @@ pub(crate) struct SqlSink {
     pub(super) catalog: Option<String>,
     /// Set under the class name of Debezium's sink.
     pub(super) debezium: Option<Manner>,
+    /// Warns of two topics that share a table.
     pub(super) merges: Merges,
     upserts: bool,
     updates: bool,
@@ -49,6 +56,7 @@ pub(crate) struct SqlSink {
     tables: HashMap<TableName, Table>,
     /// Names the last column of this write that has refused a value, or that the sink may not widen.
     advice: Option<String>,
+    /// A detached stand-in until `attach` sets the task's context.
     context: SinkTaskContext,
 }
 
@@ -135,6 +143,7 @@ impl Writer for SqlSink {
 
         let mut problems = Vec::new();
         for topic in std::mem::take(&mut self.topics) {
+            // There is no record here, so a table whose name comes from the record's value cannot be checked.
             let Some(table) = self.table(&topic, &Value::Null)? else {
                 continue;
             };
@@ -148,6 +157,7 @@ impl Writer for SqlSink {
             }
         }
 
+        // `look_up` has left its warnings in the context.
         problems.extend(
             self.context
                 .warnings()
@@ -195,6 +205,7 @@ impl Writer for SqlSink {
 }
 
 impl SqlSink {
+    /// Returns a sink for this database. `jdbc` is set under the class names of Confluent's and Debezium's sinks.
     pub(super) fn with(
         config: &Config,
         database: Database,
@@ -286,17 +297,20 @@ impl SqlSink {
         }
     }
 
+    /// Adds a record's statement to the script. The changes of the table that it needs are made at once.
     async fn add(&mut self, record: &SinkRecord, script: &mut Script) -> Result<(), Error> {
         let dialect = self.database.dialect;
         let Some(table) = self.table(&record.topic, &record.value.value)? else {
             return Ok(());
         };
-        dialect.check_name(&table.1)?;
+        let TableName(_, bare_name) = &table;
+        dialect.check_name(bare_name)?;
         self.note_route(record, &table);
         let exists = self.look_up(&table).await?;
         if !exists && self.upserts {
             self.check_start(record, &table).await?;
         }
+        // Only Debezium's sink has `truncate.enabled`. With `None`, `delete.enabled` decides on truncates too.
         let truncates = self.debezium.as_ref().map(|manner| manner.truncates);
 
         match Change::of(record) {
@@ -308,7 +322,9 @@ impl SqlSink {
             }
             Change::Put(row) => {
                 let mut cells = self.layout.cells(record, Some(row))?;
-                // NOT NULL is checked before the conflict, so there a placeholder is offered and never assigned.
+                // An upsert leaves placeholders out, so that the row keeps its values. But NOT NULL is checked
+                // before the conflict, so such a column has its placeholder among the VALUES, and `insert` does not
+                // assign it.
                 let is_required =
                     |cell: &Cell| self.tables.get(&table).is_some_and(|known| known.requires(&cell.name));
                 cells.retain(|cell| !(self.upserts && cell.is_unchanged) || is_required(cell));
@@ -323,6 +339,7 @@ impl SqlSink {
                 script.statement(&format!("DELETE FROM {}", dialect.table(&table)));
             }
             Change::Truncate if truncates == Some(true) => {}
+            // Only under Confluent's class name is such a delete an error.
             Change::Delete if !self.deletes && self.layout.jdbc.is_some() && self.debezium.is_none() => {
                 return Err(Error::data(
                     "it is a delete; set delete.enabled=true, or filter such records out",
@@ -332,12 +349,17 @@ impl SqlSink {
                 "deletes",
                 "tombstones, deletes and truncates are skipped, so their rows stay; delete.enabled=true applies them",
             ),
+            // A table that is not created yet has no rows to delete.
             _ if !exists => {}
             Change::Delete => {
-                let mut key = self.layout.cells(record, None)?;
+                let no_row = None;
+                let mut key = self.layout.cells(record, no_row)?;
+                // The key is prepared as for an insert: its columns have to hold it, and decide the form of its
+                // literals.
                 self.widen(&table, &key).await?;
                 self.tables[&table].adapt(&mut key);
-                let conditions = self.tables[&table].equations(&key, true);
+                let is_key = true;
+                let conditions = self.tables[&table].equations(&key, is_key);
                 script.statement(&format!(
                     "DELETE FROM {} WHERE {}",
                     dialect.table(&table),
@@ -409,6 +431,7 @@ impl SqlSink {
             self.tables.insert(table.clone(), found);
 
             let dialect = self.database.dialect;
+            // The query finds a row if the table's engine has no transactions, as MyISAM.
             if dialect == Dialect::MySql
                 && !self
                     .database
@@ -440,6 +463,8 @@ impl SqlSink {
             .tables
             .get(table)
             .and_then(|known| known.followed.as_ref());
+        // Renames are looked for only if the schema has ids (a `Series`), and the table has not followed it
+        // already. SQLite has no comments for the marks.
         let is_new = self.evolves
             && self.database.dialect != Dialect::Sqlite
             && row.schema != followed
@@ -449,6 +474,7 @@ impl SqlSink {
             return self.widen(table, cells).await;
         };
 
+        // The fields of the key lose their ids, so that their columns are never renamed or dropped.
         for field in &mut fields.list {
             field.name = self.layout.name(&field.name);
             let is_key = cells
@@ -469,6 +495,7 @@ impl SqlSink {
                 let at = fields.iter().position(|field| field.name == cell.name);
                 match at.map(|at| &plan.targets[at]) {
                     Some(FieldTarget::Column { name, .. }) => cell.name.clone_from(name),
+                    // The field has no column any more, and the one of its name belongs to another field.
                     Some(FieldTarget::Taken) => return false,
                     Some(FieldTarget::New) | None => {}
                 }
@@ -480,6 +507,8 @@ impl SqlSink {
 
         // This marks the new columns.
         let plan = self.follow(table, &following, script).await?;
+        // `keeps_names` means that the record is older than the columns' names. Its schema is not remembered, since
+        // each such record needs its cells renamed.
         if let Some(known) = self.tables.get_mut(table)
             && plan.is_none_or(|plan| !plan.keeps_names)
         {
@@ -501,6 +530,7 @@ impl SqlSink {
             return Ok(None);
         }
         let table = &self.tables[name];
+        // There is no plan if the columns have the marks of another topic.
         let Some(plan) = following.plan(dialect, table) else {
             return Ok(None);
         };
@@ -508,7 +538,7 @@ impl SqlSink {
             return Ok(Some(plan));
         }
 
-        // The rows so far have the columns' present names.
+        // The script's rows have the columns' present names, so they are committed before a rename or a drop.
         if plan.moves_columns() && !script.text.is_empty() {
             let statements = std::mem::take(script).finish();
             self.database.transact(&statements, &self.context).await?;
@@ -563,6 +593,7 @@ impl SqlSink {
         let missing: Vec<_> = cells.iter().filter(|cell| !is_known(cell)).collect();
         let mut columns = Vec::new();
         for cell in missing {
+            // `unpadded` gives a text key of MySQL a collation in which blanks at the end count.
             let column_type = self
                 .database
                 .unpadded(cell.column_type.as_deref().unwrap_or_default())
@@ -577,6 +608,7 @@ impl SqlSink {
         }
 
         let name = dialect.table(table);
+        // `transact` expects a semicolon before each statement. `marking` adds the comment that `is_own` looks for.
         let statements = if !exists {
             let keys = self.names(cells, true);
             if !keys.is_empty() {
@@ -609,6 +641,7 @@ impl SqlSink {
             .await
             .retriable(&failed)?;
 
+        // The table is read again for its new columns.
         self.tables.remove(table);
         if self.look_up(table).await? {
             Ok(())
@@ -695,6 +728,7 @@ impl SqlSink {
         let known = &self.tables[table];
         self.adapt(table, cells)?;
         if self.upserts {
+            // MySQL's upsert names no key, so the sink checks that the table has this one.
             known.check_key(table, cells)?;
         }
 
@@ -704,6 +738,7 @@ impl SqlSink {
             "INSERT INTO {} ({}) {}VALUES ",
             dialect.table(table),
             [&keys[..], &others].concat().join(", "),
+            // PostgreSQL would refuse a value for a column that is GENERATED ALWAYS AS IDENTITY.
             if known.has_identity {
                 "OVERRIDING SYSTEM VALUE "
             } else {
@@ -711,6 +746,7 @@ impl SqlSink {
             }
         );
 
+        // The cells of the key come first.
         let literals: Vec<_> = cells.iter().map(|cell| cell.literal.as_str()).collect();
         let key = self.upserts.then(|| literals[..keys.len()].join(","));
         let assigned = cells
@@ -723,6 +759,7 @@ impl SqlSink {
         if is_alike && key.as_ref().is_none_or(|key| !script.keys.contains(key)) {
             script.text.push(',');
         } else {
+            // This ends the open statement with its `tail`, the text after its rows, and forgets its keys.
             script.statement(&head);
             script.head = head;
             script.tail = if self.upserts {
@@ -758,6 +795,7 @@ impl SqlSink {
         Ok(())
     }
 
+    /// Gives each literal the form for its column's type. Fails if a column would round it, unless that is allowed.
     fn adapt(&self, table: &TableName, cells: &mut [Cell]) -> Result<(), Error> {
         self.tables[table].adapt(cells);
         if self.rounds {
@@ -767,6 +805,7 @@ impl SqlSink {
         }
     }
 
+    /// Returns the quoted names of the key's columns, or those of the others.
     fn names(&self, cells: &[Cell], is_key: bool) -> Vec<String> {
         cells
             .iter()

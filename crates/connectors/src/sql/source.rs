@@ -75,10 +75,13 @@ impl Reader for SqlSource {
     }
 }
 
+/// Returns a feed, the state of polling, for each table or for the query. `run` sets their positions from the
+/// offsets.
 fn feeds(config: &Config, dialect: Dialect) -> Result<Vec<Feed>, Error> {
     let tables: Vec<String> = config.get("tables")?;
     let prefix: String = config.get("topic.prefix")?;
     let mode: String = config.get("mode")?;
+    // The roles are the parts of the mode, `timestamp` and `incrementing`. Each has a column that orders the rows.
     let order = roles(config)?.into_iter().map(|role| {
         match config.get(&format!("{role}.column.name"))? {
             Some(column) => Ok((role, vec![column])),
@@ -89,6 +92,7 @@ fn feeds(config: &Config, dialect: Dialect) -> Result<Vec<Feed>, Error> {
     });
     let order = order.collect::<Result<Vec<_>, _>>()?;
 
+    // `kind` is the key of the source partition, and `from` the text after `FROM`.
     let feed = |kind, name: &str, from, topic: &str| Feed {
         name: name.to_owned(),
         from,
@@ -96,6 +100,7 @@ fn feeds(config: &Config, dialect: Dialect) -> Result<Vec<Feed>, Error> {
         partition: Map::from([(kind, name.into())]),
         order: order.clone(),
         position: Map::new(),
+        // Times without a zone count as UTC.
         zone: Zone::default(),
         floats: Vec::new(),
         probes: Probes::default(),

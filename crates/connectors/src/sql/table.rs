@@ -15,7 +15,7 @@ use crate::types::Kind;
 #[derive(PartialEq)]
 pub(super) struct Table {
     dialect: Dialect,
-    /// By folded name.
+    /// By folded name, which is in lower case if the database ignores the case.
     columns: BTreeMap<String, Column>,
     /// The folded names of the columns that are `NOT NULL`.
     required: BTreeSet<String>,
@@ -39,6 +39,7 @@ pub(super) struct Column {
     pub(super) comment: String,
     /// Empty except for MySQL's texts.
     pub(super) collation: String,
+    /// The values that it stores without rounding.
     capacity: Capacity,
     /// `None` for a type that is never widened.
     kind: Option<Kind>,
@@ -65,6 +66,10 @@ impl Table {
         for row in database.query(dialect.columns_query(name)).await?.rows {
             let column = text(&row, 0);
             let column_type = text(&row, 1);
+            let is_not_null = text(&row, 2) == "1";
+            let is_auto_increment = text(&row, 3) == "1";
+            let is_generated_always = text(&row, 4) == "a";
+
             let known = Column {
                 name: column.clone(),
                 comment: text(&row, 5),
@@ -75,16 +80,17 @@ impl Table {
             };
             table.columns.insert(dialect.folded(&column), known);
 
-            if text(&row, 2) == "1" {
+            if is_not_null {
                 table.required.insert(dialect.folded(&column));
             }
-            if text(&row, 3) == "1" && table.counter.is_none() {
+            if is_auto_increment && table.counter.is_none() {
                 table.counter = Some(column);
             }
-            table.has_identity |= text(&row, 4) == "a";
+            table.has_identity |= is_generated_always;
         }
 
         if dialect == Dialect::MySql {
+            // Each row has the name of a key and one of its columns.
             for row in database.query(dialect.unique_keys_query(name)).await?.rows {
                 table
                     .unique_keys
@@ -93,6 +99,7 @@ impl Table {
                     .insert(dialect.folded(&text(&row, 1)));
             }
         }
+        // For a missing table, the query finds no columns.
         Ok(Some(table).filter(|table| !table.columns.is_empty()))
     }
 
@@ -133,6 +140,8 @@ impl Table {
     }
 
     /// Writes each literal in the form that its column stores exactly.
+    /// A cell's `forms` are other literals of its value, each for one `Holder`, a kind of column. A cell without a
+    /// column stays as it is.
     pub(super) fn adapt(&self, cells: &mut [Cell]) {
         for cell in cells {
             let Some(Column {
@@ -161,6 +170,7 @@ impl Table {
             if let Some((_, literal)) = cell.forms.drain(..).find(|(holder, _)| holds(*holder)) {
                 cell.literal = literal;
             } else if *capacity == Capacity::Text && cell.literal.parse::<f64>().is_ok() {
+                // SQLite would print a number with too few digits for a text column, so the number is quoted.
                 cell.literal = self.dialect.string(&cell.literal);
             }
         }

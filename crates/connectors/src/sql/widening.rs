@@ -144,6 +144,7 @@ pub(super) async fn widen(
     rounds: bool,
 ) -> Result<(), Error> {
     let dialect = database.dialect;
+    // SQLite never gets here, so the other case is MySQL, whose GET_LOCK returns 1 on success.
     let release = if dialect == Dialect::Postgres {
         let lock = format!("BEGIN; LOCK TABLE {}", dialect.table(name));
         database.query(lock).await?;
@@ -157,12 +158,15 @@ pub(super) async fn widen(
         format!("DO RELEASE_LOCK('{MYSQL_LOCK}')")
     };
 
+    // The block catches its errors, so that the lock is released in any case.
     let altering = async {
+        // The caller reads the table again, and reports one that was dropped.
         let Some(table) = Table::read(database, name).await? else {
             return Ok(());
         };
         for widening in Widening::needed(dialect, &table, cells, rounds) {
             let column_type = dialect.type_of(widening.to, widening.is_key);
+            // A text key of MySQL gets a collation in which blanks at the end count.
             let column_type = database.unpadded(&column_type).await?;
             let statement = widening.statement(dialect, name, &column_type);
 

@@ -95,6 +95,7 @@ impl TransformPlugin for NewRecordState {
         let (deletes, keeps_tombstones) = delete_handling(config)?;
         let mut fields = Metadata::list(config, "add.fields")?;
         let mut headers = Metadata::list(config, "add.headers")?;
+        // The older settings name their fields `__FIELD`, whatever the prefix is.
         let source_fields: Vec<String> = config.get("add.source.fields")?;
         fields.extend(
             source_fields
@@ -104,7 +105,8 @@ impl TransformPlugin for NewRecordState {
         if config.get::<bool>("operation.header")?
             && headers.iter().all(|header| header.new_name != "__op")
         {
-            headers.push(Metadata::fixed(None, "op"));
+            let no_parent = None;
+            headers.push(Metadata::fixed(no_parent, "op"));
         }
 
         let from_key = config.get("drop.fields.from.key")?;
@@ -151,6 +153,7 @@ fn delete_handling(config: &Config) -> Result<(Deletes, bool), Error> {
 
 impl Transform for NewRecordState {
     fn apply(&self, mut record: Record, _: Option<i64>) -> Result<Option<Record>, Error> {
+        // A tombstone has no envelope. Of the added headers only its operation is known: `d`, a delete.
         if record.value.value.is_null() {
             let operations = self.headers.iter().filter(|header| header.is_operation());
             record.headers.extend(operations.map(|header| Header {
@@ -160,6 +163,8 @@ impl Transform for NewRecordState {
             return Ok(self.keeps_tombstones.then_some(record));
         }
 
+        // Other records than change events, such as heartbeats, pass. The warning is only for an event without its
+        // schema.
         let Some(event) = envelope(&record) else {
             warn_of_missing_schema(&record, &self.warned);
             return Ok(Some(record));
@@ -167,6 +172,7 @@ impl Transform for NewRecordState {
 
         let has = |name| event.get(name).is_some_and(|row| !row.is_null());
         let is_delete = !has("after");
+        // A truncate has no row at all. A delete may lack its old row too, so `op` tells them apart.
         let is_truncate =
             is_delete && !has("before") && event.get("op").and_then(Value::as_str) != Some("d");
         if is_truncate || (is_delete && self.deletes == Deletes::Drop) {
@@ -174,6 +180,7 @@ impl Transform for NewRecordState {
         }
 
         let row = row_of(event, if is_delete { "before" } else { "after" })?;
+        // The record keeps its topic if the routing field is null or blank.
         let topic = row
             .zip(self.route_field.as_deref())
             .map(|(row, field)| routing_text(row, field));
@@ -188,6 +195,7 @@ impl Transform for NewRecordState {
                 self.extended(row, event, is_delete)?.into()
             }
             (_, Deletes::Tombstone) => SchemaAndValue::null(),
+            // This is `Deletes::Null`, or a delete that has no old row to rewrite.
             _ => SchemaAndValue {
                 schema: event.schema().field_schema("after").cloned(),
                 value: Value::Null,
@@ -217,6 +225,7 @@ impl NewRecordState {
     /// Returns the row with `__deleted` and the added fields.
     fn extended(&self, row: &Struct, event: &Struct, is_delete: bool) -> Result<Struct, Error> {
         let is_marked = self.deletes == Deletes::Rewrite;
+        // `find` returns a field's schema and value. A field that the envelope lacks is left out.
         let added = || {
             self.fields
                 .iter()
@@ -233,6 +242,7 @@ impl NewRecordState {
         })?;
 
         let mut values = Vec::with_capacity(schema.fields().len());
+        // `value_at` replaces a null by the default of its field.
         for (index, value) in row.values().iter().enumerate() {
             values.push(
                 if self.fills_defaults {
@@ -248,6 +258,8 @@ impl NewRecordState {
         }
         values.extend(added().map(|(_, (_, value))| value.clone()));
 
+        // The schema is cached by that of the envelope, so it may be another row's. `from_values` would panic at a
+        // wrong count.
         if values.len() != schema.fields().len() {
             return Err(Error::data(
                 "the row has another schema than its envelope says",

@@ -13,6 +13,7 @@ use crate::adjustment::Adjustment;
 use crate::types::Kind;
 
 const PLACEMENT: &str = "table.fields.additional.placement";
+/// The name of the setting, and then its older name.
 const ON_UPDATE: [&str; 2] = ["table.op.invalid.behavior", "debezium.op.invalid.behavior"];
 
 pub(super) struct EventRouter {
@@ -57,7 +58,7 @@ impl TransformPlugin for EventRouter {
         let optional = |name| Setting::string(name).optional();
         let flag = |name| Setting::boolean(name).default("false");
         let levels = &["warn", "error", "fatal"];
-        let idle = [
+        let without_effect = [
             "table.field.event.type",
             "tracing.span.context.field",
             "tracing.operation.name",
@@ -104,7 +105,7 @@ impl TransformPlugin for EventRouter {
                 .doc("Older form of table.field.additional.missing."),
         ]
         .into_iter()
-        .chain(idle.map(|name| optional(name).doc("Has no effect.")))
+        .chain(without_effect.map(|name| optional(name).doc("Has no effect.")))
         .fold(ConfigDef::new(), ConfigDef::define)
     }
 
@@ -183,10 +184,14 @@ impl Addition {
 
 impl Transform for EventRouter {
     fn apply(&self, mut record: Record, _: Option<i64>) -> Result<Option<Record>, Error> {
+        // Only new rows are messages, so tombstones, deletes (`d`) and truncates (`t`) are dropped.
         if record.value.value.is_null() {
             return Ok(None);
         }
+        // The headers are taken out first, since `event` borrows the record.
         let mut headers = std::mem::take(&mut record.headers);
+        // Other records than change events, such as heartbeats, pass. The warning is only for an event without its
+        // schema.
         let Some(event) = envelope(&record) else {
             warn_of_missing_schema(&record, &self.warned);
             return Ok(Some(Record { headers, ..record }));
@@ -233,6 +238,7 @@ impl Transform for EventRouter {
         }
 
         Ok(Some(Record {
+            // A route that does not match `route.topic.regex` is itself the topic.
             topic: self.topic.apply(route)?.as_deref().unwrap_or(route).into(),
             partition,
             key: column(row, &self.key_column)?,
@@ -277,6 +283,7 @@ impl EventRouter {
             return Ok(SchemaAndValue::null());
         }
 
+        // With `table.expand.json.payload`, JSON text becomes a value with a schema.
         if let Some((expansion, text)) = self.expansion.as_ref().zip(payload.value.as_str()) {
             match expansion.expand(&self.payload_column, text) {
                 Ok(expanded) => payload = expanded,
@@ -292,6 +299,8 @@ impl EventRouter {
             }
         }
 
+        // The settings decide this instead of `fields`, so the payload is wrapped even if all further columns are
+        // missing.
         if self
             .additions
             .iter()

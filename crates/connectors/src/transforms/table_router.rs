@@ -175,9 +175,11 @@ impl<const IS_BY_TABLE: bool> TableRouter<IS_BY_TABLE> {
         Ok(Struct::from_values(&schema, values))
     }
 
+    /// Returns a change event whose envelope and rows have schemas that are named after the new topic.
     fn event(&self, event: Struct, route: &Route) -> Result<Struct, Error> {
         let old = event.schema().clone();
         let schema = route.envelopes.get(&old, || {
+            // `described_as` copies the schema's description without its fields.
             let empty = old
                 .described_as(Type::Struct)
                 .set_optional(old.is_optional());
@@ -196,6 +198,8 @@ impl<const IS_BY_TABLE: bool> TableRouter<IS_BY_TABLE> {
             ))
         })?;
 
+        // Each nested struct carries its own schema, so it is rebuilt with the new one. A struct with another
+        // number of fields stays as it is, since `from_values` would panic.
         let values =
             event.into_values().into_iter().zip(schema.fields()).map(
                 |(value, field)| match value {

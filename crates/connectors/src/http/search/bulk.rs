@@ -132,6 +132,7 @@ impl Bulk {
         }
     }
 
+    /// Adds the actions' new fields to the mappings of their indexes, and then carries the actions out.
     pub(super) async fn write(&mut self, mut actions: &[Action]) -> Result<(), Error> {
         self.outdated.clear();
         for action in actions {
@@ -157,6 +158,7 @@ impl Bulk {
             let mut named = HashSet::new();
             let mut count = actions.len();
             for (index, action) in actions.iter().enumerate() {
+                // A request reads all its documents before it writes any, so it ends before such an action.
                 let is_first = named.insert((&action.index, &action.id));
                 if !is_first && action.reads() {
                     count = index;
@@ -191,6 +193,7 @@ impl Bulk {
 
         let mut stored = self.read(actions).await?.into_iter();
         let mut body = String::new();
+        // Each action gets a higher version than the one before it, even if the clock goes back.
         self.last_version = self
             .last_version
             .max(jiff::Timestamp::now().as_microsecond());
@@ -255,6 +258,7 @@ impl Bulk {
         let Response { docs } =
             serde_json::from_slice(&answer?).context("connection.url gave no documents")?;
 
+        // A missing index is no failure: its documents count as not found.
         match docs
             .iter()
             .filter_map(|stored| stored.error.as_ref())
@@ -272,21 +276,25 @@ impl Bulk {
     }
 
     /// Handles the server's outcome of an action. Returns `false` if the action has to be retried.
+    /// `name` is the action's name in the bulk API, such as `index` or `delete`.
     fn judge(
         &mut self,
         action: &Action,
         name: &str,
         Outcome { status, error }: Outcome,
     ) -> Result<bool, Error> {
+        // A delete has reached its goal if the document or its index is missing.
         let Some(error) = error.filter(|_| (name, status) != ("delete", 404)) else {
             return Ok(true);
         };
         let kind = error["type"].as_str().unwrap_or_default();
         let reason = error["reason"].as_str().unwrap_or_default();
+        // The server reports the stored version of a conflict only in the text of its reason.
         let stored: Option<i64> = reason
             .rsplit_once("current version [")
             .and_then(|(_, rest)| rest.split(']').next()?.parse().ok());
 
+        // A record's own version is the same in a retry, so the record stays unwritten.
         if status == 409 && action.version.is_some() {
             if self.has_offset_versions && stored >= Some(TIME_VERSION_MIN) {
                 return Err(Error::halt(format!(
@@ -299,6 +307,7 @@ impl Bulk {
                 && let Some(own) = action.version
                 && let Some(stored) = stored
             {
+                // The caller finds out whether this record was a repeat or is lost.
                 self.outdated
                     .insert((action.index.clone(), action.id.clone(), own), stored);
             } else {
@@ -313,11 +322,14 @@ impl Bulk {
             return Ok(true);
         }
 
+        // The clock is behind the stored version, or a merge's document has changed since it was read.
         if status == 409 || kind == "document_missing_exception" {
             self.last_version = self.last_version.max(stored.unwrap_or(0));
             return Ok(false);
         }
 
+        // `refusal` classifies by the status alone. A data error lets the record be skipped, so it remains one only
+        // if the document is to blame.
         let is_of_document = DOCUMENT_ERRORS.contains(&kind)
             || (kind == "illegal_argument_exception"
                 && DOCUMENT_REASONS.iter().any(|part| reason.contains(part)));
@@ -342,7 +354,7 @@ impl Action {
         }
     }
 
-    /// Returns its lines of a bulk request.
+    /// Returns the action's lines of a bulk request. `time` is the version, unless the record has its own.
     fn lines(&self, time: i64, stored: Option<Stored>) -> Result<String, Error> {
         let head = |name: &str, mut fields: Json| {
             fields["_index"] = self.index.as_str().into();
@@ -369,6 +381,7 @@ impl Action {
                         completed(document, kept, stored)?
                     )
                 }
+                // Unlike `index`, `create` meets a conflict if the document was written after the read.
                 (Operation::Merge { document }, None) => {
                     format!("{}\n{document}\n", head("create", json!({})))
                 }

@@ -34,7 +34,8 @@ impl Conflicts {
         }
     }
 
-    /// Takes a batch that the server has answered, in its order.
+    /// Goes through a written batch in its order. Each record closes the conflicts that waited for its offset, and
+    /// opens one if the server has refused it. `outdated` has the stored version for each refused record.
     pub(super) async fn review(
         &mut self,
         context: &SinkTaskContext,
@@ -46,11 +47,12 @@ impl Conflicts {
         }
 
         let mut ends = BTreeMap::new();
-        let mut own = BTreeSet::from_iter(context.assignment());
+        let mut assigned = BTreeSet::from_iter(context.assignment());
         for (record, action) in batch {
             let partition = record.origin();
-            own.insert(partition.clone());
-            self.pass(context, &partition, record.offset, action)?;
+            // A context without a consumer, as in tests, has no assignment and no end offsets.
+            assigned.insert(partition.clone());
+            self.close_up_to(context, &partition, record.offset, action)?;
 
             let index = action.index.clone();
             let id = action.id.clone();
@@ -63,6 +65,7 @@ impl Conflicts {
             }
 
             let conflict = Conflict { index, id, offset };
+            // If the record is a repeat, the record that wrote its document is at this place.
             let place = (partition.clone(), version);
             if ends[&partition].is_some_and(|end| version >= end) {
                 self.lose(context, &place, &conflict)?;
@@ -79,7 +82,7 @@ impl Conflicts {
 
         // The records that would explain these go to another task.
         self.open
-            .retain(|(partition, _), _| own.contains(partition));
+            .retain(|(partition, _), _| assigned.contains(partition));
         if self.open.is_empty() {
             context.warnings().clear("repeats")
         } else {
@@ -92,7 +95,7 @@ impl Conflicts {
     }
 
     /// Closes the conflicts that a record up to this one had to explain.
-    fn pass(
+    fn close_up_to(
         &mut self,
         context: &SinkTaskContext,
         partition: &TopicPartition,

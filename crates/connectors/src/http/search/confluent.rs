@@ -147,9 +147,10 @@ impl Writer for ElasticsearchSink {
             return Err(Error::config("connection.url must name a node"));
         }
 
+        let user_setting = "connection.username";
         let endpoints = urls
             .into_iter()
-            .map(|url| Endpoint::at(config, url, "connection.username"));
+            .map(|url| Endpoint::at(config, url, user_setting));
         let mut bulk = Bulk::new(endpoints.collect::<Result<_, _>>()?, Dates::Numbers);
         let version_header = given(config, "external.version.header")?;
         bulk.has_offset_versions = version_header.is_none();
@@ -189,6 +190,7 @@ impl Writer for ElasticsearchSink {
                     .map(|action| (record, action)),
             )
         });
+        // One setting skips the records that the index refuses, and another those that make no document.
         let (outcome, skips) = match actions.collect::<Result<(Vec<_>, Vec<_>), _>>() {
             Ok((records, actions)) => (
                 self.carry_out(records, &actions).await,
@@ -198,7 +200,8 @@ impl Writer for ElasticsearchSink {
         };
 
         match (outcome, records) {
-            // A dead-letter queue gets the record in any case.
+            // After a data error the caller halves the batch until the bad record is alone. With a dead-letter
+            // queue or an error log, the error is returned in any case, so that the record is reported there.
             (Err(error), [record])
                 if error.is_data() && skips && self.bulk.context.errant_records().is_none() =>
             {
@@ -231,9 +234,12 @@ impl ElasticsearchSink {
             .await
     }
 
+    /// Returns the action for a record; `None` for a tombstone that is ignored or has no key.
     fn action(&self, record: &SinkRecord) -> Result<Option<Action>, Error> {
         let row = Typed::from(&record.value);
         let uses_schema = !self.ignores_schema.has(&record.topic);
+        // With schemas, a document has decimals as numbers, and `{key, value}` for map entries whose keys are no
+        // text.
         let plain = Plain {
             has_numeric_decimals: uses_schema,
             has_named_entries: uses_schema,
@@ -250,6 +256,8 @@ impl ElasticsearchSink {
             (false, _) if row.fields().is_none() => {
                 return Err(Error::data("its value is no struct or map"));
             }
+            // The document lacks the fields that a change event marks as unchanged, and `kept` names them. A merge
+            // keeps their stored values by itself.
             (false, _) => match document(row.fields_or("value"), |field| plain.value(field)) {
                 (document, _) if self.merges => Operation::Merge { document },
                 (document, kept) => Operation::Replace { document, kept },
@@ -257,6 +265,7 @@ impl ElasticsearchSink {
         };
 
         let (id, version) = if self.ignores_key.has(&record.topic) {
+            // Each record has a document of its own, so no offsets need to be compared.
             let id = format!(
                 "{}+{}+{}",
                 record.topic, record.original_partition, record.offset

@@ -20,7 +20,8 @@ use crate::{logical, plain};
 /// The schemas that are remembered for one index.
 const SCHEMAS_MAX: usize = 100;
 
-/// The form of dates and times in the documents: text under the short names, numbers under Confluent's.
+/// The form of dates and times in the documents: text in `opensearch-sink`, numbers under Confluent's class name.
+/// It also decides whose types the mapping has.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Dates {
     Text,
@@ -73,6 +74,7 @@ impl Mappings {
         Ok(())
     }
 
+    /// Creates the index if it is missing, and maps the fields that it lacks, unless its mapping is not the sink's.
     async fn extend(&self, nodes: &mut Nodes, index: &str, schema: &Schema) -> Result<(), Error> {
         let path = format!("{index}/_mapping");
         let (status, mut answer) = nodes.ask(Method::GET, &path, String::new()).await?;
@@ -87,10 +89,12 @@ impl Mappings {
 
         let indexes: Map<String, Json> =
             serde_json::from_slice(&answer?).context("connection.url gave no mapping")?;
+        // The name may be an alias of several indexes, which are left alone.
         let [only] = Vec::from_iter(indexes.values())[..] else {
             return Ok(());
         };
         let mapping = &only["mappings"];
+        // The sink extends only an empty mapping, or one that it has marked as its own below.
         if mapping
             .as_object()
             .is_none_or(|members| !members.is_empty())
@@ -100,6 +104,7 @@ impl Mappings {
         }
 
         let mut properties = self.properties(schema);
+        // The server reserves `_id`, and does not change the type of a mapped field.
         properties.retain(|name, _| name != "_id" && mapping["properties"].get(name).is_none());
         if !properties.is_empty() {
             let body = json!({ "_meta": { "mapped_by": "klamm" }, "properties": properties });
@@ -119,8 +124,11 @@ impl Mappings {
 
     /// Returns the mapping of a field. It is lenient, so that a document keeps a value that its
     /// type cannot index, such as NaN or an infinite date.
+    /// `None` leaves the field to the server, as for a map, whose schema does not name its members.
     fn field(&self, schema: &Schema) -> Option<Json> {
         let lenient = |name: &str| json!({ "type": name, "ignore_malformed": true });
+        // Only `opensearch-sink` converts Debezium's logical types. Reading a null gives the kind of such a type
+        // without a value. Under Confluent's name they count as the plain types that they are made of.
         let kind = match (
             self.dates,
             logical::read(Typed {
@@ -135,6 +143,7 @@ impl Mappings {
         };
 
         Some(match (kind, schema.kind()) {
+            // Mappings have no type for arrays: any field can hold several values.
             (Kind::Json, Type::Array) => self.field(schema.value_schema()?)?,
             (Kind::Json, Type::Struct) => json!({ "properties": self.properties(schema) }),
             (Kind::Json, Type::Map) => return None,
@@ -152,6 +161,7 @@ impl Mappings {
             (Kind::Float64 | Kind::Decimal { .. } | Kind::Numeric, _) => lenient("double"),
             (Kind::Date | Kind::Timestamp | Kind::Instant, _) => lenient("date"),
             (Kind::Bytes, _) => json!({ "type": "binary" }),
+            // This is the server's own default for a string.
             _ => {
                 json!({ "type": "text", "fields": { "keyword": { "type": "keyword", "ignore_above": 256 } } })
             }

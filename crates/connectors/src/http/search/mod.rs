@@ -1,4 +1,7 @@
 //! The sink for OpenSearch and Elasticsearch. This file turns records into actions, and `bulk.rs` carries them out.
+//!
+//! A placeholder is Debezium's stand-in for a large value that an update has left unchanged. The sink keeps the
+//! stored value of such a field.
 
 mod bulk;
 mod conflicts;
@@ -83,6 +86,7 @@ impl Writer for SearchSink {
 }
 
 impl SearchSink {
+    /// Returns the action for a record; `None` for a delete that names no document.
     fn action(&self, record: &SinkRecord) -> Result<Option<Action>, Error> {
         let index = expand(&self.index, &record.topic).to_lowercase();
         let (id, operation, schema) = match (
@@ -96,8 +100,10 @@ impl SearchSink {
                         record.original_topic, record.original_partition, record.offset
                     )
                 };
+                // A value without fields becomes the only field, `value`.
                 let mut fields = row.fields_or("value");
-                // The server refuses a field of this name, and MongoDB's documents have their key in it.
+                // The server refuses a field `_id`, in which MongoDB's documents have their key. It is left out
+                // only if it equals the document's id, so that no data is lost.
                 fields.retain(|(name, field)| *name != "_id" || key != Some(field.text()));
                 let (document, kept) = document(fields, Typed::readable);
                 (
@@ -121,6 +127,7 @@ impl SearchSink {
             index,
             id,
             operation,
+            // `Bulk` takes the time of the write as the version.
             version: None,
             schema,
         }))

@@ -27,7 +27,7 @@ impl Nodes {
     ) -> Result<(u16, Result<Vec<u8>, Error>), Error> {
         let asked = self.next;
         let endpoint = &self.endpoints[self.next];
-        // A request that times out is dropped, so the turn passes before it is sent.
+        // A timeout may drop this future. So the next node is chosen now, and an answer below 500 takes that back.
         self.next = (asked + 1) % self.endpoints.len();
 
         let request = endpoint.request(
@@ -50,6 +50,7 @@ impl Nodes {
             self.next = asked;
         }
 
+        // A data error would have records reported as bad. Only a request that is too large (413) remains one.
         let blame = |error: Error| {
             if error.is_data() && status != 413 {
                 Error::new(error.message()).retry_after(error.wait())

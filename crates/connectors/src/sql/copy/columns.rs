@@ -1,4 +1,8 @@
 //! Creates the tables of a copy, and gives them the columns of a definition.
+//!
+//! A copy is the replica of a database that `klamm database copy` keeps. A definition is the key and the columns
+//! that a source table had at one of its records. A mark is a comment by which the sink recognizes a table or a
+//! column.
 
 use klamm_columns::copy::Definition;
 use klamm_columns::plan::{self, Fields, Policy, Retyping};
@@ -15,7 +19,7 @@ use crate::sql::widening::kind_of;
 
 struct Column {
     name: String,
-    /// As `CREATE TABLE` has it.
+    /// The column's type, as `CREATE TABLE` has it.
     of: String,
     is_key: bool,
 }
@@ -56,12 +60,14 @@ pub(super) async fn create(
     let dialect = database.dialect;
     let name = dialect.table(table);
 
+    // `transact` expects a semicolon before each statement.
     let mut statements = String::new();
     if replaces {
         statements += &format!("; DROP TABLE {name}");
     }
-    // IF NOT EXISTS would need the right to create schemas, even for one that exists.
-    if let Some(schema) = &table.0 {
+    // Only PostgreSQL's tables have a schema here. IF NOT EXISTS would need the right to create schemas, even for
+    // one that exists.
+    if let TableName(Some(schema), _) = table {
         let query = format!(
             "SELECT 1 FROM pg_namespace WHERE nspname = {}",
             dialect.string(schema)
@@ -113,6 +119,7 @@ pub(super) async fn change(
         fields: Fields::of_definition(definition),
         policy: Policy::Mirror,
     };
+    // This drops and renames columns by the source's column ids, and returns the table as it is afterwards.
     let present = following.apply(database, table, context).await?;
 
     let altering = format!("ALTER TABLE {}", dialect.table(table));
@@ -122,7 +129,8 @@ pub(super) async fn change(
         let addition = match present.column_type(name) {
             None => format!("{altering} ADD COLUMN {quoted} {of}"),
             Some(present_type) if retyping(dialect, present_type, of) == Retyping::None => continue,
-            // Converted values serve readers better than nulls until the snapshot has come.
+            // The column is converted in place. If the source has to read the table again for the new type,
+            // converted values serve readers better than nulls until then.
             Some(_) => {
                 let comment = present.comment(name);
                 let mut conversion = dialect.modification(table, name, of, *is_key, comment);
@@ -131,6 +139,7 @@ pub(super) async fn change(
                 }
                 match alter(database, conversion, context).await {
                     Ok(()) => continue,
+                    // The old values cannot be converted, so the column starts empty. A key cannot be emptied.
                     Err(error) if error.is_data() && !is_key => {
                         format!("{altering} DROP COLUMN {quoted}, ADD COLUMN {quoted} {of}")
                     }

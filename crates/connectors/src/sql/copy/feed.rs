@@ -1,7 +1,10 @@
-//! One topic of a copy, and its table.
+//! One topic of a database's copy (`klamm database copy`), and its table.
 //!
 //! A table is created only by a task that reads its topic from the start, and whose group has no later offset. So a
 //! table that exists has every record before the committed offset, even if someone has dropped it before.
+//!
+//! A record's definition is the key and the columns that its source table had then. To align the table is to create
+//! or alter it for a definition. Some records have only a definition, and a delete has none.
 
 use std::time::{Duration, Instant};
 
@@ -92,13 +95,16 @@ impl Feed {
             return Ok(());
         };
 
-        // Each table would wait for a connection of its own. The worker repeats the call instead.
+        // After a failure, the table is examined and aligned again.
         self.state = TargetTable::Unknown(None);
         self.aligned = None;
+        // If the database is unreachable, each table would wait for a connection in turn. So the whole call fails,
+        // and the worker repeats it.
         if !error.is_data() {
             target.sink.connect().await?;
         }
 
+        // The failure is this table's alone, so only its partition backs off. The reason is cut to 1000 characters.
         let reason = format!("{:.1000}", error.to_string());
         if self
             .failure
@@ -117,7 +123,8 @@ impl Feed {
         Ok(())
     }
 
-    /// Leaves in `records` those that have to be read again.
+    /// Examines the table if that is due, and writes the records. Leaves in `records` those that have to be read
+    /// again.
     async fn advance(
         &mut self,
         target: &mut Target,
@@ -136,12 +143,15 @@ impl Feed {
             if self.state == TargetTable::Missing {
                 target.context.seek_to_start(partition);
                 self.aligned = None;
+                // Otherwise `step` would seek to these records instead of the start.
                 *records = &[];
             } else if self.lag(&target.context) == Some(0) && records.is_empty() {
+                // No record is left whose write would clear the failure.
                 self.failure = None;
             }
         }
 
+        // A table that was rebuilt begins at a configured offset, and earlier records are skipped.
         let topic = &self.partition.topic;
         let start = target
             .destination
@@ -154,6 +164,8 @@ impl Feed {
                 .as_ref()
                 .is_some_and(|aligned| is_alike(aligned, first));
             if let Some(definition) = Definition::of(first).filter(|_| !is_aligned) {
+                // The seek to the start must be committed before the table is created, or a restart would skip
+                // rows.
                 if self.state == TargetTable::Missing
                     && !self.is_committed_before(&target.context, first).await?
                 {
@@ -165,7 +177,8 @@ impl Feed {
             }
 
             match self.batch(records) {
-                // A definition has no row, and the table has no row with a key of another kind.
+                // The first record needs no write: it has only a definition, or deletes by a key that the table
+                // does not have.
                 0 => *records = &records[1..],
                 count => self.write(target, records, count).await?,
             }

@@ -72,6 +72,7 @@ impl SinkConnector for CopySink {
 /// Returns the problem of a user who may not create tables.
 async fn lack_of_rights(database: &mut Database) -> Result<Option<Problem>, Error> {
     let dialect = database.dialect;
+    // Both queries return 1 if the user has the right, then the user, and then the schema or database.
     let query = if dialect == Dialect::Postgres {
         "SELECT coalesce(has_schema_privilege(current_schema(), 'CREATE'), false)::int::text, current_user::text,
              coalesce(current_schema(), 'public')::text"
@@ -93,7 +94,7 @@ async fn lack_of_rights(database: &mut Database) -> Result<Option<Problem>, Erro
             dialect.name(&user)
         ))
     } else {
-        // The rights of a role are not listed, so this is no proof.
+        // MySQL does not list the rights that a user has through a role, so this is only a warning.
         let (name, host) = user.rsplit_once('@').unwrap_or((&user, "%"));
         Problem::warning(format!(
             "the user may lack the right to create tables in {place}"

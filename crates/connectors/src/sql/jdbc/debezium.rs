@@ -43,6 +43,7 @@ impl Original for Debezium {
         let flag = |name, doc| Setting::boolean(name).default("false").doc(doc);
         let list = |name, doc| Setting::list(name).default("").doc(doc);
         ConfigDef::new()
+            // This setting turns off the warning about two topics that share a table.
             .define(Merges::setting())
             .define(
                 Setting::password("connection.url")
@@ -116,6 +117,8 @@ impl Original for Debezium {
             .formerly("use.time.zone", "database.time_zone")
     }
 
+    /// Builds `sql-sink` from Debezium's settings: it translates those that have a counterpart, and then sets the
+    /// rest.
     fn sink(config: &Config) -> Result<SqlSink, Error> {
         let evolves = (chosen(config, "schema.evolution")? == "basic").to_string();
         let mut settings = Settings::from(
@@ -132,16 +135,21 @@ impl Original for Debezium {
             fields: config.get("field.include.list")?,
             excluded_fields: config.get("field.exclude.list")?,
             value_column: "record_value".to_owned(),
+            // A null stays a null, even if its field has a default.
             uses_defaults: false,
+            // The sink always quotes names, so it puts them in lower case where PostgreSQL would without quotes.
             folds_names: database.dialect == Dialect::Postgres
                 && !config.get::<bool>("quote.identifiers")?,
             zone: Zone::new(config, "use.time.zone")?,
+            // Errors name `primary.key.mode` instead of `pk.mode`.
             key_prefix: "primary.key",
         };
 
         let mut sink = SqlSink::with(&own, database, Some(layout))?;
+        // A table's name may begin with this database.
         sink.catalog = url.database;
         let format: String = config.get(FORMAT)?;
+        // The warning about topics that share a table depends on the name's format, which `own` does not have.
         sink.merges = Merges::new(config, &format)?;
         sink.debezium = Some(Manner {
             format,

@@ -27,6 +27,7 @@ pub(super) struct Typing {
     numerics: Numerics,
     stamps: Stamps,
     pub(super) zone: Zone,
+    /// MySQL's `0000-00-00` is read as null, and is otherwise an error.
     has_null_dates: bool,
 }
 
@@ -124,9 +125,11 @@ impl Typing {
             "best_fit" => Numerics::BestFit,
             "best_fit_eager_double" => Numerics::EagerDouble,
             "none" if !config.get::<bool>("numeric.precision.mapping")? => Numerics::Decimals,
+            // This is `precision_only`, or `none` with `numeric.precision.mapping`.
             _ => Numerics::PrecisionOnly,
         };
 
+        // Except for `connect_logical`, the value is a unit and a form, as in `nanos_long`.
         let granularity = chosen(config, "timestamp.granularity")?;
         let units = if granularity.starts_with("nanos") {
             1000
@@ -188,6 +191,7 @@ impl Typing {
 }
 
 impl Style for Fields {
+    /// Converts a page of rows. Each page gets its own schema, since a decimal's scale may depend on its values.
     fn structs(&mut self, Rows { columns, rows }: Rows) -> Result<Vec<Struct>, Error> {
         let mut schema = Schema::structure();
         if let Some((name, _)) = &self.table {
@@ -230,6 +234,8 @@ impl Style for Fields {
 }
 
 impl Fields {
+    /// Chooses the type of a column. `type_name` is the driver's name for it, and `cells` are its values in this
+    /// page.
     fn field<'c>(
         &mut self,
         name: &str,
@@ -237,6 +243,8 @@ impl Fields {
         cells: impl Iterator<Item = &'c [u8]>,
     ) -> Field {
         let dialect = self.typing.dialect;
+        // The driver's name lacks the numbers of `numeric(10,2)` or `bit(1)`. Only a table declares them, and no
+        // query.
         let declared = self
             .table
             .as_ref()
@@ -266,9 +274,11 @@ impl Fields {
                 is_local: self.typing.is_local(type_name),
             },
             (.., Kind::Numeric, &[precision, scale]) => {
-                self.typing.decimal(Some(precision), scale, false)
+                let is_query = false;
+                self.typing.decimal(Some(precision), scale, is_query)
             }
             (.., Kind::Numeric, _) => {
+                // Connect's decimal needs a scale, so the longest fraction so far stands in for a declared one.
                 let digits = |cell: &[u8]| {
                     cell.iter()
                         .skip_while(|byte| **byte != b'.')
@@ -299,6 +309,7 @@ impl Fields {
                 .is_none_or(|(_, table)| !table.requires(name))
     }
 
+    /// Converts a cell from the bytes that the database prints; `None` if the field's type cannot hold it.
     fn value(&self, name: &str, field: Field, cell: Vec<u8>) -> Option<Value> {
         let text = match field {
             Field::Plain(kind) => return parse(self.typing.dialect, kind, cell),
@@ -311,6 +322,7 @@ impl Fields {
             .parse::<i64>()
             .ok()
             .filter(|_| self.typing.dialect == Dialect::Sqlite);
+        // Connect's types have no value for PostgreSQL's infinite times.
         let micros = |kind: Kind| {
             kind.micros(&kind.parse(text)?)
                 .filter(|_| !text.ends_with("infinity"))
@@ -328,15 +340,19 @@ impl Fields {
                 }
                 Value::Float64(text.parse().ok()?)
             }
+            // These are MySQL's zero year and zero date.
             _ if text == "0000" || text.starts_with("0000-00-00") => {
                 self.typing.has_null_dates.then_some(Value::Null)?
             }
+            // A year becomes midnight of its January 1.
             Field::Year => Value::Date(ms_from_civil(text.parse().ok()?, 1, 1, [0; 4])),
+            // SQLite's dates may have a time of day, which Connect's date cannot hold.
             Field::Date => Value::Date(
                 stored_ms
                     .or_else(|| Some(micros(Kind::Timestamp)? / 1000))
                     .filter(|ms| ms % DAY_MS == 0)?,
             ),
+            // MySQL's times may be negative or longer than a day, unlike Connect's.
             Field::Time => Value::Time(self.millis(
                 name,
                 micros(Kind::Time).filter(|us| !text.starts_with('-') && *us <= DAY_MS * 1000)?,
@@ -349,6 +365,7 @@ impl Fields {
                     None => micros(Kind::Timestamp)?,
                 },
             )?,
+            // These have returned above.
             Field::Plain(_) | Field::Bits => return None,
         })
     }

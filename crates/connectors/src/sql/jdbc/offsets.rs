@@ -55,7 +55,8 @@ pub(super) fn stored(position: &Map, dialect: Dialect, zone: &Zone) -> Result<Ma
     Ok(offset.in_java_order())
 }
 
-/// Returns the position of an offset.
+/// Returns the position of an offset: the last row's time and id as the next query compares them with its columns.
+/// `zone` is that of the timestamp column.
 pub(super) fn position(offset: &Map, dialect: Dialect, zone: &Zone) -> Result<Map, Error> {
     let invalid = || {
         Error::halt(format!(
@@ -78,17 +79,21 @@ pub(super) fn position(offset: &Map, dialect: Dialect, zone: &Zone) -> Result<Ma
             .collect());
     };
 
+    // `NANOS` has the whole fraction of the second, so it replaces the milliseconds.
     let fraction_us = number(NANOS)?.map_or(ms.rem_euclid(1000) * 1000, |ns| ns / 1000);
     let us = ms
         .div_euclid(1000)
         .checked_mul(1_000_000)
         .and_then(|us| zone.local(us.checked_add(fraction_us)?));
+    let without_zone = Some("");
     let time: Value = match dialect {
+        // Without the text, the column has milliseconds.
         Dialect::Sqlite => offset.get(TEXT).cloned().unwrap_or(ms.into()),
-        _ => moment_text(us.ok_or_else(invalid)?, Some("")).into(),
+        _ => moment_text(us.ok_or_else(invalid)?, without_zone).into(),
     };
     Ok(Map::from([
         (TIMESTAMP, time),
+        // An offset may have only a time. The query then reads the rows of that time from the id 0 on.
         (INCREMENTING, id.unwrap_or(-1).into()),
     ]))
 }

@@ -1,4 +1,7 @@
 //! The SQL source with the tables, topics and offsets of Confluent's JDBC source.
+//!
+//! A feed is one table, or the query, with the position up to which it was read. A role is what a column does for
+//! the order of its rows: `timestamp` or `incrementing`. `mode=bulk` has no roles.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -16,7 +19,7 @@ use super::url::JdbcUrl;
 use crate::names::topic_name;
 use crate::sql::SqlSource;
 use crate::sql::database::Database;
-use crate::sql::dialect::Dialect;
+use crate::sql::dialect::{Dialect, TableName};
 use crate::sql::feed::{Feed, INCREMENTING, Pager, TIMESTAMP, roles, subquery};
 use crate::sql::probe::Probes;
 use crate::sql::table::Table;
@@ -50,7 +53,8 @@ type Feeds = BTreeMap<String, (Option<Arc<Table>>, Feed)>;
 
 impl Reader for JdbcSource {
     fn config() -> ConfigDef {
-        Pager::config("0")
+        let default_delay_ms = "0";
+        Pager::config(default_delay_ms)
             .and(super::config())
             .and(Filter::config())
             .and(Typing::config())
@@ -183,13 +187,14 @@ impl JdbcSource {
             Some(_) if self.roles.iter().any(|role| role.columns.is_empty()) => {
                 "mode needs the names of its columns with a query"
             }
+            // Only the incrementing column has a default: the table's auto-increment column.
             _ if self.roles.iter().any(|role| {
                 role.name == TIMESTAMP && role.columns.is_empty() && role.by_table.is_empty()
             }) =>
             {
                 "timestamp.column.name is needed with this mode"
             }
-            // Pages already do what a limit is for.
+            // The source adds its own ORDER BY and LIMIT to each page. So a LIMIT is accepted and ignored.
             _ if !self.roles.is_empty() && !self.suffix.is_empty() && !is_limit => {
                 "query.suffix can only be a LIMIT, unless mode=bulk"
             }
@@ -236,6 +241,7 @@ impl JdbcSource {
             .find(&mut self.pager.database, context.warnings())
             .await;
         for found in tables.context("could not list the tables")? {
+            // A table may have been dropped since it was listed.
             let Some(table) = Table::read(&mut self.pager.database, &found.table)
                 .await?
                 .map(Arc::new)
@@ -243,8 +249,11 @@ impl JdbcSource {
                 continue;
             };
 
-            let feed = match known.remove(&found.qualified[0]) {
+            let full_name = &found.qualified[0];
+            let TableName(_, bare_name) = &found.table;
+            let feed = match known.remove(full_name) {
                 Some((Some(old), feed)) if old == table => feed,
+                // The table is new, or its columns have changed.
                 old => {
                     let from = match (dialect.table(&found.table), self.bulk_suffix()) {
                         (name, "") => name,
@@ -254,20 +263,21 @@ impl JdbcSource {
                     let partitions = offsets::partitions(&found);
                     let mut feed = self
                         .feed(
-                            Some((found.table.1.clone(), table.clone())),
+                            Some((bare_name.clone(), table.clone())),
                             from,
                             order,
                             &partitions,
                             context,
                         )
                         .await?;
+                    // The stored offset may be behind the rows that were sent already.
                     if let Some((_, old)) = old {
                         feed.position = old.position;
                     }
                     feed
                 }
             };
-            feeds.insert(found.qualified[0].clone(), (Some(table), feed));
+            feeds.insert(full_name.clone(), (Some(table), feed));
         }
         Ok(feeds)
     }
@@ -280,14 +290,17 @@ impl JdbcSource {
         }
     }
 
+    /// Returns each role with its columns in this table.
     fn order(
         &self,
         found: &Found,
         table: &Table,
     ) -> Result<Vec<(&'static str, Vec<String>)>, Error> {
+        // The first of the qualified names is the fullest.
         let name = &found.qualified[0];
         let of_role = |role: &Role| {
             let mut columns = role.columns_of(found)?;
+            // The default is the table's auto-increment column.
             if columns.is_empty() && role.name == INCREMENTING {
                 columns.extend(table.counter.clone());
             }
@@ -303,6 +316,7 @@ impl JdbcSource {
                 )));
             }
 
+            // The first column that is not null orders a row, so one NOT NULL column is enough.
             if self.needs_not_null && !columns.iter().any(|column| table.requires(column)) {
                 return Err(Error::new(format!(
                     "{} of {name} may be null, and such rows are never read; make it NOT NULL, or set validate.non.null=false",
@@ -314,6 +328,8 @@ impl JdbcSource {
         self.roles.iter().map(of_role).collect()
     }
 
+    /// Returns a feed that begins at its stored offset. `table` is `None` for the query, `from` is the text after
+    /// `FROM`, and `partitions` are the source partitions under which the offset may be stored.
     async fn feed(
         &mut self,
         table: Option<(String, Arc<Table>)>,
@@ -351,6 +367,8 @@ impl JdbcSource {
             probes: Probes::default(),
         };
 
+        // This halts at an offset of another server, database or column. The probe then fails if the rows cannot be
+        // read, and warns of those whose ordering column is null.
         self.pager.check_offset(&feed, &offset)?;
         self.pager
             .probe(&feed, context.warnings())
@@ -406,12 +424,14 @@ impl JdbcSource {
 }
 
 impl Role {
+    /// Reads the settings of the role `name`. With `folds_names`, the columns' names are put in lower case.
     fn new(config: &Config, name: &'static str, folds_names: bool) -> Result<Self, Error> {
         let setting = if name == TIMESTAMP {
             "timestamp.columns.mapping"
         } else {
             "incrementing.column.mapping"
         };
+        // A list of columns is `a,b`, or `[a|b]` in a mapping.
         let columns = |text: &str| -> Vec<String> {
             let text = if folds_names {
                 text.to_ascii_lowercase()
@@ -425,6 +445,7 @@ impl Role {
                 .collect()
         };
 
+        // The pattern may have colons itself, so the last one counts.
         let pair = |text: &String| match text.rsplit_once(':') {
             Some((tables, names)) => Ok((Pattern::new(tables.trim())?, columns(names))),
             None => Err(Error::config(format!(

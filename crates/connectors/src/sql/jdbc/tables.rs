@@ -117,6 +117,7 @@ impl Filter {
                 .filter(|part| !part.is_empty())
                 .cloned()
                 .collect();
+            // These are `catalog.schema.name` and `schema.name`. The bare name counts only if it is the sole part.
             let qualified = (0..(parts.len() - 1).max(1))
                 .map(|start| parts[start..].join("."))
                 .collect();
@@ -128,8 +129,10 @@ impl Filter {
                 continue;
             }
 
+            // A topic is named after the table without its schema.
+            let TableName(_, bare_name) = &found.table;
             let one = &found.qualified[0];
-            if let Some(other) = by_topic.insert(topic_name(&found.table.1), one.clone()) {
+            if let Some(other) = by_topic.insert(topic_name(bare_name), one.clone()) {
                 return Err(Error::new(format!(
                     "{one} and {other} would share a topic; name only one in table.whitelist"
                 )));

@@ -80,6 +80,7 @@ impl JdbcUrl {
             .query_pairs()
             .map(|(name, value)| (name.to_ascii_lowercase(), value.into_owned()))
             .collect();
+        // MySQL's drivers spell a value as `convertToNull` or as `CONVERT_TO_NULL`.
         let has = |name: &str, value: &str| {
             given.iter().any(|(given_name, given_value)| {
                 given_name == name && given_value.replace('_', "").eq_ignore_ascii_case(value)
@@ -92,6 +93,7 @@ impl JdbcUrl {
             _ => mysql_tls(&has),
         };
 
+        // The derived TLS mode comes first, so that an explicit `sslmode` overrides it.
         url.set_query(None);
         url.query_pairs_mut()
             .extend_pairs(tls.map(|mode| ("sslmode", mode)));
@@ -152,6 +154,7 @@ fn mysql_tls(has: &dyn Fn(&str, &str) -> bool) -> Option<&'static str> {
     }
 }
 
+/// Adds a JDBC parameter, whose name is in lower case, to the URL in the form that our driver reads.
 fn translate(url: &mut Url, name: &str, value: &str) -> Result<(), Error> {
     let is_postgres = url.scheme() == "postgresql";
     let no_host = |()| Error::config("connection.url must name a host");
@@ -171,12 +174,14 @@ fn translate(url: &mut Url, name: &str, value: &str) -> Result<(), Error> {
         ("currentschema", _) if is_postgres => ("options[search_path]", value),
         ("sslrootcert" | "sslcert" | "sslkey" | "options", _) if is_postgres => (name, value),
         ("sslmode", mode) if is_postgres => (name, mode),
+        // MariaDB's names of the modes become MySQL's.
         ("sslmode", "disable") => (name, "disabled"),
         ("sslmode", "trust") => (name, "required"),
         ("sslmode", "verify-ca") => (name, "verify_ca"),
         ("sslmode", "verify-full") => (name, "verify_identity"),
         ("sslmode", mode) => (name, mode),
         ("serversslcert", _) if !is_postgres => ("ssl-ca", value),
+        // `JdbcUrl::parse` has already applied the parameters of these three arms.
         ("ssl", _) | ("sslfactory", "org.postgresql.ssl.nonvalidatingfactory") if is_postgres => {
             return Ok(());
         }
