@@ -31,6 +31,7 @@ pub(crate) type Feeds = BTreeMap<String, BTreeSet<Option<String>>>;
 pub(crate) struct Connect {
     http: reqwest::Client,
     url: Url,
+    /// The visitor's login, as a value of `Authorization`.
     caller: Option<HeaderValue>,
     /// Dead letters outlive their connector, so nothing is forgotten. It only ever masks more.
     feeds: Arc<Mutex<KnownFeeds>>,
@@ -207,6 +208,7 @@ impl Connect {
             .header(CONTENT_TYPE, "application/json"))
     }
 
+    /// Sends a request, and returns the JSON of a successful answer. An empty body counts as null.
     async fn answer(&self, request: reqwest::RequestBuilder) -> Result<Value> {
         let silent = |_| self.failure("does not answer");
         // The visitor's login is sent only after the worker has asked for one.

@@ -51,12 +51,14 @@ struct Mark {
 }
 
 impl GroupSample {
+    /// Compares a group's committed offsets with `before`, its previous sample, for its rates and its standstills.
     pub(super) fn new(
         group: &GroupListing,
         positions: Vec<Position>,
         before: Option<&Self>,
         now: Instant,
     ) -> Self {
+        // Older brokers list a group without a state. Any state but these counts as a rebalance.
         let is_settled = matches!(&*group.state, "Stable" | "Empty" | "Dead" | "");
         let mut sample = Self {
             state: group.state.clone(),
@@ -73,6 +75,7 @@ impl GroupSample {
         };
 
         for position in positions {
+            // The lag is unknown if the committed offset or the partition's end is.
             let Some(lag) = position.lag else { continue };
             let name = position.partition.clone();
             *sample.lags.entry(name.topic.clone()).or_default() += lag;
@@ -91,9 +94,11 @@ impl GroupSample {
                     .offset
                     .zip(old.position.offset)
                     .map_or(0, |(now, then)| now.saturating_sub(then));
+                // An offset that was reset backwards counts as no reading.
                 *sample.rates.entry(name.topic.clone()).or_default() +=
                     read.max(0) as f64 / (now - before.seen).as_secs_f64();
-                // The time in which there was nothing to read does not count.
+                // The standstill goes on. For a group with members, the time in which there was nothing to read
+                // does not count.
                 if read == 0 && (old.is_lagging() || group.state == "Empty") {
                     mark.still_since = old.still_since;
                     mark.end_then = old.end_then;
@@ -194,6 +199,7 @@ pub(super) async fn measure_ages(
         .iter()
         .map(|mark| mark.position.partition.topic.to_string())
         .collect();
+    // The answer has one entry for each name, in the order of `wanted`.
     let mut rights = admin
         .authorized_operations_on_names(&topics)
         .await?
@@ -205,9 +211,10 @@ pub(super) async fn measure_ages(
     });
 
     let mut positions: Vec<_> = wanted.iter().map(|mark| mark.position.clone()).collect();
+    // This fetches the record at each offset, and sets `behind_ms` to its age.
     lag::with_times(admin, &mut positions, now_ms).await?;
     for (mark, position) in wanted.into_iter().zip(positions) {
-        // An age of 0 means that only markers are left, and says nothing about the next record.
+        // An age of 0 means that only transaction markers are left, and says nothing about the next record.
         mark.oldest_ms = position
             .behind_ms
             .filter(|ms| *ms > 0)

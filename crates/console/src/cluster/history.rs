@@ -67,6 +67,7 @@ impl History {
         self.shown.iter().cloned().collect()
     }
 
+    /// Adds a point to each series whose figure the sample knows. An unknown figure must not be drawn as zero.
     pub(super) fn add(&mut self, sample: &Sample) {
         let now_ms = now_ms();
         let rates = sample
@@ -74,9 +75,11 @@ impl History {
             .iter()
             .filter_map(|(name, topic)| Some((&**name, topic.records_per_second?)));
         let mut rates: Vec<_> = rates.collect();
+        // A rate needs two samples. Without any rate, the total is known only for a cluster without topics.
         if !rates.is_empty() || sample.topics.is_empty() {
             self.records
                 .push(now_ms, rates.iter().map(|(_, rate)| rate).sum());
+            // Byte rates come from the sizes in the log directories, which the user may not be allowed to see.
             if !sample.log_dirs.is_empty() {
                 self.bytes.push(
                     now_ms,
@@ -89,6 +92,7 @@ impl History {
             }
         }
 
+        // The number of series is bounded: the topics that pages have shown come first, and then the busiest.
         let shown = self.shown();
         rates.sort_by_cached_key(|(name, rate)| {
             (!shown.contains(*name), Reverse(rate.ceil() as u64), *name)
@@ -96,6 +100,7 @@ impl History {
         rates.truncate(SAMPLED_NAMES_MAX);
         extend(&mut self.topics, &rates, now_ms);
 
+        // If a coordinator has not answered, the total lag would be too low.
         if sample.has_groups() {
             let lags: Vec<_> = sample
                 .groups
@@ -104,10 +109,10 @@ impl History {
                 .collect();
             self.lag.push(now_ms, lags.iter().map(|(_, lag)| lag).sum());
             extend(&mut self.groups, &lags, now_ms);
-            let delays = sample
-                .groups
-                .iter()
-                .filter_map(|(id, group)| Some((&**id, group.behind()?.0 as f64)));
+            let delays = sample.groups.iter().filter_map(|(id, group)| {
+                let (behind_ms, _) = group.behind()?;
+                Some((&**id, behind_ms as f64))
+            });
             extend(&mut self.delays, &Vec::from_iter(delays), now_ms);
         }
 

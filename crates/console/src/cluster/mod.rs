@@ -196,8 +196,10 @@ impl View {
         let _ = timeout(2 * pause, latest.changed()).await;
     }
 
+    /// Takes samples until an hour after the last visit. `expires` is the end of the user's token, if there is one.
     async fn keep_sampling(self: Arc<Self>, expires: Option<Instant>) {
-        // Only a visit refreshes a token. Until then the history is kept, and the cluster is left alone.
+        // Only a visit refreshes an expired token, and it then replaces this task. Until then the task keeps the
+        // history, leaves the cluster alone, and checks once a minute whether its hour is over.
         while self.visited.lock().elapsed() < HISTORY {
             if expires.is_some_and(|expires| Instant::now() >= expires) {
                 sleep(HISTORY / 60).await;
@@ -206,16 +208,19 @@ impl View {
 
             let before = self.latest.borrow().clone();
             let sample = Sample::take(&self, &before).await;
+            // The pause grows with the size of the cluster, which after a failure only the previous sample knows.
             let pause = sample.as_ref().unwrap_or(&before).pause();
             match &sample {
                 Ok(sample) => self.history.lock().add(sample),
                 Err(problem) => tracing::debug!("the console took no sample: {}", problem.text),
             }
+            // The old sample must not stay in memory during the pause. A failure publishes an empty one.
             drop(before);
             let sample = Arc::new(sample.unwrap_or_default());
             self.latest.send_replace(sample.clone());
 
-            // Pages wait for the sample, so it is published before the past is filled in.
+            // `past::fill` works out the charts before the first sample from the records' timestamps. Pages wait
+            // for the sample, so that is published first.
             if sample.exists()
                 && !matches!(
                     timeout(CALL_TIMEOUT, past::fill(&self, &sample)).await,
@@ -225,6 +230,7 @@ impl View {
                 tracing::debug!("the console's charts lack the time before their first sample");
             }
 
+            // One pause always passes. The further ones end as soon as a page wants a sample.
             sleep(pause).await;
             let _ = timeout(pause * (UNWATCHED_PAUSE_FACTOR - 1), self.wanted.notified()).await;
         }

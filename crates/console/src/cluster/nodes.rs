@@ -11,6 +11,7 @@ use crate::problem::Result;
 #[derive(Default)]
 pub(crate) struct Nodes {
     pub(crate) conditions: Answers<Condition>,
+    /// The damaged replicas and the scrubs of all brokers.
     pub(crate) copies: Survey,
     pub(crate) counters: Answers<Counters<ClientTraffic>>,
     /// The counters of each broker, from which the next sample takes its rates.
@@ -38,6 +39,8 @@ pub(crate) struct Client {
 }
 
 impl Nodes {
+    /// Asks all brokers, and takes the rates since `before`. A broker whose answer is not `known`, because it has
+    /// failed or is not Klamm's, gets no rates.
     pub(super) async fn read(admin: &Admin, before: &Self) -> Result<Self> {
         let (conditions, flaws, counters, topics) = tokio::try_join!(
             nodes::conditions(admin),
@@ -51,6 +54,7 @@ impl Nodes {
             ..Self::default()
         };
 
+        // A broker's traffic is the sum of its rows, which are by topic.
         for (id, now) in topics
             .iter()
             .filter_map(|(id, answer)| Some((*id, answer.known()?)))
@@ -76,6 +80,7 @@ impl Nodes {
             }
         }
 
+        // A client's traffic is summed over the brokers.
         for (id, now) in counters
             .iter()
             .filter_map(|(id, answer)| Some((id, answer.known()?)))

@@ -58,6 +58,8 @@ pub(super) async fn fill(view: &View, sample: &Sample) -> Result<()> {
             .or_default()
             .set_past(later.rates(partitions), OF_STORED);
     }
+    // The cluster's total gets a past only from a plan with all topics, and its lag below only from one with all
+    // groups.
     if plan.topics.len() == sample.topics.len() {
         history
             .records
@@ -75,6 +77,7 @@ pub(super) async fn fill(view: &View, sample: &Sample) -> Result<()> {
             .entry((*id).clone())
             .or_default()
             .set_past(later.unread(&[group]), OF_UNREAD);
+        // `delays` is the chart of the age of a group's oldest unread record.
         if let Some((behind_ms @ 1.., _)) = group.behind() {
             let series: &mut Series = history.delays.entry((*id).clone()).or_default();
             series.set_past(later.ages(behind_ms), OF_UNREAD);
@@ -88,12 +91,15 @@ pub(super) async fn fill(view: &View, sample: &Sample) -> Result<()> {
 }
 
 impl<'s> Plan<'s> {
+    /// Chooses the topics and groups to look up now, and notes them as asked for. The rest waits for a later
+    /// sample.
     fn new(history: &mut History, sample: &'s Sample) -> Self {
         let shown = history.shown();
         let asked = &mut history.asked;
         let mut plan = Self::default();
         let is_wanted =
             |name: &str| sample.partition_count <= PAST_PARTITIONS_MAX || shown.contains(name);
+        // Names that are gone are forgotten, which bounds these sets.
         asked.topics.retain(|name| sample.topics.contains_key(name));
         asked.groups.retain(|id| sample.groups.contains_key(id));
 
@@ -150,6 +156,7 @@ impl Later {
             .map(|step| first_ms + step * STEP_MS)
             .collect();
 
+        // The last time is the present, whose counts stay 0 without a request.
         let mut records = BTreeMap::<_, Vec<i64>>::new();
         let mut active: Vec<_> = partitions.iter().cloned().collect();
         for (step, time_ms) in times_ms[..PAST_STEPS].iter().enumerate() {
@@ -158,6 +165,7 @@ impl Later {
             let offsets = look_up(admin, &active, spec, IsolationLevel::ReadUncommitted).await?;
             active.retain(|name| offsets.contains_key(name));
             for (name, offset) in offsets {
+                // The sample's end is older than this answer, so the offset may be beyond it.
                 let count = sample
                     .partition(&name)
                     .end

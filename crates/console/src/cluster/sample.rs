@@ -55,6 +55,8 @@ pub(crate) struct PartitionSample {
 }
 
 impl Sample {
+    /// Takes a sample, with the rates since `before`. It uses `view.bulk`, the admin client for calls about all
+    /// partitions.
     pub(super) async fn take(view: &View, before: &Self) -> Result<Self> {
         let topics = view.topics().await?;
         let mut sample = Self {
@@ -75,13 +77,17 @@ impl Sample {
         // Asking without the right would put a denial into the brokers' audit log with every sample.
         let rights = view.bulk.authorized_cluster_operations().await?;
         if rights.contains(&AclOperation::DescribeConfigs) {
+            // The sample is of use without the brokers' own reports, so a failure only leaves them out.
             sample.nodes = Nodes::read(&view.bulk, &before.nodes)
                 .await
                 .unwrap_or_default();
         }
+        // The brokers list no rights at all for a user without DESCRIBE.
         if !rights.is_empty() {
             sample.read_sizes(&view.bulk).await?;
             let quorum = view.bulk.describe_quorum().await.map_err(Problem::from);
+            // A problem has an HTTP status. A server error means that the cluster has failed to answer, and is no
+            // denial.
             sample.lacks_quorum = quorum.is_err_and(|problem| problem.status.is_server_error());
             sample.read_expectations(&view.bulk, &topics).await;
         }
@@ -202,11 +208,15 @@ impl Sample {
         }
     }
 
+    /// Samples the groups' offsets against the ends in this sample. Groups that cannot be reached are left out,
+    /// which `has_groups` shows.
     async fn read_lags(&mut self, view: &View, before: &Self) {
+        // The empty filters list groups of all states and types.
         let Ok(mut groups) = view.bulk.list_groups(&[], &[]).await else {
             return;
         };
         self.group_count = Some(groups.len());
+        // Not all groups may fit, so those that pages have shown come first, and those without members last.
         let shown = view.history.lock().shown();
         groups.sort_by_cached_key(|group| (!shown.contains(&group.id), group.state == "Empty"));
         let mut sampled = Vec::new();
@@ -217,6 +227,7 @@ impl Sample {
             let offsets = match progress.await.map_err(Problem::from) {
                 // Every further group of a lost coordinator would wait as long again.
                 Err(problem) if problem.status.is_server_error() => break,
+                // A group whose offsets are refused is sampled without them.
                 offsets => offsets.unwrap_or_default(),
             };
 

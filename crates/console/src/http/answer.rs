@@ -1,4 +1,6 @@
 //! From a request to its response: guards, assets, the session, then a page or a change.
+//!
+//! A `Site` has one `Console` for each cluster.
 
 use std::sync::Arc;
 
@@ -26,9 +28,10 @@ const CALLBACK: &str = "/login/callback";
 
 pub(super) async fn answer(site: Arc<Site>, request: Request) -> Response {
     let (request, body) = request.into_parts();
-    let query = Fields::parse(request.uri.query().unwrap_or_default(), b"");
+    let no_form = b"";
+    let query = Fields::parse(request.uri.query().unwrap_or_default(), no_form);
     let (mut console, path) = site.locate(request.uri.path());
-    // The provider knows one address for all clusters.
+    // The OpenID provider calls one address for all clusters, so the parameter `state` names the cluster.
     if path == CALLBACK {
         console = site
             .named(login::cluster_of_state(&query))
@@ -40,6 +43,7 @@ pub(super) async fn answer(site: Arc<Site>, request: Request) -> Response {
             "The request took too long. A change may still take effect.",
         ))
     };
+    // The future of `dispatch` is boxed, so that its state does not enlarge this one.
     let answered = timeout(
         STEP_TIMEOUT,
         Box::pin(dispatch(&site, console, path, &query, &request, body)),
@@ -56,6 +60,7 @@ pub(super) async fn answer(site: Arc<Site>, request: Request) -> Response {
         response = (login::set_cookies(console, &request, cookies), response).into_response();
     }
 
+    // Every answer gets the security headers, even an error.
     guard::add_headers(response.headers_mut());
     if console.path_prefix.is_root() {
         response
@@ -97,6 +102,7 @@ async fn dispatch(
     request: &Parts,
     body: Body,
 ) -> Result<Response> {
+    // This refuses unknown host names, and forms that another site has sent.
     guard::check(request, &site.guard)?;
     if let Some(asset) = assets::find(path) {
         return Ok(asset);
@@ -117,9 +123,12 @@ async fn dispatch(
 
     let token = console.sessions.token(request).await?;
     let Some(user) = console.sessions.user(token, Instant::now()).await? else {
+        // The login form stands in for the page, and leads back to this address with its query unchanged.
         let next = format!("{path}{}", query.query_with(&[]));
-        return Ok(login::form(console, &Fields::default(), &next, None));
+        let no_problem = None;
+        return Ok(login::form(console, &Fields::default(), &next, no_problem));
     };
+    // A user with too many requests under way is refused before the body is read.
     charge_connection(&request.extensions, user.name.as_deref())?;
 
     let (fields, _turn) = read_fields(site, request, body, FORM_BYTES_MAX).await?;
@@ -144,6 +153,8 @@ async fn dispatch(
     }
 }
 
+/// Returns the fields of the query and the form. The `Turn` is a permit that bounds the large bodies in memory, so
+/// the caller keeps it as long as the fields.
 async fn read_fields<'c>(
     site: &'c Site,
     request: &Parts,

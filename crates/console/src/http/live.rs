@@ -23,9 +23,11 @@ use crate::visit::sessions::{Standing, Token, random};
 struct Live {
     visit: Visit,
     token: Option<Token>,
-    /// See [`Sessions::standing`](crate::visit::sessions::Sessions::standing).
+    /// A random number from 0 to 1. It spreads the times at which the streams of one browser ask for fresh tokens.
     delay: f64,
+    /// The reader of new records, on the page `/topics/TOPIC`. Any other page is rendered again as a whole.
     tail: Option<Tail>,
+    /// Counts the stream against the limit of live pages until it is dropped.
     _share: Share,
 }
 
@@ -44,6 +46,7 @@ pub(super) async fn stream(visit: Visit, token: Option<Token>, last_id: &str) ->
         _ => None,
     };
 
+    // The state is `None` after the last event, which ends the stream.
     let events = futures_util::stream::unfold(
         Some(Live {
             visit,
@@ -58,6 +61,7 @@ pub(super) async fn stream(visit: Visit, token: Option<Token>, last_id: &str) ->
                 Ok(Step::Next(event)) => (event, Some(live)),
                 Ok(Step::Last(event)) => (event, None),
                 Ok(Step::End) => return None,
+                // The text has no links, so it needs no path prefix.
                 Err(problem) => (
                     event(
                         "problem",
@@ -71,6 +75,7 @@ pub(super) async fn stream(visit: Visit, token: Option<Token>, last_id: &str) ->
         },
     );
     Ok((
+        // nginx would otherwise hold the events back.
         [("x-accel-buffering", "no")],
         Sse::new(events).keep_alive(KeepAlive::new()),
     )
@@ -78,20 +83,19 @@ pub(super) async fn stream(visit: Visit, token: Option<Token>, last_id: &str) ->
 }
 
 impl Live {
+    /// Waits for the next update. The session is checked after the wait, so that nothing is sent once it has ended.
     async fn next(&mut self) -> Result<Step> {
         let path_prefix = &self.visit.console.path_prefix;
         let update = match self.tail.take() {
             Some(tail) => {
                 let (tail, news) = tail.next(&self.visit).await?;
                 let cursor = self.tail.insert(tail).cursor();
-                event(
-                    "rows",
-                    path_prefix,
-                    pages::tail_rows(&self.visit.path[1], &news),
-                )
-                .id(cursor)
+                let topic = &self.visit.path[1];
+                event("rows", path_prefix, pages::tail_rows(topic, &news)).id(cursor)
             }
             None => {
+                // A page changes with the next reading of the cluster, or with the result of a look-up in the
+                // background.
                 tokio::select! {
                     () = self.visit.cluster.next_sample() => {}
                     () = self.visit.cluster.slow.news.notified() => {}
@@ -104,6 +108,7 @@ impl Live {
                         page.problem.map_or(Ok(page.body), Err)?,
                     ))
                 };
+                // The updates of all streams take turns with pauses, which leaves the thread time for requests.
                 self.visit.paced(render).await?
             }
         };
@@ -116,20 +121,23 @@ impl Live {
             .await?
         {
             Standing::Valid(user) => user,
-            // The browser has not seen this update's position, so a tail reads its records again.
+            // The tokens are due for a refresh, which needs a new request. The update is dropped: the browser has
+            // not seen its position, so a tail reads its records again.
             Standing::Stale => {
                 return Ok(Step::Last(event("renew", path_prefix, Markup::default())));
             }
             Standing::Ended => return Ok(Step::End),
         };
 
+        // `view` counts as a visit, which keeps the sampling alive. After a new token it returns other connections.
         let before = std::mem::replace(&mut self.visit.cluster, user.view());
         // After a new token the tail needs a new connection too. It has to release its share of the
         // budget first.
         if !Arc::ptr_eq(&before, &self.visit.cluster)
             && let Some(cursor) = self.tail.take().map(|tail| tail.cursor())
         {
-            self.tail = Some(Tail::open(&self.visit, &self.visit.path[1], &cursor).await?);
+            let topic = &self.visit.path[1];
+            self.tail = Some(Tail::open(&self.visit, topic, &cursor).await?);
         }
         Ok(Step::Next(update))
     }

@@ -17,12 +17,16 @@ use crate::view::{alert, form, layout};
 use crate::visit::sessions::{Cookie, Token, cookie, random};
 use crate::visit::{Console, audit};
 
+/// Returns the login page. `next` is the address to open after the login, and `problem` the failure of the last
+/// attempt.
 pub(super) fn form(
     console: &Console,
     fields: &Fields,
     next: &str,
     problem: Option<&Problem>,
 ) -> Response {
+    // The menu of clusters leads to their overviews, whose section has no name.
+    let section = "";
     let body = html! {
         p.muted {
             @if console.sessions.provider().is_some() {
@@ -31,7 +35,7 @@ pub(super) fn form(
                 "Use your Kafka user. The console acts with its rights."
             }
         }
-        (layout::clusters(console, ""))
+        (layout::clusters(console, section))
         @if let Some(problem) = problem { (alert(problem)) }
         @if console.sessions.provider().is_some() {
             // A link, because the page's policy keeps forms from leading to another site.
@@ -113,10 +117,12 @@ pub(super) async fn finish(
         let problem = openid::refused(
             "This login took too long, or did not begin in this browser. Try again.",
         );
-        audit::session(console, request, "login", "", Some(&problem));
+        let unknown_user = "";
+        audit::session(console, request, "login", unknown_user, Some(&problem));
         return Ok(form(console, &Fields::default(), "/", Some(&problem)));
     };
 
+    // `start` has stored the secret and then the address to return to, which begins with a slash.
     let (secret, next) = value.split_at(value.find('/').unwrap_or(value.len()));
     let grant = if fields.has("code") {
         provider
@@ -138,11 +144,14 @@ pub(super) async fn finish(
         .as_ref()
         .map(|grant| grant.name.clone())
         .unwrap_or_default();
+    // `admit` opens a session if the brokers accept the provider's tokens, the grant. The block catches the error
+    // of either step for the audit line.
     let token = async { console.sessions.admit(provider, grant?).await }
         .await
         .inspect_err(log_failure);
     audit::session(console, request, "login", &user, token.as_ref().err());
 
+    // An age of 0 deletes the attempt's cookie.
     let spent = AppendHeaders([(SET_COOKIE, attempt_cookie(console, request, state, "", 0))]);
     Ok((
         spent,
@@ -161,20 +170,26 @@ pub(super) async fn log_out(site: &Site, request: &Parts) -> Response {
     let mut cookies = Vec::new();
     let mut grants = Vec::new();
     for console in &site.consoles {
-        cookies.extend(set_cookies(console, request, console.sessions.cookies(None).await).0);
+        // The cookies for no session delete the browser's. They are sent even if its session cannot be read.
+        let AppendHeaders(deletions) =
+            set_cookies(console, request, console.sessions.cookies(None).await);
+        cookies.extend(deletions);
+
         let token = console.sessions.token(request).await.unwrap_or_default();
         if let Some(session) = token.and_then(|token| console.sessions.log_out(token)) {
+            let no_problem = None;
             audit::session(
                 console,
                 request,
                 "logout",
                 session.user.name.as_deref().unwrap_or_default(),
-                None,
+                no_problem,
             );
             grants.extend(console.sessions.provider().zip(session.grant));
         }
     }
 
+    // Each refresh token is revoked, but the browser can go on to only one logout page.
     let mut onward = None;
     for (provider, grant) in grants {
         match provider.log_out(&*grant.lock().await).await {

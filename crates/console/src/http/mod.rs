@@ -40,11 +40,13 @@ impl Server {
             .map_err(failed)?;
         let site = Site::new(&config, address.port())?;
 
+        // A public address with HTTPS means that a reverse proxy encrypts.
         let is_secure = tls.is_some()
             || site
                 .public
                 .as_ref()
                 .is_some_and(|url| url.scheme() == "https");
+        // Each cluster has a console. `everybody` is the shared user of one without a login.
         if site
             .consoles
             .iter()

@@ -30,6 +30,7 @@ impl Site {
             .iter()
             .map(|cluster| cluster.name.clone())
             .collect();
+        // A cluster's name becomes a part of addresses and of a cookie's name.
         for (at, name) in names.iter().enumerate() {
             let is_plain = name
                 .bytes()
@@ -39,11 +40,13 @@ impl Site {
             }
         }
 
+        // The limits on the visitors' work hold for all clusters together.
         let budgets = Arc::new(Budgets::default());
         let console = |name: Option<&str>, config: Config| {
             let connect = |url| Connect::new(url).ok_or(ServerError::ConnectUrl);
             let path_prefix = PathPrefix::new(public.as_ref(), name);
-            // Consoles that share their sessions must agree on the name, whatever ports they have themselves.
+            // Browsers share cookies among the ports of a host, so the cookie's name has the port. Processes that
+            // share their sessions must agree on the name, so they take the public port.
             let shares_sessions =
                 matches!(&config.access, Access::OpenId(openid) if openid.session_secret.is_some());
             let port = public

@@ -115,15 +115,19 @@ impl<'m> Cover<'m> {
             || self.fields.iter().copied().any(is_at)
     }
 
-    /// Returns whether anything was masked. `way` has the names above `json`.
+    /// Masks the hidden fields in `json`, and returns whether there were any. `way` has the names above `json`,
+    /// reduced by `plain` to small letters and digits. `depth` counts the strings with JSON around it.
     fn cover(&self, json: &mut Json<'_>, way: &mut Vec<String>, depth: usize) -> bool {
         let mut is_changed = false;
         match json {
             Json::Object(members) => {
+                // A Protobuf `Any` that is not decoded has its message as bytes in `value`, where any field may be.
                 let is_packed = opaque::is_packed(members);
                 for (name, member) in members {
                     let above = way.len();
+                    // A flattened record has several names in one, with dots between them.
                     way.extend(name.split('.').map(plain));
+                    // A member that is nested too deeply is masked without a check.
                     if way.len() > WAY_NAMES_MAX
                         || self.hides_way(way)
                         || is_packed && name == "value"

@@ -66,11 +66,14 @@ impl Only {
                 .any(|listed| meets(listed) || meets(within_payload(listed)))
     }
 
+    /// Masks all of `json` except the fields that a listed path reaches or that have a listed tag. Those stay
+    /// whole.
     fn keep(&self, json: &mut Json<'_>, ways: &Ways<'_>) {
         if ways.paths.iter().any(|rest| rest.is_empty()) {
             return;
         }
 
+        // A field to show may lie further down if a path goes on, or if the schema may still have a tagged field.
         let leads_on = !ways.paths.is_empty() || ways.schema.is_some() && !self.tags.is_empty();
         match json {
             Json::Object(members) if leads_on => {
@@ -88,6 +91,7 @@ impl Only {
                 }
             }
             Json::Null if leads_on => {}
+            // A path may go on in a string that holds JSON. The schema does not describe that JSON.
             Json::Text(text) if !ways.paths.is_empty() && ways.depth < EMBEDDED_JSON_DEPTH_MAX => {
                 let kept = Json::parse(text).filter(has_fields).map(|mut inner| {
                     self.keep(

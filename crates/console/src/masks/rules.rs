@@ -63,6 +63,7 @@ impl Masks {
                     "{key} is set in line {first} already; put all in one list"
                 )));
             }
+            // A key without a dot gives two empty texts, which `set` refuses.
             let (name, part) = key.rsplit_once('.').unwrap_or_default();
             rules
                 .entry(name)

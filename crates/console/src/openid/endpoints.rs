@@ -34,6 +34,7 @@ impl Endpoints {
             .as_str()
             .ok_or_else(|| wrong("names no issuer"))?;
         if named.trim_end_matches('/') != issuer {
+            // Microsoft Entra ID's address for all tenants has this placeholder in its issuer.
             let remedy = if named.contains("{tenantid}") {
                 "the address with your tenant's id, not one for all tenants"
             } else {
@@ -61,6 +62,7 @@ impl Endpoints {
             keys: required("jwks_uri")?,
             revocation: optional("revocation_endpoint"),
             end_session: optional("end_session_endpoint"),
+            // Without a list, the standard's default is `client_secret_basic`.
             takes_basic: methods
                 .is_none_or(|all| all.iter().any(|method| method == "client_secret_basic")),
             names_issuer: document["authorization_response_iss_parameter_supported"] == true,

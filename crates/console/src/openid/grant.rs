@@ -1,4 +1,6 @@
 //! The tokens of one session, when they end, and their form in a sealed cookie.
+//!
+//! A sealed cookie holds the whole session, encrypted, so that several console processes can serve one browser.
 
 use std::time::Duration;
 
@@ -62,6 +64,8 @@ impl Grant {
     }
 
     /// Takes the tokens that an answer of the token endpoint has, and keeps the others.
+    /// `asked` is the time of the request. The access token's life counts from then, so that it is never
+    /// overestimated.
     pub(super) fn renew(&mut self, answer: &Value, asked: Instant) -> Result<()> {
         let text = |name: &str| answer[name].as_str().filter(|text| !text.is_empty());
         self.answers += 1;
@@ -144,6 +148,7 @@ impl Grant {
     }
 
     /// Takes the tokens that another console has got since. Returns whether the token for the brokers is new.
+    /// `stored` is the grant in the browser's cookie, which lacks some tokens if it had no room for them.
     pub(crate) fn catch_up(&mut self, stored: &Value) -> bool {
         let answers = stored["answers"].as_u64().unwrap_or(0);
         let refresh_token = stored["refresh_token"].as_str();
@@ -158,6 +163,7 @@ impl Grant {
         self.refresh_token = refresh_token
             .map(str::to_owned)
             .or(self.refresh_token.take());
+        // An ID token that also serves the brokers is stored only once.
         let id_token = &stored[if self.uses_id_token {
             "token"
         } else {

@@ -99,6 +99,7 @@ impl Provider {
             ),
             None => klamm_http::client_builder(),
         };
+        // A redirect could carry the client's secret or a token to an address that was not checked.
         let http = http
             .redirect(reqwest::redirect::Policy::none())
             .timeout(CALL_TIMEOUT)
@@ -151,13 +152,15 @@ impl Provider {
             ("redirect_uri", &callback),
             ("code_verifier", &verifier),
         ];
+        // The token's life counts from before the request, so that it is never overestimated.
         let asked = Instant::now();
         let answer = self.post(&endpoints, &endpoints.token, &form).await?;
         let id_token = answer["id_token"]
             .as_str()
             .ok_or_else(|| refused("The provider sent no ID token."))?;
 
-        // Logins are rare, so each fetches the keys, and a new key works at once.
+        // Logins are rare, so each fetches the keys, and a new key works at once. `verify_es512` supplies the one
+        // signature algorithm that `Jwks` does not have itself.
         let keys = Jwks::parse(
             &send(self.http.get(endpoints.keys.clone()))
                 .await?
@@ -166,11 +169,13 @@ impl Provider {
         );
         let keys =
             keys.map_err(|error| refused(format!("The provider's keys cannot be used: {error}.")))?;
+        // This checks the ID token's signature, expiry, issuer, audience and nonce.
         let subject =
             self.parties(&endpoints)
                 .check_first(id_token, &keys, &attempt.derive("nonce"))?;
 
         let mut grant = Grant::new(subject, self.settings.token == BrokerToken::Id);
+        // A new grant is empty. It takes the answer's tokens, and then the user's name from their claims.
         grant.renew(&answer, asked)?;
         grant.take_name(&self.settings.name_claim).map(|()| grant)
     }
@@ -215,6 +220,7 @@ impl Provider {
     /// Revokes the refresh token, and returns the page that ends the visitor's session at the provider.
     pub(crate) async fn log_out(&self, grant: &Grant) -> Result<Option<Url>> {
         let endpoints = self.endpoints().await?;
+        // A failed revocation must not keep the visitor from the provider's logout page.
         if let Some((url, token)) = endpoints
             .revocation
             .as_ref()
@@ -305,6 +311,8 @@ impl Provider {
     }
 }
 
+/// Returns the provider's JSON. A refusal becomes a problem with the status 401, and any other failure one of an
+/// unavailable service.
 async fn send(request: RequestBuilder) -> Result<Value> {
     let silent = |error: reqwest::Error| {
         let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |cause| {
@@ -334,6 +342,7 @@ async fn send(request: RequestBuilder) -> Result<Value> {
         }
     }
 
+    // A revocation or an error page may have no JSON. That counts as null, and the status decides.
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     let text = |name: &str| answer[name].as_str().unwrap_or_default();
     match response.status() {

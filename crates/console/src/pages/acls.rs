@@ -1,4 +1,8 @@
 //! Listing, adding and removing ACLs.
+//!
+//! In a `Listing`, `by` gives the column before it a sort key, `minor` hides that column on a phone, and `or`
+//! renders the table, or its argument if there are no rows. `fields.selects` matches a name against the text of the
+//! page's filter.
 
 use klamm_client::{
     Acl, AclFilter, AclOperation, AclResourceType, AdminError, ErrorCode, PatternType, Permission,
@@ -51,6 +55,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         )
     });
 
+    // The number gives each row's confirmation dialog an id of its own.
     let rows: Vec<_> = acls.iter().zip(1..).collect();
     let table = Listing::new(visit, &rows)
         .column(Long("Principal"), |(acl, _)| text::name(&acl.principal.to_string()))
@@ -88,6 +93,7 @@ pub(super) async fn change(visit: &Visit) -> Result<String> {
     Ok(done(&["acls"], "saved"))
 }
 
+/// Reads an ACL from the fields of a form.
 fn read<'f>(field: impl Fn(&str) -> &'f str) -> Result<Acl> {
     let or = |name, default| {
         Some(field(name))
@@ -95,6 +101,7 @@ fn read<'f>(field: impl Fn(&str) -> &'f str) -> Result<Acl> {
             .unwrap_or(default)
     };
 
+    // A name without a type, such as `alice`, is a user.
     let principal = field("principal")
         .parse()
         .unwrap_or_else(|_| Principal::user(field("principal")));

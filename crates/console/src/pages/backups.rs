@@ -1,4 +1,7 @@
 //! The backups that have reported to this cluster.
+//!
+//! `slow.get` runs a look-up in the background and caches its result under a name, for at least the given time. It
+//! returns `None` until it has a result. The browser keeps the `live` part of a page up to date.
 
 use klamm_client::AclOperation;
 use klamm_operations::backups::{self, State};
@@ -12,6 +15,7 @@ use crate::view::{Page, Tone, badge, empty, facts, live, section};
 use crate::visit::Visit;
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
+    // Backups write their reports to this topic.
     let rights = visit
         .cluster
         .admin
@@ -47,6 +51,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
                     (facts(&[
                         ("State", &badge(tone, state.name())),
                         ("Restore point", &known(backup.point_ms, ago)),
+                        // An older report lacks this time. Its newest point counts as whole if it has no problems.
                         ("Whole restore point", &known(backup.whole_point_ms.or(backup.point_ms.filter(|_| backup.problems.is_empty())), ago)),
                         ("Interval", &backup.interval_ms.map_or("once".to_owned(), duration)),
                         ("Topics", &count(backup.topics)),
@@ -57,5 +62,6 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             }
         }
     });
+    // The page is a tab of the section Copies.
     Ok(Page::new("Copies", live("backups", content)))
 }

@@ -1,4 +1,9 @@
 //! The balancer's plan, and the moves under way.
+//!
+//! In a `Listing`, `by` gives the column before it a sort key, `minor` hides that column on a phone, and `or`
+//! renders the table, or its argument if there are no rows. `slow.get` runs a look-up in the background and caches
+//! its result under a name, for at least the given time. It returns `None` until it has a result. The browser keeps
+//! the `live` part of a page up to date.
 
 use klamm_client::AclOperation;
 use klamm_operations::balance::{Measure, Options, Plan};
@@ -32,6 +37,7 @@ pub(super) async fn plan(visit: &Visit) -> Result<Page> {
 pub(super) async fn moves(visit: &Visit) -> Result<Page> {
     visit.require(AclOperation::Describe).await?;
     let admin = visit.cluster.background.clone();
+    // A standing is the progress of one partition's reassignment.
     let found = visit
         .cluster
         .slow
@@ -69,7 +75,10 @@ pub(super) async fn moves(visit: &Visit) -> Result<Page> {
     Ok(Page::new("Balance", live("moves", content)))
 }
 
+/// Renders a plan. Its skew is the largest distance of a broker's load from the even one, in percent.
 fn shown(visit: &Visit, plan: &Plan) -> Markup {
+    // `named` lets this table be paged and sorted apart from the other. Numbers sort downwards, so the id is
+    // negated.
     let brokers = Listing::new(visit, &plan.brokers)
         .named("brokers")
         .column(Short("Broker"), |broker| broker_link(broker.id))

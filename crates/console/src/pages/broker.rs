@@ -1,4 +1,8 @@
 //! The brokers, and one broker's traffic, log directories, partitions and settings.
+//!
+//! A sample is the console's periodic reading of the cluster's offsets, sizes and lags. The browser keeps the
+//! `live` part of a page up to date. In a `Listing`, `by` gives the column before it a sort key, `minor` hides that
+//! column on a phone, and `or` renders the table, or its argument if there are no rows.
 
 use klamm_client::{AclOperation, ClusterNode, ConfigResource, LogDir, TopicPartition};
 use maud::{Markup, html};
@@ -31,7 +35,13 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 }
 
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
-    let brokers = visit.cluster.admin.describe_cluster(false).await?.brokers;
+    let with_fenced = false;
+    let brokers = visit
+        .cluster
+        .admin
+        .describe_cluster(with_fenced)
+        .await?
+        .brokers;
     let found = brokers
         .iter()
         .map(|node| node.broker.id)
@@ -54,6 +64,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         live("partitions", partitions(visit, id, &sample).await?)
     } else {
         let settings = settings::list(visit, ConfigResource::broker(Some(id))).await;
+        // A refusal names the missing right, and replaces only the settings on the page.
         let settings = settings
             .map_err(|problem| problem.needing(&[Need::cluster(AclOperation::DescribeConfigs)]));
         html! { (live("broker", condition(visit, id, &sample))) (section("Settings", settings.unwrap_or_else(|problem| alert(&problem)))) }
@@ -64,7 +75,8 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     })
 }
 
-/// Older clusters do not list a broker that is down, so the rows come from the replicas too.
+/// Returns the table of the brokers. Older clusters do not list a broker that is down, so the rows come from
+/// `census`, which counts the leaders and replicas of every broker that is listed or has a replica.
 pub(super) fn table_of(
     visit: &Visit,
     nodes: &[ClusterNode],
@@ -78,13 +90,15 @@ pub(super) fn table_of(
             .map(|(_, bytes)| *bytes)
             .reduce(i64::saturating_add)
     };
+    // A directory whose free space is unknown reports -1.
     let free = |id: &i32| {
         dirs(id)
             .map(|(dir, _)| dir.usable_bytes)
             .filter(|bytes| *bytes >= 0)
             .min()
     };
-    let traffic = |id: &i32, way: usize| sample.nodes.traffic.get(id).map(|rates| rates[way]);
+    let bytes_in = |id: &i32| sample.nodes.traffic.get(id).map(|[into, _]| *into);
+    let bytes_out = |id: &i32| sample.nodes.traffic.get(id).map(|[_, out]| *out);
     let leaders = |id: &i32| census.leaders.get(id).copied().unwrap_or(0);
     let state = |id: &i32| match node(id).filter(|node| !node.is_fenced) {
         None => badge(Tone::Bad, "Down"),
@@ -94,6 +108,7 @@ pub(super) fn table_of(
         Some(_) => html! {},
     };
 
+    // Numbers sort downwards and texts upwards, so the id sorts as a padded text.
     Listing::new(visit, census.replicas.keys())
         .column(Long("Broker"), |id| html! {
             (broker_link(*id)) (state(id))
@@ -107,11 +122,11 @@ pub(super) fn table_of(
         .column(Number("Replicas"), |id| count(census.replicas[id]))
         .by("replicas", |id| census.replicas[id])
         .minor()
-        .column(Number("In"), |id| known(traffic(id, 0), per_second))
-        .by("in", |id| traffic(id, 0))
+        .column(Number("In"), |id| known(bytes_in(id), per_second))
+        .by("in", bytes_in)
         .minor()
-        .column(Number("Out"), |id| known(traffic(id, 1), per_second))
-        .by("out", |id| traffic(id, 1))
+        .column(Number("Out"), |id| known(bytes_out(id), per_second))
+        .by("out", bytes_out)
         .minor()
         .column(Number("On disk"), |id| known(stored(id), size))
         .by("size", stored)
@@ -137,6 +152,7 @@ fn troubles(sample: &Sample, id: i32) -> &[String] {
         .map_or(&[], |condition| &condition.troubles)
 }
 
+/// Renders a broker's troubles, traffic, log directories and damaged replicas.
 fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
     let [into, out] = visit
         .cluster
@@ -146,6 +162,7 @@ fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
         .get(&id)
         .cloned()
         .unwrap_or_default();
+    // All charts cover this time. One that lacks points shows the text `COLLECTING`.
     let span = visit.cluster.history.lock().span();
 
     let columns = [
@@ -157,6 +174,7 @@ fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
     ];
     html! {
         @for trouble in troubles(sample, id) { p.notice.warning { (trouble) } }
+        // A broker that does not report its condition, such as Apache Kafka's, reports no traffic either.
         @if sample.nodes.conditions.get(&id).is_some_and(|answer| answer.known().is_some()) {
             div.columns {
                 (chart("Bytes from producers", &into, &span, per_second, COLLECTING))
@@ -182,6 +200,7 @@ async fn partitions(visit: &Visit, id: i32, sample: &Sample) -> Result<Markup> {
     let mut rows: Vec<_> = own
         .map(|(topic, partition)| (topic, partition, Health::of(topic, partition, sample)))
         .collect();
+    // The partitions with the worst faults come first.
     rows.sort_by_key(|(_, _, health)| std::cmp::Reverse(*health));
 
     let bytes = |topic: &str, index| sample.partition(&TopicPartition::new(topic, index)).bytes;

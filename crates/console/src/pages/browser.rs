@@ -1,4 +1,9 @@
 //! The message browser: its results, and the rows of its live tail.
+//!
+//! The address holds the state of a search. `from` is set for one that reads forwards from a chosen start, and
+//! `cursor` on every page but the first. `read` counts the records that were read so far. `shown` names the table's
+//! columns, so that the rows which the page's script adds have the same ones. In `visit.link`, an empty value
+//! removes its field.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +41,8 @@ pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<(Markup, Vec
     } else {
         states(visit, &topic.name, &found.rows).await?
     };
+    // Only the first page has hints. Doubts are likely mistakes in the search, which matter only if it finds
+    // nothing.
     if !fields.has("cursor") {
         let open = hints::open_transactions(visit, topic).await;
         found.warnings.extend(open);
@@ -45,6 +52,7 @@ pub(super) async fn results(visit: &Visit, topic: &Topic) -> Result<(Markup, Vec
     }
 
     let is_filtered = found.is_filtered;
+    // Only the page of the newest committed records has a live tail, which begins at the partitions' ends.
     let tail = (is_committed && !fields.has("from") && !fields.has("cursor"))
         .then(|| visit.link(&[("cursor", &found.ends), ("shown", &shown)]));
     let onward = match (is_filtered, fields.has("from")) {
@@ -132,6 +140,7 @@ fn progress(visit: &Visit, found: &Found, shown: &str) -> Result<Markup> {
         .unwrap_or(0)
         .saturating_add(found.records_read);
 
+    // An empty cursor is the end of the search, and the bound is the form's “Read at most”.
     let goes_on = found.has_condition && !found.cursor.is_empty() && !found.is_at_bound;
     let next = goes_on.then(|| {
         visit.link(&[
@@ -142,6 +151,7 @@ fn progress(visit: &Visit, found: &Found, shown: &str) -> Result<Markup> {
     });
     Ok(html! {
         div #progress role="status" data-href=[next] data-rows=(PAGE_ROWS) {
+            // A search over no offsets shows a full bar.
             progress max=(total.max(1)) value=(if total == 0 { 1 } else { done }) aria-label="Searched" {}
             span {
                 strong { (count(found.rows.len())) } " shown, "

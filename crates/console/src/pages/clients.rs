@@ -1,4 +1,9 @@
 //! The busiest clients, and the quotas that bound them.
+//!
+//! In a `Listing`, `by` gives the column before it a sort key, `minor` hides that column on a phone, and `or`
+//! renders the table, or its argument if there are no rows. `fields.selects` matches a name against the text of the
+//! page's filter. The browser keeps the `live` part of a page up to date. `visit.record` adds a detail to the audit
+//! line of a change.
 
 use klamm_client::{AclOperation, QuotaEntity, QuotaName};
 use klamm_operations::units::{QUOTAS, parse_quota};
@@ -17,6 +22,7 @@ use crate::visit::Visit;
 /// The entity name for all who have no quota of their own, as in Kafka's tools.
 const DEFAULT: &str = "<default>";
 
+/// Shows the clients of the console's latest reading of the cluster, those with the most bytes first.
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
     visit.require(AclOperation::DescribeConfigs).await?;
     let sample = visit.cluster.sample().await;
@@ -64,6 +70,8 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
             )
         });
 
+    // `counters` has each broker's answer, and is empty until they were asked. `gaps` names the brokers that gave
+    // no figures.
     let filter = form::filter(fields, "Part of a user or client id", html! {});
     Ok(Page::new(
         "Clients",
@@ -82,6 +90,7 @@ pub(super) async fn quotas(visit: &Visit) -> Result<Page> {
             .iter()
             .map(move |(name, value)| (entity, name, *value))
     });
+    // The number gives each row's confirmation dialog an id of its own.
     let rows: Vec<_> = rows
         .enumerate()
         .map(|(number, (entity, name, value))| (entity, name, value, number))
@@ -131,7 +140,9 @@ pub(super) async fn quotas(visit: &Visit) -> Result<Page> {
     ))
 }
 
+/// Sets or removes a quota, and returns the address of the next page.
 pub(super) async fn change_quota(visit: &Visit) -> Result<String> {
+    // A row's button posts its entity and quota packed into the one field `remove`; see `removal`.
     let removed = form::read_exact(&visit.fields, "remove");
     let fields = removed.as_ref().unwrap_or(&visit.fields);
     let entity = entity(fields, removed.is_some());

@@ -1,4 +1,9 @@
 //! The copies of topics: in other clusters, in a remote store, and in tables.
+//!
+//! `slow.get` runs a look-up in the background and caches its result under a name, for at least the given time. It
+//! returns `None` until it has a result. The browser keeps the `live` part of a page up to date. In a `Listing`,
+//! `by` gives the column before it a sort key, `minor` hides that column on a phone, and `or` renders the table, or
+//! its argument if there are no rows.
 
 use std::sync::Arc;
 
@@ -24,6 +29,7 @@ struct Tier {
     only_local: Option<i64>,
 }
 
+/// Shows the topics of exact mirrors, which keep their source's offsets, and the flows of MirrorMaker 2.
 pub(super) async fn mirrors(visit: &Visit) -> Result<Page> {
     let cluster = visit.cluster.clone();
     let find = async move {
@@ -90,6 +96,8 @@ pub(super) async fn tiers(visit: &Visit) -> Result<Page> {
         let ends = list(OffsetSpec::Latest).await?;
 
         let tiers = tiered.iter().map(|topic| {
+            // The uncopied records begin after the last tiered offset, or at the log's start if that is later or
+            // nothing is tiered.
             let uncopied = |name| {
                 Some(
                     ends.get(&name)?
@@ -99,6 +107,7 @@ pub(super) async fn tiers(visit: &Visit) -> Result<Page> {
                             .max(*starts.get(&name)?),
                 )
             };
+            // Only partitions with a leader count. If one of them lacks an offset, the sum is unknown.
             Tier {
                 topic: topic.name.clone(),
                 only_remote: led_partitions(topic)
@@ -164,6 +173,7 @@ pub(super) async fn tables(visit: &Visit, topic: &str) -> Result<Markup> {
     Ok(live("tables", content))
 }
 
+/// Returns all topics, and the policies, a digest of the settings, of those whose settings the visitor may see.
 async fn with_policies(cluster: &View) -> Result<(Arc<[Arc<Topic>]>, Policies)> {
     let topics = cluster.topics().await?;
     let names: Vec<_> = topics.iter().map(|topic| topic.name.to_string()).collect();

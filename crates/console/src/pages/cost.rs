@@ -1,4 +1,8 @@
 //! The traffic between racks, its cost in a month, and what would lower it.
+//!
+//! The page is a tab of the section Clients. `slow.get` runs a look-up in the background and caches its result
+//! under a name, for at least the given time. It returns `None` until it has a result. The browser keeps the `live`
+//! part of a page up to date.
 
 use std::time::Duration;
 
@@ -33,6 +37,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         }
     };
 
+    // Only the measurement is cached, so other prices apply at once.
     let find = async move { Ok(cost::measure(&cluster.background, MEASURED).await?) };
     let content = match visit
         .cluster

@@ -1,4 +1,7 @@
 //! Suspect replicas, lost offsets, elections that wait for a log, and the brokers' scrubs.
+//!
+//! A flaw is a range of offsets that one replica lacks or may lack: a suspect until it is repaired, or else a loss.
+//! A scrub is a broker's reading of its logs in search of damage.
 
 use klamm_operations::copies::{Flaw, Scrub, Survey, WaitingElection};
 use maud::{Markup, html};
@@ -17,8 +20,10 @@ pub(super) fn sections(survey: &Survey, broker: Option<i32>) -> Markup {
     let is_shown = |id: i32| broker.is_none_or(|broker| broker == id);
     let flaws = survey.losses.iter().chain(&survey.suspects);
     let flaws: Vec<&Flaw> = flaws.filter(|flaw| is_shown(flaw.broker)).collect();
+    // The brokers have only counted `unlisted_flaws`. That number is for the whole cluster.
     let unlisted = flaws.len().saturating_sub(DAMAGE_ROWS_MAX) + survey.unlisted_flaws;
 
+    // An election is shown with the brokers that it waits for, since they may have the partition's best log.
     let elections = survey.waiting_elections.iter();
     let elections: Vec<&WaitingElection> = elections
         .filter(|election| election.awaited.iter().any(|id| is_shown(*id)))

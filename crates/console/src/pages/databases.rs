@@ -2,6 +2,9 @@
 //!
 //! The list needs the rights of the list of connectors. The reasons of a copy's tables may quote keys and values, so
 //! its own page needs the rights of a connector's errors, and masks them as it does those.
+//!
+//! A copy is a set of connectors that keeps a database's tables up to date in a target. The browser keeps the
+//! `live` part of a page up to date.
 
 use klamm_client::AclOperation;
 use klamm_operations::databases::{DatabaseCopy, Role, Status, Table, TableState};
@@ -88,10 +91,14 @@ async fn copies(connect: &Connect) -> Result<Vec<DatabaseCopy>> {
 
 async fn tables(visit: &Visit, status: &Status) -> Result<Markup> {
     let page = Paged::new(visit, &status.tables);
+    // `hidden` has the masking rules that apply to this visitor. Any of them hides all reasons, whatever its topics
+    // are.
     let sight = Sight::of(visit).await?;
     let is_masked = !sight.hidden().is_empty();
     if !is_masked && page.items.iter().any(|table| table.reason.is_some()) {
-        sight.record_seeing(None);
+        // The audit log notes that the visitor may have seen data that is masked for others.
+        let any_topic = None;
+        sight.record_seeing(any_topic);
     }
 
     let reason = |table: &Table| match &table.reason {

@@ -1,4 +1,7 @@
 //! The slow facts that several pages show.
+//!
+//! `slow.get` runs a look-up in the background and caches its result under a name, for at least the given time. It
+//! returns `None` until it has a result. The look-up may outlive its request, so it owns a clone of the visit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +37,7 @@ pub(super) struct Connector {
     pub(super) state: String,
 }
 
+/// Returns the states of all connectors, and the Iceberg tables that they report. Without Connect both are empty.
 pub(super) async fn connectors(visit: &Visit) -> Result<Option<Arc<Connectors>>> {
     if visit.console.connect.is_none() {
         return Ok(Some(Arc::default()));
@@ -42,6 +46,7 @@ pub(super) async fn connectors(visit: &Visit) -> Result<Option<Arc<Connectors>>>
     let own = visit.clone();
     let find = async move {
         let connect = own.connect(AclOperation::Describe).await?;
+        // The query asks for each connector's status and settings.
         let answer = connect
             .call(Method::GET, &["connectors"], Some(tables::QUERY))
             .await?;
@@ -82,6 +87,7 @@ pub(super) async fn connector_topics(visit: &Visit) -> Result<Option<Arc<Vec<(St
     let own = visit.clone();
     let find = async move {
         let connect = &own.connect(AclOperation::Describe).await?;
+        // Without a query, the last argument, Connect lists only the names.
         let names = connect.call(Method::GET, &["connectors"], None).await?;
         let names: Vec<_> = items(&names)
             .iter()

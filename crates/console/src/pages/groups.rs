@@ -1,4 +1,9 @@
 //! Groups of every kind, with their members and their lag.
+//!
+//! A sample is the console's periodic reading of the cluster's offsets, sizes and lags. The browser keeps the
+//! `live` part of a page up to date. In a `Listing`, `by` gives the column before it a sort key, `minor` hides that
+//! column on a phone, and `or` renders the table, or its argument if there are no rows. `fields.selects` matches a
+//! name against the text of the page's filter.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +39,7 @@ struct Position<'g> {
 }
 
 pub(super) async fn list(visit: &Visit) -> Result<Page> {
+    // The empty filters list groups of all states and types.
     let mut groups = visit.cluster.admin.list_groups(&[], &[]).await?;
     let sample = visit.cluster.sample().await;
     let fields = &visit.fields;
@@ -67,7 +73,10 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         })
         .minor()
         .column(Number("Behind"), |group| behind(&sample, &group.id))
-        .by("behind", |group| Some(sample.groups.get(&group.id)?.behind()?.0))
+        .by("behind", |group| {
+            let (behind_ms, _) = sample.groups.get(&group.id)?.behind()?;
+            Some(behind_ms)
+        })
         .column(Number("Lag"), |group| lag(visit, &sample, &group.id))
         .by("lag", |group| sample.lag(&group.id))
         .first_by("name")
@@ -96,6 +105,7 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let group = visit.cluster.admin.describe_group(id).await?;
     let (sample, events) = tokio::join!(visit.cluster.sample(), super::facts::events(visit));
     let positions = positions(visit, &group, &sample).await?;
+    // The page does without the brokers' events while they are being fetched, or if the visitor may not see them.
     let mut events = events
         .ok()
         .flatten()
@@ -139,6 +149,8 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         ]))
         @if let Some(lag) = lag {
             div.columns {
+                // The chart ends with the lag that was just read, so that it agrees with the figure above. The last
+                // argument is the text for a chart that lacks points.
                 (chart("Lag in records", &history.ending_with(span.end, lag as f64), &span, compact, COLLECTING))
                 (chart("Age of the oldest unread record", &delays, &span, |ms| duration(ms as i64), "It needs two samples, and READ on the topics."))
             }
@@ -211,6 +223,7 @@ async fn positions<'g>(
     let progress = GroupOffsets::new(admin, &group.id, &group.protocol_type)
         .progress()
         .await?;
+    // Each partition with an offset or an assignment gets its members' client ids. A share group may have several.
     let mut all: BTreeMap<_, Vec<&str>> = progress
         .keys()
         .map(|name| (name.clone(), Vec::new()))
@@ -227,6 +240,8 @@ async fn positions<'g>(
         .map(|name| name.topic.clone())
         .collect();
     let topics = admin.describe_topics(topics).await?;
+    // Topics that cannot be described are skipped, and so are partitions without a leader, for which the call would
+    // wait until its timeout.
     let led: Vec<_> = (topics
         .iter()
         .flat_map(|(_, topic)| topic)

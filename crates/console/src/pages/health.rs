@@ -107,6 +107,8 @@ impl Census {
     }
 
     /// Says that all is well, or lists the faults with links to their details.
+    /// `sample` is the console's latest reading of the cluster. `connectors` is `Ok(None)` while Connect is being
+    /// asked.
     pub(super) fn verdict(
         &self,
         nodes: &[ClusterNode],
@@ -137,17 +139,22 @@ impl Census {
             .values()
             .filter_map(|answer| answer.known());
         let troubled = "/groups?show=troubled";
+        // `replicas` has every broker that is listed or has a replica.
         let down = self.replicas.len() - nodes.iter().filter(|node| !node.is_fenced).count();
         let dirs = || sample.log_dirs.values().flatten().map(|(dir, _)| dir);
+        // A full disk has less than a twentieth free. The range leaves out the -1 of an unknown size.
         let full = dirs()
             .filter(|dir| (0..dir.total_bytes / 20).contains(&dir.usable_bytes))
             .count();
 
+        // This is the brokers' report of damaged replicas, and of the scrubs that read the logs in search of
+        // damage.
         let copies = &sample.nodes.copies;
         let overdue = copies.scrubs.values().filter(|scrub| scrub.is_overdue());
 
         let unhealthy = "/topics?show=unhealthy";
-        // The bad faults come first, since the first fault sets the tone.
+        // Each entry has a tone, a count, a noun, the fault and a link. The bad faults come first, since the first
+        // fault sets the tone.
         let mut faults = vec![
             (
                 Tone::Bad,
@@ -267,6 +274,7 @@ impl Census {
             ),
             (
                 Tone::Warning,
+                // Groups are missing from the sample, so at least one coordinator has failed.
                 usize::from(sample.exists() && !sample.has_groups()),
                 "group coordinator",
                 "not answering",

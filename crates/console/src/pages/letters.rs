@@ -1,5 +1,10 @@
 //! The dead letters in a topic: where each came from, why it failed and whether it was sent back, and the
 //! sending of many at once. They are read with the visitor's own rights and masks.
+//!
+//! To send a letter back is to write a copy of it to the topic that it came from. A receipt is the console's memory
+//! of that, and ends with the process. But each copy names its letter in a header, so a `CopySearch` can read the
+//! topics of origin and restore the receipts. A `Picker` fetches the committed batch at an offset. `visit.record`
+//! adds a detail to the audit line of a change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,6 +56,7 @@ struct Details {
     has_failed_again: bool,
 }
 
+/// Renders a page of a topic's letters, or of those of one connector.
 pub(super) async fn list(
     visit: &Visit,
     topic: &Topic,
@@ -64,6 +70,7 @@ pub(super) async fn list(
     )
     .await?;
     let (details, copies) = details(visit, name, &found.rows).await?;
+    // The search adds its receipts before the rows look them up. It is not whole if it may have missed a copy.
     let is_whole = copies.run(visit).await;
 
     let receipt = |row: &Row| {
@@ -72,6 +79,7 @@ pub(super) async fn list(
             .receipts
             .get(&LetterPosition::of(row).letter(name))
     };
+    // Only a letter that names its origin can be sent back in bulk.
     let is_unsent =
         |row: &Row| details[&LetterPosition::of(row)].origin.is_some() && receipt(row).is_none();
     let rows = found.rows.iter().map(|row| {
@@ -93,6 +101,7 @@ pub(super) async fn list(
                     } @else {
                         @if details.has_failed_again { (badge(Tone::Warning, "Failed again")) }
                         a.button.small.changes href=(send) { "Send back…" }
+                        // A value that is masked for the visitor cannot be edited.
                         @if row.mask.is_empty() { a.button.small.changes href={ (send) "?edit=on" } { "Edit…" } }
                     }
                 }
@@ -130,6 +139,7 @@ pub(super) async fn send_back(visit: &Visit, topic: &str) -> Result<String> {
     let mut picker = Picker::new(visit, &topic.name)?;
     let mut sent = Vec::new();
     let deadline = Instant::now() + BULK_TIME;
+    // A failure is returned only after the audit line has the letters that were sent before it.
     let mut outcome = Ok(());
     for place in places {
         match send_one(visit, &sender, &mut picker, place, deadline).await {
@@ -164,6 +174,7 @@ pub(super) async fn send_back(visit: &Visit, topic: &str) -> Result<String> {
     }
 
     outcome?;
+    // The visitor returns to the page that had the form: the topic's, or a connector's.
     Ok(match visit.fields.get("connector") {
         "" => done(&["topics", &topic.name, "dead-letters"], "sent"),
         connector => done(&["connectors", connector, "dead-letters"], "sent"),
@@ -180,6 +191,7 @@ pub(super) async fn sent_notice(
     let origin = dead_letter::origin(record)?;
     let receipts = &visit.console.receipts;
     let letter = LetterId::new(topic, partition, record.offset, record.timestamp);
+    // The search may also confirm a receipt that is unconfirmed.
     if !matches!(receipts.get(&letter), Some(Receipt::Sent { .. })) {
         let mut copies = CopySearch::default();
         copies.add(letter.clone(), &origin);
@@ -203,7 +215,7 @@ pub(super) async fn sent_notice(
     })
 }
 
-/// Follows the search until it has a page of rows, or with the field `many` as many as can be sent at once.
+/// Follows the search until it has some rows, or with the field `many` up to as many as can be sent at once.
 async fn find(visit: &Visit, topic: &Topic, filter: &str) -> Result<Found> {
     let wanted = if visit.fields.has("many") {
         BULK_LETTERS_MAX
@@ -218,6 +230,7 @@ async fn find(visit: &Visit, topic: &Topic, filter: &str) -> Result<Found> {
     };
 
     loop {
+        // `search` reads its parameters from a visit's fields. `q` is the text that the visitor searches for.
         own.fields = Fields::of(&[
             ("filter", filter),
             ("q", visit.fields.get("q")),
@@ -229,7 +242,8 @@ async fn find(visit: &Visit, topic: &Topic, filter: &str) -> Result<Found> {
         step.warnings.sort();
         step.warnings.dedup();
         all = step;
-        // A further step may bring a whole page.
+        // An empty cursor is the end of the search. A further step may bring a whole page, so it needs room for
+        // one.
         if all.cursor.is_empty()
             || all.rows.len() + PAGE_ROWS > wanted
             || Instant::now() >= deadline
@@ -254,12 +268,14 @@ async fn details(
     let mut reader = Reader::new(visit, topic).await?;
     let mut copies = CopySearch::default();
     for (place, details) in &mut all {
+        // A record that is gone since the search, or is not committed, keeps empty details.
         let Ok(batch) = picker.pick(place.partition, place.offset).await? else {
             continue;
         };
         let Some(record) = record_at(&batch, place.offset) else {
             continue;
         };
+        // The reader applies the visitor's masks, since an error may quote the record.
         details.error = error(&reader.read(place.partition, &record).await);
         details.has_failed_again = record
             .headers
@@ -281,7 +297,7 @@ async fn details(
     Ok((all, copies))
 }
 
-/// Returns whether the letter was sent now.
+/// Returns whether the letter was sent now; `false` if it was sent back before.
 async fn send_one(
     visit: &Visit,
     sender: &Sender<'_>,
@@ -300,6 +316,7 @@ async fn send_one(
         .pick(place.partition, place.offset)
         .await?
         .map_err(|_| gone())?;
+    // Another timestamp means that another record has this offset now, as in a topic that was created again.
     let record =
         record_at(&batch, place.offset).filter(|record| record.timestamp == place.timestamp_ms);
     let record = record.ok_or_else(gone)?;

@@ -1,4 +1,7 @@
 //! The map of the data: producers, connectors, Streams applications and groups around the busiest topics.
+//!
+//! A sample is the console's periodic reading of the cluster's offsets, sizes and lags. `fields.selects` matches a
+//! name against the text of the page's filter. The browser keeps the `live` part of a page up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +30,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     );
     let all = all?;
     let fields = &visit.fields;
-    let unknown = connectors.as_ref().err().cloned();
+    // The map is drawn without connectors while Connect is being asked, or if that has failed.
+    let connect_problem = connectors.as_ref().err().cloned();
     let connectors = connectors.ok().flatten().unwrap_or_default();
     let used = used.ok().flatten().unwrap_or_default();
 
@@ -38,6 +42,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         .flat_map(|(_, topics)| topics.keys())
         .copied()
         .collect();
+    // The filter also finds a topic by the name of one of its writers or readers.
     let sought: BTreeSet<_> = parties()
         .filter(|(node, _)| fields.selects(&node.name))
         .flat_map(|(_, topics)| topics.keys())
@@ -49,6 +54,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         .iter()
         .filter(|topic| !topics::is_internal(topic) && is_shown(&topic.name))
         .collect();
+    // The sorts are stable. So the busiest topics are kept, and among equally busy ones those with a writer or
+    // reader.
     shown.sort_by_key(|topic| !connected.contains(&*topic.name));
     shown.sort_by_cached_key(|topic| rate(&sample, &topic.name) <= 0.0);
     let total = shown.len();
@@ -78,7 +85,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let (readers, more_readers) = around(readers, &names);
 
     let content = html! {
-        @if let Some(problem) = unknown { p.notice.warning { "Connectors are not drawn. " (problem.text) } }
+        @if let Some(problem) = connect_problem { p.notice.warning { "Connectors are not drawn. " (problem.text) } }
         @if !sample.exists() { p.notice.plain { "Asking the cluster… Producers and readers are not drawn yet." } }
         @if sample.group_count > Some(sample.groups.len()) {
             p.notice.plain { "Readers are known for only " (count(sample.groups.len())) " of " (known(sample.group_count, count)) " groups." }
@@ -101,11 +108,14 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
     ))
 }
 
+/// Returns the source connectors, Streams applications and other producers. `used` pairs connectors with their
+/// topics. An edge has the rate of its whole topic, since a client's rates are not known by topic.
 fn writers<'a>(
     sample: &'a Sample,
     connectors: &[Connector],
     used: &'a [(String, String)],
 ) -> Vec<Party<'a>> {
+    // The key joins all clients of a Streams application into one party.
     let mut parties: BTreeMap<(&str, &str), Party<'a>> = BTreeMap::new();
     let sources = || connectors.iter().filter(|connector| connector.is_source);
     for source in sources() {
@@ -126,18 +136,17 @@ fn writers<'a>(
         .map(|(id, _)| id)
         .collect();
     for ((user, id), client) in &sample.nodes.clients {
+        // A task's client id is `connector-producer-NAME-TASK`, and its connector is drawn already.
         let is_task = |source: &Connector| {
-            id.rsplit_once('-')
-                .unwrap_or_default()
-                .0
-                .strip_prefix("connector-producer-")
-                == Some(&source.name)
+            let (without_task, _) = id.rsplit_once('-').unwrap_or_default();
+            without_task.strip_prefix("connector-producer-") == Some(&source.name)
         };
         if client.topics_written.is_empty() || sources().any(is_task) {
             continue;
         }
 
-        // The client ids of a Streams application begin with its id, unless it sets its own.
+        // The client ids of a Streams application begin with its id, unless it sets its own. The longest match
+        // counts, since one application's id may begin with another's.
         let is_own = |name: &&&String| {
             id.strip_prefix(name.as_str())
                 .is_some_and(|rest| rest.starts_with('-'))
@@ -176,7 +185,9 @@ fn writers<'a>(
     parties.into_values().collect()
 }
 
+/// Returns a party for each sampled group: a sink connector, a Streams application or a plain group.
 fn readers<'a>(sample: &'a Sample, connectors: &[Connector]) -> Vec<Party<'a>> {
+    // By convention, tools begin the names of their own groups with two underscores.
     let own = sample.groups.iter().filter(|(id, _)| !id.starts_with("__"));
     let parties = own.map(|(id, group)| {
         let sink = id
@@ -193,11 +204,13 @@ fn readers<'a>(sample: &'a Sample, connectors: &[Connector]) -> Vec<Party<'a>> {
                 detail,
                 ..connector("Sink", sink)
             },
+            // A sink that does not run shows its state instead of its figures.
             Some(sink) => connector("Sink", sink),
             None if group.is_streams => node("Streams", id, detail, path(&["streams", id])),
             None => node("Group", id, detail, path(&["groups", id])),
         };
 
+        // A group in trouble gets a warning, unless its connector has the worse tone of a failure.
         node.tone = node
             .tone
             .max(groups::fault(sample, id).map_or(Tone::Plain, |_| Tone::Warning));

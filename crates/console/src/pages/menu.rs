@@ -43,6 +43,8 @@ async fn closed_sections(visit: &Visit) -> Result<Vec<&'static str>> {
         .copied()
         .collect();
 
+    // Without DESCRIBE on the cluster, the registry and Connect are open only if they decide, that is, check the
+    // visitor's rights themselves. They get a short timeout, since only the menu depends on their answers.
     if !rights.contains(&AclOperation::Describe) {
         if !registry_decides(visit).await {
             closed.push("schemas");
@@ -52,7 +54,7 @@ async fn closed_sections(visit: &Visit) -> Result<Vec<&'static str>> {
         let decides = timeout(CALL_TIMEOUT / 4, visit.connect_decides()).await;
         if matches!(decides, Ok(Ok(false))) {
             closed.push("connectors");
-            // Without a worker that page only says how to make a copy.
+            // Without a worker that page only says how to copy a database, which needs no right.
             closed.extend(visit.console.connect.is_some().then_some("databases"));
         }
 

@@ -80,6 +80,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         }
         (section("Cluster", html! { div.card.padded { (operations(&on_cluster)) } }))
         (form::filter(&visit.fields, "Part of a name", html! {}))
+        // A part that does not apply is left out, and one that has failed shows its problem.
         @for (title, part) in parts {
             @if let Some(part) = part.transpose() { (section(title, part.unwrap_or_else(|problem| alert(&problem)))) }
         }
@@ -201,6 +202,7 @@ impl Kind {
     }
 }
 
+/// Returns the visitor's rights by group, with one request to each coordinator.
 async fn rights_on_groups(
     admin: &Admin,
     groups: &[GroupListing],

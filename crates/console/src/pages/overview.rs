@@ -1,4 +1,7 @@
 //! The cluster at a glance.
+//!
+//! A sample is the console's periodic reading of the cluster's offsets, sizes and lags. The browser keeps the
+//! `live` part of a page up to date.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -21,15 +24,18 @@ const RANKED: usize = 5;
 
 pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let View { admin, .. } = &*visit.cluster;
+    let with_fenced = true;
     let (cluster, topics, sample, connectors) = tokio::join!(
-        admin.describe_cluster(true),
+        admin.describe_cluster(with_fenced),
         visit.cluster.topics(),
         visit.cluster.sample(),
         super::facts::connectors(visit)
     );
     let cluster = cluster?;
     let topics = topics?;
+    // The census counts the partitions' faults and each broker's replicas. It also has the brokers that are down.
     let census = Census::new(&topics, &cluster.brokers, &sample);
+    // Without any log directory the size is unknown, and not 0.
     let stored = sample
         .log_dirs
         .values()
@@ -98,6 +104,7 @@ fn busiest(visit: &Visit, all: &[Arc<Topic>], sample: &Sample) -> Markup {
         return topics::none_yet();
     }
 
+    // The rate decides, and then the size. Floats are no sort keys, so the rate counts in thousandths.
     own.sort_by_cached_key(|topic| {
         Reverse(sample.topics.get(&topic.name).map(|sampled| {
             (

@@ -34,6 +34,8 @@ enum Subject {
     Unknown,
 }
 
+/// Renders the form, with the topic's schemas beside it. After a refusal the fields have the visitor's input, which
+/// neither the preselected format nor the example may replace.
 pub(super) async fn form(visit: &Visit, topic: &str) -> Markup {
     let fields = &visit.fields;
     let (key, value) = tokio::join!(subject(visit, topic, "key"), subject(visit, topic, "value"));
@@ -59,17 +61,21 @@ pub(super) async fn form(visit: &Visit, topic: &str) -> Markup {
     let key_hint =
         example(&key_template).map_or("None".to_owned(), |key| format!("None, or {key}"));
     let value_example = example(&value_template).filter(|_| !fields.contains("value"));
+    // A text area takes its content from fields, so the example gets its own. `:#` indents the JSON.
     let with_example = value_example.map(|value| Fields::of(&[("value", &format!("{value:#}"))]));
 
+    let no_hint = "";
+    let value_rows = 8;
+    let header_rows = 2;
     let form = html! {
         form.card.padded.stack.narrow method="post" {
             h2 { "Produce a record" }
             (form::input(fields, "key", "Key", &key_hint))
             @match &with_example {
-                Some(example) => (form::area(example, "value", "Value: an example of the schema, to be edited", "", 8)),
-                None => (form::area(fields, "value", "Value", "", 8)),
+                Some(example) => (form::area(example, "value", "Value: an example of the schema, to be edited", no_hint, value_rows)),
+                None => (form::area(fields, "value", "Value", no_hint, value_rows)),
             }
-            (form::area(fields, "headers", "Headers, one on each line", "name=value", 2))
+            (form::area(fields, "headers", "Headers, one on each line", "name=value", header_rows))
             div.row {
                 (format("key-format", "Key format", key))
                 (format("value-format", "Value format", value))
@@ -90,6 +96,7 @@ pub(super) async fn form(visit: &Visit, topic: &str) -> Markup {
     }
 }
 
+/// Returns the rendered schema of a key or value, with an example of it.
 async fn template(visit: &Visit, topic: &str, part: &str, subject: Subject) -> Option<Template> {
     if subject != Subject::Registered {
         return None;

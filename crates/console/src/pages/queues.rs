@@ -1,4 +1,8 @@
 //! Work queues, and where their jobs stand.
+//!
+//! A queue is a topic, the share group of its workers, and a topic of dead letters. A job is a record. It is
+//! unwritten if it was given up, and is not among the dead letters yet. The browser keeps the `live` part of a page
+//! up to date.
 
 use futures_util::future::join_all;
 use klamm_client::TopicPartition;
@@ -85,6 +89,7 @@ pub(super) async fn show(visit: &Visit, name: &str) -> Result<Page> {
     Ok(Page::new(name, live("queue", body)))
 }
 
+/// Renders the ranges of offsets whose jobs run, wait for a retry, or are unwritten.
 fn in_flight(jobs: &Jobs) -> Markup {
     let ranges = jobs
         .states

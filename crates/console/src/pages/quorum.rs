@@ -1,4 +1,7 @@
 //! The metadata quorum, and the cluster's feature levels.
+//!
+//! In a `Listing`, `by` gives the column before it a sort key, `minor` hides that column on a phone, and `or`
+//! renders the table, or its argument if there are no rows.
 
 use klamm_client::{Quorum, QuorumReplica};
 use maud::{Markup, html};
@@ -46,8 +49,11 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
 }
 
 fn nodes(visit: &Visit, quorum: &Quorum) -> Markup {
+    // The leader reports -1 for a node whose log end it does not know.
     let end = |node: &QuorumReplica| Some(node.log_end_offset).filter(|end| *end >= 0);
     let lag = |node: &QuorumReplica| Some(leader(quorum, node).log_end_offset - end(node)?);
+    // Numbers sort downwards. So the worst tone comes first, and negation puts the lowest id and the oldest fetch
+    // first.
     Listing::new(visit, quorum.voters.iter().chain(&quorum.observers))
         .column(Short("Node"), |node| format!("Node {}", node.id))
         .by("id", |node| -node.id)
@@ -57,7 +63,10 @@ fn nodes(visit: &Visit, quorum: &Quorum) -> Markup {
             let (tone, name) = state(quorum, node);
             badge(tone, name)
         })
-        .by("state", |node| state(quorum, node).0 as usize)
+        .by("state", |node| {
+            let (tone, _) = state(quorum, node);
+            tone as usize
+        })
         .column(Long("Address"), |node| {
             list(
                 quorum

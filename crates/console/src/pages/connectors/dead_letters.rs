@@ -36,6 +36,7 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
         name: connector.name,
         filter: &filter,
     };
+    // The block catches the errors of both calls, so that a denial of either names the missing right.
     let list = async { letters::list(visit, &*visit.cluster.topic(name).await?, Some(own)).await };
     let list = list
         .await

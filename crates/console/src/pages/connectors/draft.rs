@@ -30,6 +30,7 @@ pub(super) struct Draft {
     /// The name of a connector that exists.
     pub(super) name: Option<String>,
     stored: Settings,
+    /// The same names as in `stored`, with the secrets in their values hidden.
     shown: Settings,
 }
 
@@ -115,7 +116,8 @@ impl Draft {
         others.map(|(name, _)| name).chain(added).cloned().collect()
     }
 
-    /// An empty field leaves its setting out. A line `name=` among the further settings makes it empty.
+    /// Returns the settings to send to Connect. An empty field leaves its setting out. A line `name=` among the
+    /// further settings makes it empty.
     pub(super) fn settings(&self) -> Result<Settings> {
         let mut settings = Settings::new();
         for (name, value) in &self.typed {
@@ -134,6 +136,7 @@ impl Draft {
             }
         }
 
+        // `pairs` parses the lines `name=value` of a field, and its errors quote the field's name.
         for (name, value) in
             Fields::of(&[("further settings", &self.further)]).pairs("further settings")?
         {
@@ -147,6 +150,7 @@ impl Draft {
             }
         }
 
+        // An existing connector keeps its name, whatever the form says.
         settings.extend(self.name.clone().map(|name| ("name".to_owned(), name)));
         Ok(settings)
     }

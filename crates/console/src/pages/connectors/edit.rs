@@ -1,4 +1,7 @@
 //! Creates and edits connectors. Connect validates the form while it is filled in, and once more on saving.
+//!
+//! A draft is the form's content: the posted fields, or else the stored settings. `visit.record` adds a detail to
+//! the audit line of a change.
 
 use klamm_client::AclOperation;
 use maud::{Markup, html};
@@ -25,10 +28,13 @@ pub(crate) async fn show(visit: &Visit, name: Option<&str>) -> Result<Page> {
     }
 
     let settings = draft.settings();
+    // The button Test posts this field. The address must not set it, or a link could make the worker dial a host.
     let is_thorough = draft.is_posted && visit.fields.posted().any(|(name, _)| name == "thorough");
     let (validation, problem) = match validate(&connect, &draft, settings, is_thorough).await {
         Ok(validation) => (validation, None),
-        // The definitions alone keep the form, and with it all that was typed.
+        // The form is built from the definitions in a validation. So after a failure the class alone is validated,
+        // which keeps the form and all that was typed. The findings of that call are not about the visitor's
+        // settings.
         Err(problem) => match validate(
             &connect,
             &draft,
@@ -38,6 +44,8 @@ pub(crate) async fn show(visit: &Visit, name: Option<&str>) -> Result<Page> {
         .await
         {
             Ok((definitions, secrets)) => ((without_findings(definitions), secrets), Some(problem)),
+            // Even without definitions, typed or stored settings get their fields. A new, empty form has nothing to
+            // show.
             Err(_) if draft.is_posted || name.is_some() => (
                 (Value::Null, secrets(&Settings::new(), &Value::Null)),
                 Some(problem),
@@ -67,8 +75,11 @@ pub(crate) async fn show(visit: &Visit, name: Option<&str>) -> Result<Page> {
     })
 }
 
+/// Changes the connector `name`, or creates one. Returns the address of the next page.
 pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
     let (connect, draft) = open(visit, name).await?;
+    // A form says which stored settings it began with. A request without the form cannot show that they are
+    // current.
     if !draft.is_posted || draft.is_outdated() {
         let advice = "Open the form again, or saving would undo that change.";
         return Err(Problem::invalid(format!(
@@ -76,7 +87,8 @@ pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
         )));
     }
 
-    let (validation, secrets) = validate(&connect, &draft, draft.settings(), false).await?;
+    let is_thorough = false;
+    let (validation, secrets) = validate(&connect, &draft, draft.settings(), is_thorough).await?;
     let settings = draft.settings()?;
     let new_name = settings.get("name").map_or("", |name| name.trim());
     visit.record("connector", new_name);
@@ -87,13 +99,14 @@ pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
         ));
     }
 
+    let no_query = None;
     let saved = match name {
         Some(name) => {
             connect
                 .send(
                     Method::PUT,
                     &["connectors", name, "config"],
-                    None,
+                    no_query,
                     json!(settings).to_string(),
                 )
                 .await
@@ -102,7 +115,7 @@ pub(crate) async fn save(visit: &Visit, name: Option<&str>) -> Result<String> {
         None => {
             let body = json!({"name": new_name, "config": settings}).to_string();
             connect
-                .send(Method::POST, &["connectors"], None, body)
+                .send(Method::POST, &["connectors"], no_query, body)
                 .await
         }
     };

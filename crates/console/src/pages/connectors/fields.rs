@@ -8,6 +8,8 @@ use super::draft::{CLASS, Draft, PREFIX};
 use crate::connect::{HIDDEN, Secrets, items, text};
 use crate::text::{cut, plural};
 
+/// Messages and documentation from the worker are cut to this length.
+const TEXT_BYTES_MAX: usize = 2000;
 const MAIN: &str = "Main settings";
 const UNDEFINED: &str = "Other settings";
 /// Settings that have a default, and that most users still set: the login, the port and what to read.
@@ -41,6 +43,7 @@ pub(super) struct Field<'a> {
 }
 
 /// Returns a field for each setting that is defined, has a finding, or has a value.
+/// `draft` has the form's texts, and a `name` only if the connector exists.
 pub(super) fn fields<'a>(
     draft: &'a Draft,
     validation: &'a Value,
@@ -57,9 +60,10 @@ pub(super) fn fields<'a>(
                 .iter()
                 .filter(|_| draft.is_posted || draft.name.is_some());
             Vec::from_iter(
-                all.map(|message| cut(&secrets.redact(text(message)), 2000).into_owned()),
+                all.map(|message| cut(&secrets.redact(text(message)), TEXT_BYTES_MAX).into_owned()),
             )
         };
+        // A name may come several times, from the validation and from the form, and gets one field.
         if let Some(known) = fields.iter_mut().find(|field| field.name == name) {
             known.errors.extend(messages("errors"));
             continue;
@@ -67,10 +71,12 @@ pub(super) fn fields<'a>(
 
         let definition = &config["definition"];
         let typed = draft.typed.get(name);
+        // The form changes neither the class, nor the name of an existing connector.
         let is_fixed = name == CLASS || name == "name" && draft.name.is_some();
         // Converters require this setting, and the worker supplies it.
         let is_offered =
             config["value"]["visible"] != false && !name.ends_with(".converter.converter.type");
+        // A stored setting needs its input even if it is empty, or saving would remove it.
         let has_value = typed.is_some_and(|typed| !typed.is_empty() || draft.is_stored(name));
 
         let mut errors = messages("errors");
@@ -143,7 +149,7 @@ impl Field<'_> {
                     @for error in &self.errors { p.bad { (error) } }
                     @for warning in &self.warnings { p.warning { (warning) } }
                 }
-                @if let Some(doc) = self.definition["documentation"].as_str() { p.doc { (cut(doc, 2000)) } }
+                @if let Some(doc) = self.definition["documentation"].as_str() { p.doc { (cut(doc, TEXT_BYTES_MAX)) } }
             }
         }
     }
@@ -151,6 +157,7 @@ impl Field<'_> {
     fn input(&self) -> Markup {
         let name = format!("{PREFIX}{}", self.name);
         let kind = text(&self.definition["type"]);
+        // Connect reports the default of a password as `HIDDEN`, which is no useful hint.
         let default = Some(text(&self.definition["default_value"]))
             .filter(|default| !default.is_empty() && *default != HIDDEN);
         let is_long = self.typed.contains(['\n', '\r'])
@@ -170,10 +177,12 @@ impl Field<'_> {
         html! {
             @if is_long {
                 textarea name=(name) rows="3" placeholder=[default] aria-invalid=[invalid] spellcheck="false" {
+                    // Browsers drop the first line break of a text area, so one is added.
                     "\n" (self.typed)
                 }
             } @else {
-                // Suggestions instead of a selection, since any value may be a variable such as ${env:NAME}.
+                // The choices are only suggestions, since any value may be a variable such as ${env:NAME}.
+                // `new-password` keeps the browser from filling in a saved password.
                 input name=(name) value=(self.typed) placeholder=[default] aria-invalid=[invalid]
                     type=(if is_obscured { "password" } else { "text" })
                     list=[(!choices.is_empty()).then_some(&list)] autocapitalize="none" spellcheck="false"

@@ -3,6 +3,11 @@
 //! A worker that checks rights decides by those on each connector. For any other worker the console itself requires
 //! DESCRIBE on the cluster for the list, DESCRIBE_CONFIGS for a connector's settings, errors and offsets, and ALTER for
 //! changes and their forms.
+//!
+//! In a `Listing`, `by` gives the column before it a sort key, `minor` hides that column on a phone, and `or`
+//! renders the table, or its argument if there are no rows. The browser keeps the `live` part of a page up to date.
+//! The CSS class `changes` hides an element on a read-only console. `visit.record` adds a detail to the audit line
+//! of a change.
 
 mod dead_letters;
 mod descriptions;
@@ -39,6 +44,7 @@ const TABS: [(&str, &str); 3] = [
     ("dead-letters", "Dead letters"),
 ];
 const ERRORS_SHOWN_MAX: usize = 5;
+const SETTING_SHOWN_BYTES_MAX: usize = 4000;
 /// The setting that names the topics which a source may write to.
 const TOPIC_SCOPE: &str = "klamm.topics";
 const TOPIC_NAME_BYTES_MAX: usize = 249;
@@ -80,7 +86,11 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .column(Long("Connector"), |(name, _)| link("connectors", name))
         .by("name", |(name, _)| *name)
         .column(Short("State"), |(_, status)| overall_state(status))
-        .by("state", |(_, status)| tone_and_state(status).0 as usize)
+        .by("state", |(_, status)| {
+            // A worse tone has a higher number, and so comes first.
+            let (tone, _) = tone_and_state(status);
+            tone as usize
+        })
         .column(Short("Type"), |(_, status)| text(&status["type"]))
         .by("type", |(_, status)| text(&status["type"]))
         .minor()
@@ -100,6 +110,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 /// A tab that fails keeps the head, since the user may have the rights for another one.
 pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
     let connector = Connector::of(visit, name, AclOperation::DescribeConfigs).await?;
+    // These are the visitor's rights to change this connector, which decide on the buttons.
     let changes = visit.connector_changes(name).await?;
     let body = match tab {
         "offsets" => offsets::show(&connector).await,
@@ -118,6 +129,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
             span { (text(&connector.status["type"])) } span { (edit::short_name(class)) }
             @if let Some(text) = description(class) { span { (text) } }
         }
+        // A source lacks the last tab, since only sinks have dead letters.
         (tabs("Connector", &base, if connector.is_sink() { &TABS } else { &TABS[..2] }, tab))
         // The buttons follow the state, so they are in the live part, and only their form is here.
         form #control method="post" action=(base) hidden {}
@@ -126,6 +138,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
     let question =
         "Delete this connector? Its offsets stay, so a new one of the same name goes on from them.";
     let actions = html! {
+        // The dialog posts to the page's own address, and only that of the first tab deletes.
         @if tab.is_empty() && changes.contains(&AclOperation::Delete) {
             (form::confirm("delete", "Delete", question, form::hidden("do", "delete")))
         }
@@ -143,6 +156,7 @@ pub(super) async fn show(visit: &Visit, name: &str, tab: &str) -> Result<Page> {
     })
 }
 
+/// Carries out the command in the form's field `do`, and returns the address of the next page.
 pub(super) async fn change(visit: &Visit, name: &str) -> Result<String> {
     let wanted = visit.fields.get("do");
     let needed = if wanted == "delete" {
@@ -162,8 +176,9 @@ pub(super) async fn change(visit: &Visit, name: &str) -> Result<String> {
             Some("includeTasks=true&onlyFailed=true"),
         ),
         "delete" => {
+            let no_query = None;
             connect
-                .call(Method::DELETE, &["connectors", name], None)
+                .call(Method::DELETE, &["connectors", name], no_query)
                 .await?;
             return Ok(done(&["connectors"], "deleted"));
         }
@@ -177,6 +192,7 @@ pub(super) async fn change(visit: &Visit, name: &str) -> Result<String> {
     connect
         .call(method, &["connectors", name, call], query)
         .await?;
+    // The buttons on the tab Offsets post this field, so that the visitor returns there.
     let tab = (visit.fields.has("offsets")).then_some("offsets");
     Ok(done(
         &Vec::from_iter(["connectors", name].into_iter().chain(tab)),
@@ -285,11 +301,16 @@ impl<'a> Connector<'a> {
                 "The connector is stopped, or has not asked for any.",
             ));
 
+        // `shown` has the settings with their secrets hidden. A mere reference to a secret is shown as it is
+        // stored.
         let rows = self.secrets.shown().iter().map(|(name, shown)| {
             let value = Some(text(&self.config[name]))
                 .filter(|stored| is_reference(stored))
                 .unwrap_or(shown);
-            cells![name, html! { code { (cut(value, 4000)) } }]
+            cells![
+                name,
+                html! { code { (cut(value, SETTING_SHOWN_BYTES_MAX)) } }
+            ]
         });
 
         let has_messages = self
@@ -335,7 +356,10 @@ impl<'a> Connector<'a> {
         std::iter::once(&self.status["connector"]).chain(items(&self.status["tasks"]))
     }
 
+    /// Renders the errors and warnings. `mask` has the rules that hide fields of the connector's records from this
+    /// visitor, and any such rule hides the messages whole. An ACL on the rule's resource, a topic name, lifts it.
     fn errors(&self, mask: &Mask) -> Markup {
+        // A source that does not name its topics falls under all rules, so naming them may help too.
         let other_way = if self.is_sink() || self.config[TOPIC_SCOPE].is_string() {
             String::new()
         } else {

@@ -1,4 +1,7 @@
 //! A connector's offsets. Connect changes them only while the connector is stopped.
+//!
+//! The browser keeps the `live` part of a page up to date. `visit.record` adds a detail to the audit line of a
+//! change.
 
 use klamm_client::{AclOperation, OffsetSpec, TopicPartition};
 use maud::{Markup, html};
@@ -20,6 +23,8 @@ use crate::view::table::{Paged, cells};
 use crate::view::{empty, form, link, live};
 use crate::visit::Visit;
 
+const CELL_BYTES_MAX: usize = 4000;
+
 pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     if !connector.is_sink() && connector.are_offsets_masked().await? {
         return Ok(empty(
@@ -29,6 +34,7 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     }
 
     let mut all = stored(connector).await?;
+    // A sink's offsets sort by topic and partition. A source's have neither, and sort by their JSON.
     all.sort_by_cached_key(|stored| (partition_of(stored), stored["partition"].to_string()));
     let is_stopped = connector.status["connector"]["state"] == "STOPPED";
     let page = Paged::new(connector.visit, &all);
@@ -38,14 +44,17 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     } else {
         page.table([Long("Partition"), Long("Offset"), Action], nothing, |stored| {
             let [partition, offset] = ["partition", "offset"].map(|part| connector.secrets.redact(&stored[part].to_string()));
+            // Browsers drop the first line break of a text area, so one is added.
             let field = html! { label { "Offset as JSON; null removes it" textarea name="offset" rows="6" { "\n" (offset) } } };
-            // A text with a hidden secret would be stored with the mark in it.
+            // An offset with a redacted secret is not editable, since saving would store the stand-in. Nor is a
+            // huge one.
             let is_exact = offset == stored["offset"].to_string().as_str() && offset.len() < SHOWN_BYTES_MAX;
-            let code = |text: &str| html! { code { (cut(text, 4000)) } };
+            let code = |text: &str| html! { code { (cut(text, CELL_BYTES_MAX)) } };
             cells![code(&partition), code(&offset), editor(stored, is_stopped && is_exact, field)]
         })
     };
 
+    // These buttons post to the connector's own page, and the field `offsets` leads back to this tab.
     let control = |value: &str, label: &str| {
         html! {
             form method="post" action=(path(&["connectors", connector.name])) {
@@ -54,6 +63,7 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
         }
     };
     let question = "Forget all offsets? When it resumes, the connector starts from scratch and may repeat all its data.";
+    // A stopped connector's table has forms, which a live update would replace while they are filled in.
     Ok(if is_stopped {
         html! {
             div.actions.changes {
@@ -70,9 +80,11 @@ pub(super) async fn show(connector: &Connector<'_>) -> Result<Markup> {
     })
 }
 
+/// Resets all offsets, or sets that of one partition. Returns the address of the next page.
 pub(crate) async fn change(visit: &Visit, name: &str) -> Result<String> {
     let connector = Connector::of(visit, name, AclOperation::Alter).await?;
     let path = ["connectors", name, "offsets"];
+    let no_query = None;
     let next = done(&["connectors", name, "offsets"], "saved");
     let redacted =
         |problem: Problem| Problem::new(problem.status, connector.secrets.redact(&problem.text));
@@ -80,7 +92,7 @@ pub(crate) async fn change(visit: &Visit, name: &str) -> Result<String> {
         visit.record("reset", "all");
         return connector
             .connect
-            .send(Method::DELETE, &path, None, String::new())
+            .send(Method::DELETE, &path, no_query, String::new())
             .await
             .map(|_| next)
             .map_err(redacted);
@@ -117,7 +129,7 @@ pub(crate) async fn change(visit: &Visit, name: &str) -> Result<String> {
     );
     connector
         .connect
-        .send(Method::PATCH, &path, None, body)
+        .send(Method::PATCH, &path, no_query, body)
         .await
         .map(|_| next)
         .map_err(redacted)
