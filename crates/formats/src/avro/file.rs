@@ -38,7 +38,8 @@ pub struct FileWriter {
 impl FileWriter {
     /// Begins a file. `notes` are further entries of its header.
     pub fn new(schema: &str, codec: Codec, notes: &[(&str, String)]) -> Self {
-        // Readers that split a file search for the marker, so no record may be able to foresee it.
+        // Readers that split a file search for the marker, so no record may be able to foresee it. `RandomState` has
+        // random keys, so two of its hashes give 16 unpredictable bytes.
         let marker = [0, 1]
             .map(|half: u8| RandomState::new().hash_one(half).to_le_bytes())
             .concat();
@@ -117,10 +118,12 @@ pub fn read_file(
 ) -> Result<(), String> {
     let mut rest = file.strip_prefix(MAGIC).ok_or("it is not an Avro file")?;
     let header = Header::take(&mut rest).ok_or(DAMAGED)?;
-    let avro = Avro::parse(header.schema, &[])
+    let imports = [];
+    let avro = Avro::parse(header.schema, &imports)
         .map_err(|error| format!("its schema cannot be used: {error}"))?;
 
     while !rest.is_empty() {
+        // A block is the count of its records, their bytes with a length, and the marker.
         let count = take_long(&mut rest)
             .and_then(|count| usize::try_from(count).ok())
             .ok_or(DAMAGED)?;

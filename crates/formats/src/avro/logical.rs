@@ -37,6 +37,8 @@ impl Logical {
     pub(super) fn of(of: &Type) -> Option<Self> {
         let properties = &of.notes.properties;
         let number = |name| properties.get(name).and_then(Value::as_i64);
+        // Converting digits takes quadratic time, so a decimal with a huge scale or size stays plain bytes. A decimal
+        // without a precision may have any number of digits.
         let decimal = |size| {
             let scale = Some(number("scale").unwrap_or(0))
                 .filter(|scale| scale.unsigned_abs() <= DECIMAL_DIGITS_MAX)?;
@@ -150,6 +152,7 @@ impl Logical {
                     member.value.integer().map(u32::to_le_bytes)
                 };
                 let parts: Option<Vec<_>> = DURATION_PARTS.into_iter().map(part).collect();
+                // A member beside the three parts would be lost, so it is refused.
                 let parts = parts.filter(|parts| parts.len() == given.len());
                 (
                     parts.map(|parts| owned(parts.as_flattened())),
@@ -222,9 +225,11 @@ impl Logical {
             .map(|count| Given::Integer(count.into()))
     }
 
+    /// Returns the bytes of a decimal's text. It fails where it would have to round.
     fn decimal(self, text: &str) -> Result<Vec<u8>, String> {
         let (sign, digits, own_scale) =
             split_decimal(text).ok_or_else(|| format!("\"{text:.40}\" is not a decimal number"))?;
+        // With the leading 0 even an empty text is a number, so the parse cannot fail.
         let unscaled = |digits: &str| {
             format!("{sign}0{digits}")
                 .parse::<BigInt>()
@@ -238,12 +243,14 @@ impl Logical {
             size,
         } = self
         else {
+            // A `big-decimal` stores the text's own scale after its digits.
             let mut out = Vec::<u8>::new();
             out.put_bytes(&unscaled(&digits));
             out.put_long(own_scale);
             return Ok(out);
         };
 
+        // The digits get the type's scale: zeros are cut from their end, or added to it.
         let surplus = usize::try_from(own_scale - scale).unwrap_or(0);
         let (kept, cut) = digits.split_at(digits.len().saturating_sub(surplus));
         if cut.contains(|digit| digit != '0') {

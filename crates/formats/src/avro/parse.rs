@@ -166,6 +166,7 @@ impl Parser {
         Ok(id)
     }
 
+    /// Parses an enum, a fixed or a record, whose full name is `name`.
     fn definition(&mut self, json: &Value, name: &str) -> Result<Type, String> {
         let (namespace, _) = split(name);
         let mut notes = notes(json, TYPE_ATTRIBUTES)?;
@@ -177,6 +178,7 @@ impl Parser {
 
         let kind = match text(json, "type")? {
             "enum" => {
+                // An enum keeps its default in its `Kind`. For any other type, `default` is a custom property.
                 notes.properties.retain(|name, _| name != "default");
                 enumeration(json)?
             }
@@ -185,6 +187,7 @@ impl Parser {
                     .as_u64()
                     .ok_or("\"size\" must be a number of bytes")? as usize,
             ),
+            // `any` has let only `record` and `error` get here.
             keyword => {
                 let fields = json["fields"]
                     .as_array()
@@ -216,6 +219,7 @@ impl Parser {
         let of = attribute(json, "type").and_then(|of| self.any(of, namespace));
         let of = of.map_err(|error| format!("field {name}: {error}"))?;
 
+        // Ascending is the default order, and is stored as `None`.
         let order = json["order"]
             .as_str()
             .map(str::to_lowercase)
@@ -226,6 +230,8 @@ impl Parser {
             ));
         }
 
+        // The default of a float may be a quoted number. NaN and the infinities stay strings, since JSON has no
+        // numbers for them.
         let is_fraction = matches!(
             self.avro.types[of].kind,
             Kind::Primitive("float" | "double")

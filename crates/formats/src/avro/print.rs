@@ -74,7 +74,9 @@ impl<'a> Printer<'a> {
         json
     }
 
+    /// Prints a type as an object. `outer` is the namespace that it inherits, which is not printed again.
     fn definition(&mut self, of: &Type, outer: &str) -> Value {
+        // The normalized form prints an `error` as a `record`.
         let is_error = matches!(of.kind, Kind::Record { is_error: true, .. }) && !self.normalizes;
         let mut json = json!({"type": if is_error { "error" } else { of.keyword() }});
         let (namespace, name) = split(&of.name);
@@ -102,9 +104,11 @@ impl<'a> Printer<'a> {
                 json["symbols"] = symbols.clone().into();
                 set(&mut json, "default", default.as_deref());
             }
+            // These have no further attributes, and `any` prints unions itself.
             Kind::Undefined | Kind::Primitive(_) | Kind::Union(_) => {}
         }
 
+        // An object keeps each name where it was first set, so the logical type stays before the sorted properties.
         if self.normalizes {
             logical_type_first(&mut json, &of.notes);
         }

@@ -27,6 +27,7 @@ impl Avro {
         }];
 
         while let Some(pair) = open.pop() {
+            // A recursive type leads back to a pair that was compared already.
             if !seen.insert([pair.own, pair.earlier]) {
                 continue;
             }

@@ -90,7 +90,8 @@ impl Shower {
         }
     }
 
-    /// Returns only what JSON can hold, so that the trials see what a later writer will get.
+    /// Returns a decoded value in this form. `with_branch` tries which branch of a union a writer would choose for
+    /// the result. So the result has only what JSON can hold, which is all that a later writer gets.
     pub(super) fn show<'a>(
         &mut self,
         node: &Node<'a>,
@@ -104,6 +105,7 @@ impl Shower {
             Content::Entries(entries) => {
                 let mut members = Vec::with_capacity(entries.len());
                 for entry in entries {
+                    // A field that the reader's schema lacks has no name, and is left out.
                     if let Some(name) = entry.name {
                         members.push(Member {
                             name: name.into(),
@@ -120,6 +122,7 @@ impl Shower {
         };
 
         let shown = self.with_branch(node, plain, form);
+        // The steps above only count their memory. This fails if the sum is above `bytes_max`.
         self.allowance.check().map_err(ValueError::new)?;
         Ok(shown)
     }
@@ -162,6 +165,7 @@ impl Shower {
         Given::Text(bytes.iter().copied().map(char::from).collect())
     }
 
+    /// Wraps a value as `{"NAME": value}` if its branch has to be named.
     fn with_branch<'a>(&mut self, node: &Node<'a>, plain: Given<'a>, form: Form) -> Given<'a> {
         let of = node.of();
         let is_union = matches!(node.declared.of().kind, Kind::Union(_));

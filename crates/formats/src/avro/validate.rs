@@ -38,6 +38,7 @@ impl Avro {
     /// Whether a default fits its type. As in Java, this is looser than encoding: any string is a
     /// default of an enum or fixed.
     fn fits(&self, id: Id, value: &Value, budget: &mut Budget) -> bool {
+        // The budget bounds the depth and the steps, since the defaults of a recursive record may never end.
         if !budget.enter() {
             return false;
         }
@@ -50,6 +51,7 @@ impl Avro {
                 Kind::Primitive("string" | "bytes") | Kind::Enum { .. } | Kind::Fixed(_),
                 Value::String(_),
             ) => true,
+            // JSON can write NaN and the infinities only as strings.
             (Kind::Primitive("float" | "double"), Value::String(text)) => {
                 text.parse::<f64>().is_ok()
             }

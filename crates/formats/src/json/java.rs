@@ -17,6 +17,8 @@ pub fn json_with_decimals(value: &Value, source: &str) -> String {
     print(value, Raw::whole(source.as_bytes()).ok())
 }
 
+/// `source` is the text that `value` was parsed from. It is parsed again one level at a time, beside the value,
+/// because only it has the exact digits of numbers.
 fn print(value: &Value, source: Option<Raw<'_>>) -> String {
     match (value, source.and_then(|source| source.open().ok())) {
         (Value::Object(members), level) => {

@@ -207,6 +207,7 @@ impl<'j> Scanner<'j> {
                     )?;
                     self.at += 1;
                     nesting.push(is_object);
+                    // The next round scans the first item. An empty level has none, and the loop below closes it.
                     if self.peek() != Some(closer(is_object)) {
                         if is_object {
                             self.name(sink)?;

@@ -99,6 +99,7 @@ impl Sink for Recorder<'_> {
             Token::Boolean(false) => Kind::False,
             Token::Number => Kind::Number,
             Token::String { has_escapes } | Token::Name { has_escapes } => {
+                // The token's span includes its quotes.
                 span = span.start + 1..span.end - 1;
                 if has_escapes {
                     let start = tape.unescaped.len();
@@ -129,6 +130,8 @@ impl Sink for Recorder<'_> {
             }
         };
 
+        // The offsets fit, since `parse` refuses a text above 4 GiB. `Token::End` corrects the end of an array or an
+        // object.
         tape.entries.push(Entry {
             kind,
             is_unescaped,
