@@ -61,7 +61,8 @@ impl Connector {
 
     async fn open(mut self, target: Uri) -> Result<Stream, Failure> {
         let is_secure = target.scheme_str() == Some("https");
-        // The rest of this connector reaches the proxy itself directly.
+        // `self` is a clone, which also opens the connection to the proxy. Its proxies are taken out, so that this
+        // connection is a direct one.
         let stream = match self
             .proxies
             .take()
@@ -90,6 +91,7 @@ impl Connector {
             return Ok(stream);
         }
 
+        // A URL has an IPv6 address in brackets, and a TLS server name has none.
         let host = target.host().unwrap_or_default().trim_matches(['[', ']']);
         let secured = self
             .tls

@@ -203,6 +203,7 @@ impl Requester {
             ));
         }
 
+        // A URL's fragment is never sent.
         let uri: hyper::Uri = url[..url::Position::AfterQuery]
             .parse()
             .map_err(|error| root_cause(&error))?;
@@ -234,6 +235,7 @@ impl Requester {
 
         let mut body = Vec::new();
         while let Some(frame) = frames.frame().await {
+            // A frame without data has trailers, which are ignored.
             let Ok(data) = frame.map_err(|error| root_cause(&error))?.into_data() else {
                 continue;
             };
@@ -243,6 +245,7 @@ impl Requester {
             body.extend_from_slice(&data);
         }
 
+        // The location may be relative. A redirect with an invalid one is returned without a target.
         let location = head
             .headers
             .get(LOCATION)

@@ -1,4 +1,7 @@
 //! One connection: its handshake, its requests, and its end by time limit, eviction or stop.
+//!
+//! A port caps its connections, and each holds one place under that cap. A full port evicts an idle connection to
+//! give its place to a new one.
 
 use std::convert::Infallible;
 use std::io;
@@ -86,6 +89,8 @@ impl Connection {
         let this = self.clone();
         let service = hyper::service::service_fn(move |mut request: hyper::Request<Incoming>| {
             request.extensions_mut().insert(peer);
+            // The answer's body owns `busy`. The request gets a weak reference for `charge_connection`, so a handler
+            // that keeps the request does not keep the connection busy.
             let busy = Arc::new(Busy::new(this.clone()));
             request.extensions_mut().insert(Arc::downgrade(&busy));
             let answer = (this.port.handler)(request.map(Body::new));
@@ -97,13 +102,15 @@ impl Connection {
             .header_read_timeout(IDLE_TIMEOUT)
             .max_buf_size(HEAD_BYTES_MAX);
         let mut requests = pin!(http.serve_connection(TokioIo::new(stream), service));
+        // `unwanted` is polled first, so that an evicted or stopped connection begins no further request.
         tokio::select! {
             biased;
             () = unwanted => {}
             ended = &mut requests => return ended.map_err(io::Error::other),
         }
 
-        // hyper would wait for the rest of a first head that has begun.
+        // The connection is unwanted, but a request in flight still gets its answer. Before the first request it is
+        // simply closed, because hyper's shutdown would wait for the rest of a head that has begun.
         if !self.has_had_request.load(Ordering::Relaxed) {
             return Ok(());
         }

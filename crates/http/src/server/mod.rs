@@ -48,16 +48,19 @@ pub fn serve(
     };
 
     Box::pin(async move {
+        // The sender is dropped with this future, which tells all connections to stop.
         let _running = running;
         let mut places = Places::default();
         loop {
             match socket.accept().await {
                 Ok((stream, peer)) => {
+                    // At the cap, this evicts an idle connection or waits for room.
                     let place = places.take().await;
                     tokio::spawn(port.clone().serve(stream, peer, place));
                 }
                 Err(error) => {
                     tracing::warn!("an HTTP port cannot accept a connection: {error}");
+                    // An error such as a lack of file descriptors would repeat at once.
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
