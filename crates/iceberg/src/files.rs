@@ -138,6 +138,7 @@ impl Files {
             .wait(writes.buffer_unordered(REQUESTS_AT_ONCE).try_collect())
     }
 
+    /// Blocks until a large file is uploaded. One part is in memory at a time.
     pub(crate) fn write_in_parts(
         &self,
         url: &str,
@@ -152,6 +153,7 @@ impl Files {
                 .put_multipart(&path)
                 .await
                 .map_err(failed("write", url))?;
+            // The inner block catches each `?`, so that a failed upload is aborted below.
             let sent = async {
                 loop {
                     let mut part = Vec::with_capacity(PART_BYTES);
@@ -217,14 +219,16 @@ impl Files {
             .wait(removals.buffer_unordered(REQUESTS_AT_ONCE).try_collect())
     }
 
+    /// Returns the store of a URL, and the file's path in it. A store is opened once for each bucket and credential.
     fn find(&self, url: &str) -> Result<(StoreLocation, Path), Error> {
+        // The root is `/` for a local file, and otherwise `SCHEME://BUCKET`.
         let (root, path) = match (
             url.strip_prefix("file:").unwrap_or(url),
             url.split_once("://"),
         ) {
             (local, _) if local.starts_with('/') => ("/", local.trim_start_matches('/')),
             (_, Some((scheme, rest))) => {
-                url.split_at(scheme.len() + 3 + rest.find('/').unwrap_or(rest.len()))
+                url.split_at(scheme.len() + "://".len() + rest.find('/').unwrap_or(rest.len()))
             }
             _ => return Err(Error::new(format!("{url} is no URL and no absolute path"))),
         };

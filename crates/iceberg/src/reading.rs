@@ -89,6 +89,7 @@ impl Reader {
     ) -> Result<(), Error> {
         let gone = || Error::new(format!("the table {name} does not exist"));
         let mut table = self.table(name)?.ok_or_else(gone)?;
+        // The view gets the snapshot's data files, each with the positions of its deleted rows.
         let mut view = View::default();
         view.refresh(&mut table)?;
         if view.has_equality_deletes() {
@@ -98,6 +99,7 @@ impl Reader {
         }
 
         let all = &table.metadata.schema().fields;
+        // The caller has the names of the records' fields, which a column's own name may differ from.
         let field_of = |column: &&str| {
             let found = all.iter().find(|field| field_name(field) == *column);
             found.ok_or_else(|| Error::new(format!("the table {name} has no column {column}")))

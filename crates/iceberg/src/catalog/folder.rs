@@ -187,6 +187,7 @@ impl Folder {
             .transpose()?;
         if current.is_some_and(|current| current["table-uuid"] != old["table-uuid"]) {
             self.make_folder(&kept)?;
+            // An earlier attempt may have stored the table, and been killed before it removed the note.
             self.store(&kept, |stored| stored.is_none().then_some(old))?;
         }
 
@@ -329,6 +330,7 @@ fn holds(requirement: &Requirement, metadata: &Value) -> bool {
     }
 }
 
+/// Changes the metadata as a REST catalog would. `None` if it lacks a list or a map that the update needs.
 fn apply(update: &Update, metadata: &mut Value) -> Option<()> {
     match update {
         Update::AddSchema {
@@ -338,6 +340,7 @@ fn apply(update: &Update, metadata: &mut Value) -> Option<()> {
             metadata["schemas"].as_array_mut()?.push(json!(schema));
             metadata["last-column-id"] = json!(last_column_id);
         }
+        // This crate sends only the id -1, which stands for the schema that was added last.
         Update::SetCurrentSchema { .. } => {
             metadata["current-schema-id"] =
                 metadata["schemas"].as_array()?.last()?["schema-id"].clone();

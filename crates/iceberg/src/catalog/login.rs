@@ -15,6 +15,9 @@ use super::rest::{exchange, parse_url};
 use crate::files::with_only;
 use crate::format::metadata::Properties;
 
+/// The lifetime that is assumed if the OAuth2 server names none.
+const TOKEN_LIFETIME_S: u32 = 3600;
+
 pub(super) enum Login {
     None,
     Token(HeaderValue),
@@ -43,6 +46,7 @@ impl Login {
             (false, None, None) => Ok(Self::None),
             (false, None, Some(token)) => bearer(token).map(Self::Token),
             (false, Some(credential), None) => {
+                // A credential is `ID:SECRET`, or a secret alone.
                 let (id, secret) = credential
                     .split_once(':')
                     .map_or((None, credential), |(id, secret)| (Some(id), secret));
@@ -78,11 +82,13 @@ impl Login {
 
     fn signature(properties: &Properties, remote: &RemoteConfig) -> Result<Self, Error> {
         let get = |name: &str| properties.get(name).map(String::as_str);
-        let owner = if get("rest.access-key-id").is_some() {
+        // Requests are signed with the catalog's own keys (`rest.*`), or else with those of the store (`s3.*`).
+        let prefix = if get("rest.access-key-id").is_some() {
             "rest"
         } else {
             "s3"
         };
+        // Each pair is Iceberg's name of a setting, and that of `object_store`.
         let names = [
             ("access-key-id", "aws_access_key_id"),
             ("secret-access-key", "aws_secret_access_key"),
@@ -90,7 +96,7 @@ impl Login {
         ];
         let options: Vec<_> = names
             .iter()
-            .filter_map(|(name, option)| Some((*option, get(&format!("{owner}.{name}"))?)))
+            .filter_map(|(name, option)| Some((*option, get(&format!("{prefix}.{name}"))?)))
             .collect();
 
         let region = get("rest.signing-region")
@@ -99,11 +105,13 @@ impl Login {
         let region = region
             .ok_or_else(|| Error::config("iceberg.catalog.rest.signing-region must be set"))?;
 
+        // If keys are given, `with_only` leaves out those of `klamm.remote.*` and of the environment.
         let credentials = klamm_remote::aws_credentials(&with_only(remote, &options), &options);
         Ok(Self::Signature {
             credentials: credentials.map_err(|error| {
                 Error::config(format!("requests cannot be signed: {}", error.reason()))
             })?,
+            // The default is the service name of AWS's API Gateway.
             service: get("rest.signing-name").unwrap_or("execute-api").to_owned(),
             region: region.to_owned(),
         })
@@ -118,6 +126,7 @@ impl Login {
             Self::None => return Ok(()),
             Self::Token(header) => header.clone(),
             Self::OAuth { url, form, token } => {
+                // The lock is not held during the fetch, so two requests may each fetch a token.
                 let held = token.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 let valid = match held.filter(|(_, until)| Instant::now() < *until) {
                     Some(held) => held,
@@ -138,6 +147,8 @@ impl Login {
                     .map_err(|error| klamm_remote::describe(&error));
                 let credential = credential.retriable("could not get credentials of AWS")?;
 
+                // The signer takes only `object_store`'s own request. So it signs a copy, which borrows the headers
+                // and gives them back with the signature.
                 let body = request
                     .body()
                     .and_then(reqwest::Body::as_bytes)
@@ -151,8 +162,9 @@ impl Login {
                     .context("the catalog's URL cannot be signed")?;
 
                 std::mem::swap(signed.headers_mut(), request.headers_mut());
+                let known_body_digest = None;
                 AwsAuthorizer::new(&credential, service, region)
-                    .try_authorize(&mut signed, None)
+                    .try_authorize(&mut signed, known_body_digest)
                     .context("could not sign")?;
                 std::mem::swap(signed.headers_mut(), request.headers_mut());
                 return Ok(());
@@ -203,7 +215,7 @@ async fn fetch_token(
     // The parser's error could quote the token.
     let token: Token = serde_json::from_slice(&answer.body)
         .map_err(|_| Error::new("the OAuth2 server sent no token"))?;
-    let life = Duration::from_secs(token.expires_in.unwrap_or(3600).into());
+    let life = Duration::from_secs(token.expires_in.unwrap_or(TOKEN_LIFETIME_S).into());
     Ok((bearer(&token.access_token)?, Instant::now() + life / 2))
 }
 

@@ -24,6 +24,12 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'.')
     .remove(b'~');
 
+/// The routes of `Rest::url`, each as its number of segments.
+const NAMESPACES: usize = 1;
+const NAMESPACE: usize = 2;
+const TABLES: usize = 3;
+const TABLE: usize = 4;
+
 pub(super) struct Rest {
     uri: String,
     client: Client,
@@ -63,6 +69,7 @@ impl Rest {
             .to_owned();
 
         let mut headers = HeaderMap::new();
+        // This asks the catalog to send credentials for the store with each table.
         headers.insert(
             "x-iceberg-access-delegation",
             HeaderValue::from_static("vended-credentials"),
@@ -201,7 +208,7 @@ impl Rest {
 
 impl Catalog for Rest {
     fn load(&self, name: &TableName) -> Result<Option<Loaded>, Error> {
-        let answer = self.send(Method::GET, &self.url(name, 4)?, None)?;
+        let answer = self.send(Method::GET, &self.url(name, TABLE)?, None)?;
         if answer.is_missing() {
             return Ok(None);
         }
@@ -225,17 +232,18 @@ impl Catalog for Rest {
         // The specification has a default for it, but Nessie demands it.
         body["stage-create"] = json!(false);
 
-        // Some catalogs create a table in a namespace that they do not list afterwards.
-        let namespace = self.send(Method::GET, &self.url(name, 2)?, None)?;
+        // A missing namespace is created first, after its parents. Some catalogs would create the table without it,
+        // and not list the namespace afterwards.
+        let namespace = self.send(Method::GET, &self.url(name, NAMESPACE)?, None)?;
         if namespace.status == 404 {
             for levels in 1..=name.namespace.len() {
                 let namespace = json!({ "namespace": name.namespace[..levels], "properties": {} });
                 // The creation of the table reports a namespace that is still missing.
-                self.send(Method::POST, &self.url(name, 1)?, Some(&namespace))?;
+                self.send(Method::POST, &self.url(name, NAMESPACES)?, Some(&namespace))?;
             }
         }
 
-        let mut answer = self.send(Method::POST, &self.url(name, 3)?, Some(&body))?;
+        let mut answer = self.send(Method::POST, &self.url(name, TABLES)?, Some(&body))?;
         // Glue demands a location. Other catalogs have rules of their own for it, so they are not given one.
         if answer.status == 400
             && table.location.is_none()
@@ -243,9 +251,10 @@ impl Catalog for Rest {
             && let Some(folder) = namespace["properties"]["location"].as_str()
         {
             body["location"] = json!(format!("{}/{}", folder.trim_end_matches('/'), name.name));
-            answer = self.send(Method::POST, &self.url(name, 3)?, Some(&body))?;
+            answer = self.send(Method::POST, &self.url(name, TABLES)?, Some(&body))?;
         }
 
+        // With 409 the table exists already, as when another task has come first.
         if matches!(answer.status, 200 | 409) {
             return Ok(());
         }
@@ -253,7 +262,7 @@ impl Catalog for Rest {
     }
 
     fn remove(&self, name: &TableName, purges: bool) -> Result<Dropped, Error> {
-        let url = self.url(name, 4)?;
+        let url = self.url(name, TABLE)?;
         let request = |purges: bool| {
             self.send(
                 Method::DELETE,
@@ -305,7 +314,7 @@ impl Catalog for Rest {
         updates: &[Update],
     ) -> Result<Option<Metadata>, Error> {
         let body = json!({ "identifier": identifier(name), "requirements": requirements, "updates": updates });
-        let answer = self.send(Method::POST, &self.url(name, 4)?, Some(&body))?;
+        let answer = self.send(Method::POST, &self.url(name, TABLE)?, Some(&body))?;
         if answer.status == 409 || answer.is_missing() {
             return Ok(None);
         }

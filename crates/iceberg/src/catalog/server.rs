@@ -36,10 +36,12 @@ pub fn serve_folder(
     folder: PathBuf,
     hosts: &[String],
 ) -> BoxFuture<'static, Infallible> {
-    let shared = Arc::new((Folder(folder), Guard::new(hosts, &[])));
+    // The guard refuses requests that a browser may have sent for a page of another site.
+    let trusted_origins = [];
+    let shared = Arc::new((Folder(folder), Guard::new(hosts, &trusted_origins)));
     let handler = move |request: Request| -> BoxFuture<'static, Response> {
         let shared = Arc::clone(&shared);
-        let head = request.into_parts().0;
+        let (head, _) = request.into_parts();
         let answering = tokio::task::spawn_blocking(move || {
             let (folder, guard) = &*shared;
             let answer = match (guard.check_head(&head), &head.method) {
@@ -52,6 +54,8 @@ pub fn serve_folder(
                 .unwrap_or_else(|error| refusal(500, "ServiceFailure", &error.to_string())),
                 _ => refusal(403, "Forbidden", "this catalog is read-only"),
             };
+
+            // Iceberg's API answers a check for existence with 204.
             let (status, _) = answer;
             if head.method == Method::HEAD && status == 200 {
                 (204, String::new())
@@ -66,7 +70,9 @@ pub fn serve_folder(
             (status, [(header::CONTENT_TYPE, "application/json")], body).into_response()
         })
     };
-    klamm_http::server::serve(socket, None, Arc::new(handler))
+
+    let tls = None;
+    klamm_http::server::serve(socket, tls, Arc::new(handler))
 }
 
 fn answer(folder: &Folder, path: &str, query: &str) -> io::Result<(u16, String)> {
@@ -87,6 +93,7 @@ fn answer(folder: &Folder, path: &str, query: &str) -> io::Result<(u16, String)>
             json!({ "defaults": { FOLDER_PROPERTY: folder.0 }, "overrides": {}, "endpoints": ENDPOINTS })
         }
         ["v1", "namespaces"] => {
+            // Each folder is a namespace of one level, so no namespace has children.
             let has_parent = form_urlencoded::parse(query.as_bytes())
                 .any(|(name, value)| name == "parent" && !value.is_empty());
             json!({ "namespaces": namespaces.iter().filter(|_| !has_parent).map(|namespace| [namespace]).collect::<Vec<_>>() })
@@ -96,6 +103,7 @@ fn answer(folder: &Folder, path: &str, query: &str) -> io::Result<(u16, String)>
         {
             return answer_within(folder, namespace, rest);
         }
+        // In this arm and the next, the namespace does not exist.
         ["v1", "namespaces", _, "tables", _] => return Ok(no_table()),
         ["v1", "namespaces", ..] => {
             return Ok(refusal(
@@ -109,6 +117,7 @@ fn answer(folder: &Folder, path: &str, query: &str) -> io::Result<(u16, String)>
     Ok((200, body.to_string()))
 }
 
+/// Answers for a namespace that exists. `steps` are the segments of the path after it.
 fn answer_within(folder: &Folder, namespace: &str, steps: &[&str]) -> io::Result<(u16, String)> {
     let tables = folders_in(&folder.0.join(namespace))?;
     let current = |name: &str| {
@@ -121,6 +130,7 @@ fn answer_within(folder: &Folder, namespace: &str, steps: &[&str]) -> io::Result
     let body = match *steps {
         [] => json!({ "namespace": [namespace], "properties": {} }).to_string(),
         ["tables"] => {
+            // A folder without metadata is no table. One whose metadata cannot be read is still listed.
             let existing = tables
                 .iter()
                 .filter(|name| !matches!(current(name), Ok(None)));
@@ -133,6 +143,7 @@ fn answer_within(folder: &Folder, namespace: &str, steps: &[&str]) -> io::Result
             if tables.iter().any(|table| table == name)
                 && let Some(version) = current(name)? =>
         {
+            // The metadata is JSON already, and is inserted without being parsed.
             let location = json!(format!("file://{}", version.path.display()));
             format!(
                 r#"{{"metadata-location":{location},"metadata":{},"config":{{}}}}"#,

@@ -61,7 +61,9 @@ impl Metrics {
         }
     }
 
+    /// Adds the column of one row group. Its values do not include the nulls.
     pub(super) fn add(&mut self, column: &Column) {
+        // Parquet stores a decimal of up to 18 digits as an integer, and a longer one as fixed bytes.
         let is_decimal = matches!(self.of, Primitive::Decimal { .. });
         let number = |number: i64| {
             if is_decimal {
@@ -80,6 +82,7 @@ impl Metrics {
             Values::Bytes(all) => {
                 self.add_ordered(all.iter().map(|bytes| bytes.data()), Cell::Bytes)
             }
+            // The conversion fails only above 16 bytes, which no decimal of Iceberg has.
             Values::Fixed(all) if is_decimal => {
                 self.add_ordered(
                     all.iter()
@@ -121,8 +124,11 @@ impl Metrics {
         }
     }
 
+    /// Adds the column's statistics to a manifest's entry. `rows` are those of the file, and `bytes` is the column's
+    /// compressed size.
     pub(super) fn describe(&self, rows: i64, bytes: i64, details: &mut Details) {
         let is_float = matches!(self.of, Primitive::Float | Primitive::Double);
+        // The order is that of `details.counts`: bytes, values including nulls, nulls, and NaNs.
         let counts = [
             Some(bytes),
             Some(rows),
@@ -140,12 +146,14 @@ impl Metrics {
         let Mode::Bounds(length) = self.mode else {
             return;
         };
+        // Only strings and binaries may be truncated.
         let length = if matches!(self.of, Primitive::String | Primitive::Binary) {
             length
         } else {
             usize::MAX
         };
 
+        // `bound` gives a value its form in a manifest. It gives none for UUIDs, which readers order differently.
         let least = Cells(&self.extremes)
             .min_by(|a, b| a.order(*b))
             .and_then(|cell| self.of.bound(cell));

@@ -1,4 +1,8 @@
 //! Reads the rows of any writer's Parquet file by the ids of its fields. One row group is in memory at a time.
+//!
+//! Parquet stores each primitive field, a leaf, as a column whose entries have two levels. The definition level
+//! counts the optional and repeated fields on the leaf's path that are present. The repetition level is the depth of
+//! the list that the entry continues, or 0 for a new row.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,6 +24,9 @@ use crate::format::manifest::DataFile;
 use crate::format::row::{self, Cell, decimal_from_bytes};
 use crate::limits::{GROUP_BYTES, METADATA_BYTES_MAX, READ_ROWS, TAIL_BYTES};
 
+/// About this many bytes of rows are assembled at a time.
+const STEP_BYTES: usize = GROUP_BYTES / 16;
+
 /// Gets a row's position in its file, the memory that holds the row, and the row.
 pub(crate) type Visit<'v> = &'v mut dyn FnMut(u64, &Bytes, &[u8]) -> Result<(), Error>;
 
@@ -37,6 +44,7 @@ pub(crate) fn scan(
 
     let (tail, metadata) = footer(files, file)?;
     let schema = metadata.file_metadata().schema_descr();
+    // The root has the definition level 0, lies in no list, and begins with the first leaf.
     let mut nodes = Node::all(schema.root_schema().get_fields(), 0, 0, &mut 0).context(failed())?;
     nodes.retain(|node| ids.is_none_or(|ids| ids.contains(&node.id)));
     let leaves: Vec<usize> = nodes.iter().flat_map(|node| node.leaves.clone()).collect();
@@ -50,11 +58,14 @@ pub(crate) fn scan(
         let ranges = ranges
             .ok_or_else(|| Error::new(format!("{}: a column lies outside of it", failed())))?;
 
+        // The cursors are indexed by leaf, and the leaves that are not wanted have none.
         let mut cursors: Vec<Option<Cursor>> = schema.columns().iter().map(|_| None).collect();
         let mut left = usize::try_from(group.num_rows()).unwrap_or(0);
         for (at, piece) in leaves.iter().zip(tail.or_fetch(files, file, ranges)?) {
-            let pages = SerializedPageReader::new(Arc::new(piece), group.column(*at), left, None)
-                .context(failed())?;
+            let page_locations = None;
+            let pages =
+                SerializedPageReader::new(Arc::new(piece), group.column(*at), left, page_locations)
+                    .context(failed())?;
             let column = Column::new(schema.column(*at).physical_type()).context(failed())?;
             let reader = get_column_reader(schema.column(*at), Box::new(pages));
             cursors[*at] = Some(Cursor {
@@ -66,7 +77,7 @@ pub(crate) fn scan(
         }
 
         let row_bytes = usize::try_from(group.total_byte_size()).unwrap_or(0) / left.max(1);
-        let step = (GROUP_BYTES / 16 / row_bytes.max(1)).clamp(1, READ_ROWS);
+        let step = (STEP_BYTES / row_bytes.max(1)).clamp(1, READ_ROWS);
         while left > 0 {
             let count = left.min(step);
             let (memory, ends) =
@@ -141,6 +152,7 @@ struct Piece {
 }
 
 impl Piece {
+    /// Returns a piece for each range: this one, the file's tail, if it has all of them, or else fetched ones.
     fn or_fetch(
         &self,
         files: &Files,
@@ -191,8 +203,11 @@ struct Node {
 
 #[derive(Clone, Copy)]
 enum Kind {
-    Leaf { is_decimal: bool },
+    Leaf {
+        is_decimal: bool,
+    },
     Struct,
+    /// A list or a map, with the repetition level of its further items.
     Repeated(i16),
 }
 
@@ -213,6 +228,7 @@ impl Node {
             .collect()
     }
 
+    /// `definition` is the level of the field's parent, and `lists` counts the lists and maps around the field.
     fn new(field: &Stored, definition: i16, lists: i16, next_leaf: &mut usize) -> Parsed<Self> {
         let info = field.get_basic_info();
         let first_leaf = *next_leaf;
@@ -223,6 +239,7 @@ impl Node {
         let present = definition + i16::from(field.is_optional());
         let (kind, parts) = match (field.is_primitive(), info.converted_type()) {
             (true, converted) => {
+                // Numbers are read without conversion, so times must be microseconds, and integers signed.
                 let has_other_unit = matches!(
                     converted,
                     ConvertedType::TIME_MILLIS | ConvertedType::TIMESTAMP_MILLIS
@@ -244,6 +261,7 @@ impl Node {
             }
             (false, _) => match field.get_fields() {
                 [] => return Err(unsupported(field, "has no fields")),
+                // A list or a map is a group around one repeated group, which adds one to both levels.
                 [only]
                     if only.is_group()
                         && only.get_basic_info().repetition() == Repetition::REPEATED =>
@@ -268,6 +286,7 @@ impl Node {
 
     /// Writes the field's next value. `None` if the levels and the values of the columns disagree.
     fn write(&self, cursors: &mut [Option<Cursor>], out: &mut Vec<u8>) -> Option<()> {
+        // All leaves of a field agree on whether it is null or empty, so the first one decides.
         let first = cursors.get_mut(self.leaves.start)?.as_mut()?;
         // A column that is never null has no levels.
         let definition = first
@@ -276,6 +295,7 @@ impl Node {
             .get(first.level)
             .copied()
             .unwrap_or(0);
+        // A null or an empty list has one entry of levels in each leaf, and no value.
         let skip = |cursors: &mut [Option<Cursor>]| {
             for cursor in cursors[self.leaves.clone()].iter_mut().flatten() {
                 cursor.level += 1;
@@ -292,6 +312,7 @@ impl Node {
                 write_fields(&self.parts, cursors, out).ok_or(())
             })
             .ok()?,
+            // The list is empty, since an item would have a higher level.
             Kind::Repeated(_) if definition == self.present => {
                 skip(cursors);
                 Cell::List(row::Cells(&[])).write(out);
@@ -353,7 +374,9 @@ fn assemble(
 struct Cursor {
     reader: ColumnReader,
     column: Column,
+    /// The index of the next entry's levels.
     level: usize,
+    /// The index of the next value. Nulls have none.
     value: usize,
 }
 

@@ -1,4 +1,8 @@
 //! Takes rows apart into Parquet's columns.
+//!
+//! Each primitive field, a leaf, is a column whose entries have two levels. The definition level counts the optional
+//! and repeated fields on the leaf's path that are present. The repetition level is the depth of the list that the
+//! entry continues, or 0 for a new row.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,7 +13,7 @@ use parquet::basic::{LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::errors::{ParquetError, Result};
 use parquet::schema::types::Type as Stored;
 
-use crate::format::row::{Cell, Fields};
+use crate::format::row::{Cell, Cells, Fields};
 use crate::format::schema::{Field, Primitive, Type};
 
 /// A field with the columns of its leaves.
@@ -110,10 +114,10 @@ impl Shredder<'_> {
             (Kind::Struct, Cell::Struct(fields)) => {
                 self.add_fields(&node.parts, fields, present, repetition)?
             }
-            (Kind::Repeated(_), Cell::List(cells)) if cells.0.is_empty() => {
-                self.add_none(node, present, repetition)
-            }
+            (Kind::Repeated(_), Cell::List(Cells([]))) => self.add_none(node, present, repetition),
             (Kind::Repeated(level), Cell::List(cells)) => {
+                // A list has one part. A map has two, and its cells are keys and values in turn. The first item keeps
+                // the caller's repetition level, and the others continue this list.
                 for (at, (part, cell)) in node.parts.iter().cycle().zip(cells).enumerate() {
                     self.add(
                         part,
@@ -166,6 +170,7 @@ impl Shredder<'_> {
                 .chain(0..next)
                 .find(|at| parts[*at].id == id)
             else {
+                // The schema lacks this field, as after its column was dropped.
                 continue;
             };
             self.add(&parts[at], cell, definition, repetition)?;
@@ -174,6 +179,7 @@ impl Shredder<'_> {
             count += 1;
         }
 
+        // The fields that the row lacks are null.
         if count < parts.len() {
             for at in (0..parts.len()).filter(|at| seen[at / 64] & 1 << (at % 64) == 0) {
                 self.add(&parts[at], Cell::Null, definition, repetition)?;
@@ -242,7 +248,8 @@ fn stored_field(field: &Field) -> Result<Arc<Stored>> {
         }
         Type::List(element) => return list(group, stored_field(element)?).map(Arc::new),
         Type::Map(pair) => {
-            return map(group, stored_field(&pair[0])?, stored_field(&pair[1])?).map(Arc::new);
+            let [key, value] = &**pair;
+            return map(group, stored_field(key)?, stored_field(value)?).map(Arc::new);
         }
     };
 
@@ -262,7 +269,9 @@ fn stored_field(field: &Field) -> Result<Arc<Stored>> {
         .map(Arc::new)
 }
 
+/// Returns the Parquet type that Iceberg's specification gives to a type.
 fn stored_type(of: Primitive) -> (Physical, Option<LogicalType>) {
+    let is_adjusted_to_utc = matches!(of, Primitive::Timestamptz);
     match of {
         Primitive::Boolean => (Physical::BOOLEAN, None),
         Primitive::Int => (Physical::INT32, None),
@@ -283,14 +292,11 @@ fn stored_type(of: Primitive) -> (Physical, Option<LogicalType>) {
         Primitive::Date => (Physical::INT32, Some(LogicalType::Date)),
         Primitive::Time => (
             Physical::INT64,
-            Some(LogicalType::time(false, TimeUnit::MICROS)),
+            Some(LogicalType::time(is_adjusted_to_utc, TimeUnit::MICROS)),
         ),
         Primitive::Timestamp | Primitive::Timestamptz => (
             Physical::INT64,
-            Some(LogicalType::timestamp(
-                of == Primitive::Timestamptz,
-                TimeUnit::MICROS,
-            )),
+            Some(LogicalType::timestamp(is_adjusted_to_utc, TimeUnit::MICROS)),
         ),
         Primitive::String => (Physical::BYTE_ARRAY, Some(LogicalType::String)),
         Primitive::Uuid => (Physical::FIXED_LEN_BYTE_ARRAY, Some(LogicalType::Uuid)),

@@ -76,6 +76,7 @@ impl Layout {
         )
     }
 
+    /// `mode` says which statistics the column of a name gets. `scratch` is the folder for files that outgrow memory.
     pub(super) fn new(
         table: &Metadata,
         schema: &Schema,
@@ -112,6 +113,7 @@ impl Layout {
             }
         }
 
+        // These statistics are for the manifest. Only primitive fields outside of lists and maps have them.
         let metrics = schema.scalars().into_iter().map(|scalar| {
             Ok((
                 scalar.id,

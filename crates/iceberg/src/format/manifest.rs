@@ -83,6 +83,7 @@ pub(crate) fn encode(
         has_deletes: entries
             .iter()
             .any(|entry| entry.file.content != Content::Data),
+        // The entries lower it. If all are new, the commit lowers it to its own sequence number.
         min_sequence_number: i64::MAX,
         partitions: partitioner
             .fields()
@@ -113,18 +114,15 @@ pub(crate) fn encode(
     for entry in entries {
         let out = file.next_record();
         out.put_long(entry.status as i64);
-        for number in [
-            Some(entry.snapshot_id),
-            entry.sequence_numbers[0],
-            entry.sequence_numbers[1],
-        ] {
+        let [data_sequence, file_sequence] = entry.sequence_numbers;
+        for number in [Some(entry.snapshot_id), data_sequence, file_sequence] {
             out.put_optional(number, Encode::put_long);
         }
         encode_file(out, partitioner, &entry.file);
 
         manifest.files[entry.status as usize] += 1;
         manifest.rows[entry.status as usize] += entry.file.rows as i64;
-        if let Some(number) = entry.sequence_numbers[0]
+        if let Some(number) = data_sequence
             && entry.status != Status::Deleted
         {
             manifest.min_sequence_number = manifest.min_sequence_number.min(number);
@@ -153,6 +151,7 @@ fn range(entries: &[Entry], at: usize, of: Primitive) -> Range {
     }
 }
 
+/// Writes the record `data_file`, in the order of `entry_schema`. `put_some` writes an empty list as null.
 fn encode_file(out: &mut Vec<u8>, partitioner: &Partitioner, file: &DataFile) {
     out.put_long(file.content as i64);
     out.put_bytes(file.path.as_bytes());
@@ -209,6 +208,7 @@ fn encode_cell(out: &mut Vec<u8>, of: Primitive, cell: Cell<'_>) {
     }
 }
 
+/// Returns the Avro schema of a manifest. The numbers are the field ids of Iceberg's specification.
 fn entry_schema(partitioner: &Partitioner) -> Json {
     let partition = partitioner.fields().map(|(field, of)| {
         // Avro allows few characters in names, and readers go by the ids.
@@ -228,6 +228,7 @@ fn entry_schema(partitioner: &Partitioner) -> Json {
         optional(field.field_id, &name, avro_type(field.field_id, of))
     });
 
+    // Avro's maps have only strings as keys, so Iceberg stores a map by column ids as an array of pairs.
     let map = |(id, name, key): (i32, &str, i32), of: &str| {
         let pair = vec![required(key, "key", "int"), required(key + 1, "value", of)];
         let items = record(&format!("k{key}_v{}", key + 1), pair);
@@ -312,6 +313,7 @@ pub(crate) fn decode(file: &[u8], manifest: &Manifest) -> Result<Vec<Entry>, Err
     Ok(entries)
 }
 
+/// `None` if a required field is missing or malformed.
 fn decode_file(record: Record<'_>, spec_id: i32) -> Option<DataFile> {
     let mut details = Details {
         key_metadata: record.bytes("key_metadata"),
@@ -334,7 +336,8 @@ fn decode_file(record: Record<'_>, spec_id: i32) -> Option<DataFile> {
     }
 
     let mut partition = Partition::new();
-    for (_, value) in Record::of(record.get("partition"))?.0 {
+    let Record(partition_fields) = Record::of(record.get("partition"))?;
+    for (_, value) in partition_fields {
         decode_cell(value)?.write(&mut partition);
     }
 
@@ -344,6 +347,7 @@ fn decode_file(record: Record<'_>, spec_id: i32) -> Option<DataFile> {
         Content::EqualityDeletes,
     ];
     Some(DataFile {
+        // Version 1 lacks this field, and has only data files.
         content: *contents.get(record.number("content").unwrap_or(0_usize))?,
         path: record.text("file_path")?.to_owned(),
         format: record.text("file_format")?.to_owned(),

@@ -43,6 +43,7 @@ impl Manifest {
     }
 }
 
+/// Returns the Avro file of a snapshot's manifests. Their fields are written in the order of `schema`.
 pub(crate) fn encode(snapshot: &Snapshot, manifests: &[Manifest]) -> Vec<u8> {
     let notes = [
         ("snapshot-id", snapshot.snapshot_id.to_string()),
@@ -62,6 +63,7 @@ pub(crate) fn encode(snapshot: &Snapshot, manifests: &[Manifest]) -> Vec<u8> {
         out.put_bytes(manifest.path.as_bytes());
         out.put_long(manifest.length);
         out.put_long(manifest.spec_id.into());
+        // This is the field `content`: 0 for data and 1 for deletes.
         out.put_long(manifest.has_deletes.into());
         out.put_long(manifest.sequence_number);
         out.put_long(manifest.min_sequence_number);
@@ -132,6 +134,8 @@ pub(crate) fn decode(file: &[u8]) -> Result<Vec<Manifest>, Error> {
             path: record.text("manifest_path")?.to_owned(),
             length: record.number("manifest_length")?,
             spec_id: record.number("partition_spec_id")?,
+            // The content is 0 for data and 1 for deletes. Version 1 lacks it and the sequence numbers, which then
+            // are 0.
             has_deletes: record.number("content") == Some(1),
             sequence_number: record.number("sequence_number").unwrap_or(0),
             min_sequence_number: record.number("min_sequence_number").unwrap_or(0),
@@ -139,6 +143,7 @@ pub(crate) fn decode(file: &[u8]) -> Result<Vec<Manifest>, Error> {
             files: counts("files")?,
             rows: counts("rows")?,
             partitions: record.items("partitions", |range| decode_range(Record::of(range)?))?,
+            // Each commit decides this again.
             hides_ranges: false,
             key_metadata: record.bytes("key_metadata"),
         })

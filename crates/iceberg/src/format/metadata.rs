@@ -74,6 +74,8 @@ impl Metadata {
         }
 
         let parsed = serde_json::from_str::<Self>(json);
+        // Metadata of another version may not parse, and its version is then the better message. If not even that can
+        // be read, 2 lets the parser's error through.
         let version = match &parsed {
             Ok(metadata) => metadata.format_version,
             Err(_) => serde_json::from_str(json).map_or(2, |version: Version| version.number),

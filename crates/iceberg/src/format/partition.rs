@@ -124,8 +124,10 @@ impl Transform {
 
     /// Results at the ends of a type's range wrap around as in Java, whose readers compute them too.
     pub(crate) fn apply(self, of: Primitive, cell: Cell<'_>) -> Cell<'_> {
+        // The specification drops the hash's sign bit, and hashes an int as a long.
         let bucket =
             |count: u32, bytes: &[u8]| Cell::Long(((murmur3(bytes) & 0x7fff_ffff) % count).into());
+        // A date counts days since 1970, and a timestamp microseconds.
         let days = |time: i64| {
             if of == Primitive::Date {
                 time
@@ -163,6 +165,7 @@ impl Transform {
             }
             (Self::Day, Cell::Long(time)) => Cell::Long(days(time)),
             (Self::Hour, Cell::Long(time)) => Cell::Long((time.div_euclid(HOUR_US) as i32).into()),
+            // This is a null or the transform `void`, since `takes` excludes all other pairs.
             _ => Cell::Null,
         }
     }

@@ -87,6 +87,9 @@ impl<'a> Rebuild<'a> {
         let table = old.table();
         let topic = &old.status.topic;
         let tables = Tables::open(&options.settings)?;
+
+        // A table's marks are its offsets of each topic. The new table is filled from one topic only, and would lack
+        // the rows of a second one.
         let marks = tables.marks(&table).await?;
         let mut topics = marks.iter().flat_map(|marks| marks.keys());
         if let Some(second) = topics.find(|other| *other != topic) {
@@ -98,6 +101,7 @@ impl<'a> Rebuild<'a> {
 
         check_topic(admin, topic, &options).await?;
 
+        // The needs are the types that a sink has noted in its table because a column could not be widened to them.
         // An earlier rebuild may have come further than the old table, and met a later change of a type.
         let interrupted = all.of_connector(&old.rebuild_connector());
         let mut needs = tables.needs(&table).await?;
@@ -205,6 +209,7 @@ impl<'a> Rebuild<'a> {
                 gained_at = Instant::now();
             }
 
+            // The connector's status only explains a delay or ends the wait early, so a missing one is no error.
             let all = Sinks::read(self.api).await?;
             let status = all
                 .of_connector(&self.old.rebuild_connector())

@@ -7,6 +7,9 @@ use crate::format::partition::{Spec, SpecField, Transform};
 use crate::format::schema::{Field, Schema, Type};
 use crate::limits::DEPTH_MAX;
 
+/// Iceberg numbers the fields of partition specs from here.
+const FIRST_PARTITION_FIELD_ID: i32 = 1000;
+
 /// Parses a list such as `id long, tags list<string>, address struct<city: string>`.
 pub(crate) fn columns(text: &str) -> Result<Vec<Field>, Error> {
     fields(text, 0).map_err(|reason| Error::config(format!("columns is not valid: {reason}")))
@@ -100,8 +103,10 @@ pub(crate) fn partitioning(text: &str) -> Result<Vec<(String, Transform)>, Error
 
 /// Returns the spec of a new table.
 pub(crate) fn spec(partitioning: &[(String, Transform)], schema: &Schema) -> Result<Spec, Error> {
+    // These are the primitive fields outside of lists and maps, named by their paths with dots.
     let scalars = schema.scalars();
-    let fields = (1000..)
+    let field_ids = FIRST_PARTITION_FIELD_ID..;
+    let fields = field_ids
         .zip(partitioning)
         .map(|(field_id, (column, transform))| {
             let advice = "change it, or declare the column in `columns`";
@@ -118,13 +123,14 @@ pub(crate) fn spec(partitioning: &[(String, Transform)], schema: &Schema) -> Res
                 )));
             }
 
+            // The transform `bucket[16]` of `id` is named `id_bucket_16`.
             let mut name = column.clone();
             if *transform != Transform::Identity {
                 name = format!(
                     "{name}_{}",
                     transform.to_string().replace('[', "_").replace(']', "")
                 );
-                // Engines refuse a table with a column that has the name of a transform's result.
+                // Engines refuse a table with a column that has the name of a transform's result, in any letter case.
                 while schema
                     .all_fields()
                     .iter()

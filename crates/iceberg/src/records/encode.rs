@@ -1,4 +1,8 @@
 //! Writes structs, lists and maps as the cells of a row.
+//!
+//! A value that fits no column may be rescued: it is kept as JSON in the table's rescue column, which no field may
+//! write directly. A field is unchanged if it has Debezium's placeholder, and later gets the value of its key's
+//! previous row.
 
 use klamm_formats::json::{Kind, Node};
 
@@ -157,8 +161,8 @@ impl<'w> StructWriter<'w> {
         Ok(())
     }
 
-    /// Returns the rescued fields of a struct as JSON. A field may come twice with the same value, as from a
-    /// record's key and its value.
+    /// Writes a field into its column. If the field is a struct, it returns its rescued members as JSON. A field may
+    /// come twice with the same value, as from a record's key and its value.
     #[inline]
     fn put_in_column(&mut self, name: &str, input: Input<'_>) -> Result<Option<String>, Misfit> {
         let at = match self
@@ -167,6 +171,7 @@ impl<'w> StructWriter<'w> {
             .find(self.parent, self.fields, name, self.next)
         {
             ColumnMatch::Column(at) => at,
+            // The table has dropped this field's column, so the field is left out.
             ColumnMatch::Dropped => return Ok(None),
             ColumnMatch::Unknown => {
                 return Err(Misfit::new("the table has no such column").in_field(name));
@@ -198,6 +203,7 @@ impl<'w> StructWriter<'w> {
             let [earlier, again] = [self.start..before, before..self.out.len()]
                 .map(|range| Fields(&self.out[range]).get(field.id));
             match earlier {
+                // The row did not have the field yet.
                 Cell::Null => {}
                 _ if earlier == again || again == Cell::Unchanged => self.out.truncate(before),
                 _ => {
@@ -313,6 +319,7 @@ fn write(shape: &Shape, column: &Field, input: Input<'_>, out: &mut Vec<u8>) -> 
     let unfit = || Misfit::of_type(&column.of);
     match &column.of {
         Type::Primitive(of) => match scalar::write(*of, input, out) {
+            // A column from the setting `columns` also converts values, such as a number to its text.
             None if shape.declared_ids.contains(&column.id) => {
                 scalar::write_declared(*of, input, out)
             }
@@ -327,6 +334,7 @@ fn write(shape: &Shape, column: &Field, input: Input<'_>, out: &mut Vec<u8>) -> 
         }),
         Type::Map(pair) => row::write_nested(row::LIST, out, |out| {
             let start = out.len();
+            // A map is a list of keys and values in turn, and `pair` has the types of the two.
             let put = |key, value| {
                 write_part(shape, &pair[0], key, out)
                     .and_then(|()| write_part(shape, &pair[1], value, out))

@@ -2,6 +2,9 @@
 //!
 //! Columns are added as optional ones, and widened. A column that records no longer have stays, and becomes optional.
 //! Only fields with ids rename and drop columns (`following.rs`).
+//!
+//! A shape is a table's schema with the earlier names of its columns. The rescue column takes the values that fit no
+//! other column, as JSON.
 
 use klamm_columns::change::Typed;
 use klamm_columns::copy::Definition;
@@ -64,6 +67,7 @@ impl Wanted {
         self.applied_to(&kept)
     }
 
+    /// Renames and drops columns by the fields' ids, and notes which id each column stands for.
     fn follow(&self, shape: &mut Shape) {
         if let Some(fields) = &self.fields {
             shape.follow(fields);
@@ -83,11 +87,14 @@ impl Wanted {
         } = &mut changed;
 
         let declared = |name: &str| self.declared.iter().find(|column| column.name == name);
+        // A field with the name of the rescue column must not decide that column's type.
         let rescue = shape.declared.rescue.as_deref();
         let found = self
             .found
             .iter()
             .filter(|field| Some(&*field.name) != rescue);
+
+        // A new table has its columns in the record's order, with the declared types where there are any.
         let in_order = found.clone().map(|found| match declared(&found.name) {
             Some(declared) => Field {
                 of: declared.of.clone(),
@@ -98,8 +105,10 @@ impl Wanted {
         if is_new {
             schema.fields = in_order.collect();
         }
-        extend(names, ROOT, &mut schema.fields, &self.declared, true);
+        let widens = true;
+        extend(names, ROOT, &mut schema.fields, &self.declared, widens);
 
+        // A declared primitive keeps its type, but a declared nested column may still gain fields.
         let further = found.filter(|field| {
             declared(&field.name).is_none_or(|column| !column.of.parts().is_empty())
         });
@@ -127,9 +136,11 @@ impl Wanted {
             );
         }
 
+        // New columns whose names an engine would refuse are renamed while their id 0 still tells them apart.
         names.make_acceptable(&mut schema.fields);
         settle(names, ROOT, &mut schema.fields, last_id);
         if is_new {
+            // Only the columns of an upsert's key are required.
             schema.identifier_field_ids = schema
                 .fields
                 .iter()
@@ -137,7 +148,7 @@ impl Wanted {
                 .map(|field| field.id)
                 .collect();
         }
-        // This marks the new columns, which have their ids by now.
+        // The new columns have their ids by now, so they can be tied to the source's fields and to the settings.
         self.follow(&mut changed);
         changed.find_declared();
 
@@ -145,7 +156,8 @@ impl Wanted {
             0 => Err(Error::data(
                 "the record has no field with a value, so no table can be made for it",
             )),
-            // The rescue column alone may exceed the limit, since it is the way out of it.
+            // A table that is above the limit already must not grow. With nothing found, the one new column is the
+            // rescue column, which may exceed the limit because it takes the fields that get no column.
             count
                 if count > FIELDS_MAX.max(shape.schema.all_fields().len())
                     && !self.found.is_empty() =>
@@ -312,6 +324,7 @@ fn settle(names: &mut Names, parent: i32, fields: &mut [Field], last_id: &mut i3
     }
 }
 
+/// A struct without fields stands for a type that is not known yet, such as that of an empty array's items.
 fn is_unknown(of: &Type) -> bool {
     matches!(of, Type::Struct(parts) if parts.is_empty())
 }
@@ -326,6 +339,7 @@ pub(crate) fn unite(fields: &mut Vec<Field>, further: Vec<Field>) {
     }
 }
 
+/// Widens `of` for the values of `other`. If the two do not go together, the earlier type stays.
 fn unite_types(of: &mut Type, other: Type) {
     use Primitive::{Decimal, Double, Int, Long};
     match (of, other) {
@@ -333,7 +347,8 @@ fn unite_types(of: &mut Type, other: Type) {
         (Type::Struct(fields), Type::Struct(further)) => unite(fields, further),
         (Type::List(element), Type::List(other)) => unite_types(&mut element.of, other.of),
         (Type::Primitive(of), Type::Primitive(other)) => match (*of, other) {
-            // JSON writes the same field as 10 and as 10.5.
+            // JSON writes the same field as 10 and as 10.5. A number of JSON that fits neither a long nor a double is
+            // inferred as a decimal with `PRECISION_MAX`.
             (Int | Long, Double)
             | (
                 Long | Double,

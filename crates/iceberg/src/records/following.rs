@@ -1,6 +1,9 @@
 //! Renames and drops a table's columns as the planner says, for records whose fields have ids.
 //!
 //! The marks of the columns are a property, which changes in one commit with the schema.
+//!
+//! A column's mark names the column of the source database whose values it has. A copy is a sink whose tables have
+//! exactly the columns of their source.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -91,9 +94,11 @@ impl Shape {
 
     /// Drops, renames and marks the columns, so that each field finds its own by its name.
     pub(super) fn follow(&mut self, fields: &Fields) {
+        // A table without marks matches its columns by name only.
         let Some((plan, mut marks)) = self.plan(fields).zip(self.marks.clone()) else {
             return;
         };
+        // The plan's indexes count the columns before the drops.
         let ids = Vec::from_iter(self.schema.fields.iter().map(|column| column.id));
 
         for name in &plan.drops {
@@ -101,6 +106,7 @@ impl Shape {
                 let id = self.schema.fields.remove(at).id;
                 marks.columns.remove(&id);
                 marks.dropped.insert(id);
+                // The name stays with the dropped column, so that a field of this name is left out.
                 self.add_alias(name, id);
             }
         }
@@ -113,12 +119,16 @@ impl Shape {
         for (field, target) in fields.list.iter().zip(&plan.targets) {
             match (target, field.id) {
                 (FieldTarget::Column { index, mark, .. }, _) => {
+                    // The plan has a mark only if it changes. An older record may have an earlier name of the column,
+                    // which the alias leads to it.
                     marks.columns.extend(mark.map(|mark| (ids[*index], mark)));
                     self.add_alias(&field.name, ids[*index]);
                 }
                 (FieldTarget::New, Some(id)) => {
+                    // The plan keeps the names if a newer record than this one has named a column.
                     self.make_room(&marks, &field.name, fields.mark(id), plan.keeps_names)
                 }
+                // The field is new and has no id, or the column of its name is another field's.
                 _ => {}
             }
         }

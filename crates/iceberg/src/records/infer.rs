@@ -68,11 +68,13 @@ fn too_large() -> Error {
 }
 
 fn of_schema(schema: &data::Schema, depth: usize) -> Result<Type, Error> {
+    // `logical::read` knows those of Debezium's types whose values need converting. With a null it only tells the
+    // type.
     if let Ok(Some(logical)) = logical::read(Typed {
         schema: Some(schema),
         value: &Value::Null,
     }) {
-        // Version 2 has no type for nanoseconds, and their text is exact.
+        // Iceberg's version 2 has no type for nanoseconds, and their text is exact.
         return Ok(primitive(if logical.form == Form::Nanos {
             Kind::Text
         } else {
@@ -81,12 +83,14 @@ fn of_schema(schema: &data::Schema, depth: usize) -> Result<Type, Error> {
         .into());
     }
 
+    // This bounds the depth. An array or a map without a schema for its parts gets the same error.
     let inner = |schema: Option<&data::Schema>| {
         of_schema(
             schema.filter(|_| depth < DEPTH_MAX).ok_or_else(too_large)?,
             depth + 1,
         )
     };
+    // The Avro converter gives this parameter to the bytes of a `fixed`.
     let fixed = schema
         .parameters()
         .get("connect.fixed.size")
@@ -162,6 +166,7 @@ pub(crate) fn kind(of: Primitive) -> Option<Kind> {
     })
 }
 
+/// Infers a type without a schema. `None` for a null.
 fn of_value(input: Input<'_>, depth: usize, trust: Trust) -> Result<Option<Type>, Error> {
     let mut fields = Vec::new();
     let mut add = |name: &str, value| {
@@ -175,6 +180,7 @@ fn of_value(input: Input<'_>, depth: usize, trust: Trust) -> Result<Option<Type>
         Ok(())
     };
 
+    // All items of an array are added under one name, so `unite` merges their types into that of one field.
     if let Some(added) = input.items(|item| add("element", item)) {
         return added.map(|()| {
             Some(Type::list(

@@ -121,6 +121,7 @@ impl<'r> Input<'r> {
                 };
                 visit(Self::Typed(key), Self::Typed(typed.item(value)))
             }),
+            // A header counts as a struct with the fields `key` and `value`.
             Self::Header(header) => visit(name("key"), name(&header.key))
                 .and_then(|()| visit(name("value"), Self::Typed(Typed::from(&header.value)))),
             _ => return None,

@@ -76,27 +76,31 @@ pub(crate) struct Change<'r> {
 }
 
 impl Shaping {
-    /// `None` for a tombstone that makes no row. `has_events` is what the table remembers of the topic.
+    /// `None` for a tombstone that makes no row. `has_events` says whether the table was made for Debezium's change
+    /// events. The tapes are the memory for parsing JSON.
     pub(crate) fn change<'r>(
         &'r self,
         record: &'r SinkRecord,
         has_events: Option<bool>,
-        [key, value]: &'r mut [Tape; 2],
+        [key_tape, value_tape]: &'r mut [Tape; 2],
     ) -> Result<Option<Change<'r>>, Error> {
+        let [is_key_json, is_value_json] = self.is_json;
         let has_key = self.is_upsert || self.extras.iter().any(|(extra, _)| *extra == Extra::Key);
         let key = if has_key {
-            input("key", &record.key, self.is_json[0], key)?
+            input("key", &record.key, is_key_json, key_tape)?
         } else {
             Input::NULL
         };
 
-        let mut value = input("value", &record.value, self.is_json[1], value)?;
+        let mut value = input("value", &record.value, is_value_json, value_tape)?;
+        // The setting decides first, then the table, and then the form of the value.
         let is_event = self.is_upsert
             && !value.is_null()
             && self
                 .has_events
                 .map_or_else(|| envelope::is_event(value, record, has_events), Ok)?;
         if is_event {
+            // The row is the event's `after`, or null for a delete.
             value = envelope::row(value, record)?;
         }
 
@@ -198,11 +202,13 @@ impl<'r> Change<'r> {
             require_key(&mut columns)?;
         }
 
+        // A document's schema has only guessed the types of its nulls and empty arrays.
         let trust = if self.is_document() {
             Trust::Scalars
         } else {
             Trust::Schema
         };
+        // A field that both the key and the value have becomes one column.
         evolve::unite(
             &mut columns,
             infer::columns(self.value, VALUE_COLUMN, trust)?,
@@ -214,6 +220,7 @@ impl<'r> Change<'r> {
                 Extra::Partition => Some(Primitive::Int.into()),
                 Extra::Offset => Some(Primitive::Long.into()),
                 Extra::Timestamp => Some(Primitive::Timestamptz.into()),
+                // A null key without a schema has no type, and gets no column yet.
                 Extra::Key => infer::of(self.key)?,
                 Extra::Headers => Some(Type::list(Type::Struct(vec![
                     Field::optional("key", Primitive::String),
@@ -248,6 +255,7 @@ impl<'r> Change<'r> {
             if self.is_delete() {
                 return Ok(false);
             }
+            // From here on, Debezium's placeholder stands for the value that the table has.
             row.allow_unchanged();
         }
 
@@ -256,7 +264,7 @@ impl<'r> Change<'r> {
             row.allow_rescue();
         }
         let advised = |misfit: Misfit| match shape.declared.rescue {
-            // A copy refuses that setting.
+            // The error suggests `rescue.column`, except in a database's copy, which refuses that setting.
             None if !shape.declared.is_copy => misfit.advising_rescue(),
             _ => misfit.into(),
         };
@@ -277,6 +285,7 @@ impl<'r> Change<'r> {
             row.put(name, input).map_err(advised)?;
         }
 
+        // Even with nothing rescued, a row with an unchanged field has to keep its earlier rescue column.
         if allows_rescue || shape.rescue_id.is_some() {
             row.put_rescued()?;
         }

@@ -108,6 +108,7 @@ impl Names {
         let stored = stored_mapping(metadata)?;
         let mut unread = vec![(ROOT, &stored)];
         while let Some((parent, entries)) = unread.pop() {
+            // Iceberg allows entries without an id, which name no column.
             for (id, entry) in entries
                 .iter()
                 .filter_map(|entry| Some((entry.field_id?, entry)))
@@ -119,6 +120,7 @@ impl Names {
             }
         }
 
+        // Only the structs that still exist are kept, and only the names that their columns do not have now.
         let mut names = Self {
             partitions: metadata.partition_names(),
             ..Self::default()
@@ -312,7 +314,8 @@ fn note_paths(columns: &[Field], prefix: &str, taken: &mut BTreeSet<String>) {
     }
 }
 
-/// The parts of lists and maps have fixed names, so they are not `renamable`.
+/// Renames each new column, whose id is 0, if its path is `taken`, and adds all paths to that set. The parts of lists
+/// and maps have fixed names, so they are not `renamable`.
 fn rename_new(columns: &mut [Field], prefix: &str, renamable: bool, taken: &mut BTreeSet<String>) {
     // If a column `http.status` collides with the field `status` of a struct `http`, the first is
     // renamed.
@@ -323,6 +326,8 @@ fn rename_new(columns: &mut [Field], prefix: &str, renamable: bool, taken: &mut 
         let has_parts = !matches!(column.of, Type::Primitive(_));
         let is_free = |name: &str| {
             let path = format!("{prefix}{}", folded(name));
+            // The parts of a nested column could collide with the paths below it. If the sorted set has any, the
+            // first one follows `below`.
             let below = format!("{path}.");
             let has_paths_below = taken
                 .range(below.clone()..)

@@ -11,6 +11,8 @@ use crate::format::row::Cell;
 use crate::format::schema::Primitive;
 use crate::limits::PRECISION_MAX;
 
+/// PostgreSQL's limit for a scale. The text of a decimal may have as many zeros as its scale.
+const TEXT_SCALE_MAX: u32 = 16_383;
 const DAY_US: i64 = DAY_MS * 1000;
 /// Debezium's number for an infinite timestamp. Query engines take the largest integer and its negative.
 const INFINITE_US: u64 = 9_223_372_036_825_200_000;
@@ -47,6 +49,8 @@ pub(super) fn write(of: Primitive, input: Input<'_>, out: &mut Vec<u8>) -> Optio
     write_plain(of, input.scalar(), matches!(input, Input::Json(_)), out)
 }
 
+/// Writes a value without a logical type. With `is_json`, a text for a column of bytes is Base64. `None` if the value
+/// does not fit.
 #[inline]
 fn write_plain(of: Primitive, scalar: Scalar<'_>, is_json: bool, out: &mut Vec<u8>) -> Option<()> {
     use Primitive as P;
@@ -55,6 +59,7 @@ fn write_plain(of: Primitive, scalar: Scalar<'_>, is_json: bool, out: &mut Vec<u
         (P::Long, _) => Cell::Long(integer(scalar)?),
         (P::Int, _) => Cell::Long(i32::try_from(integer(scalar)?).ok()?.into()),
         (P::Double, _) => Cell::Double(double(scalar)?),
+        // Digits fit a float if it prints as them again. Any other number has to be equal after the cast.
         (P::Float, Scalar::Digits(digits)) => Cell::Double(
             digits
                 .parse::<f32>()
@@ -71,7 +76,7 @@ fn write_plain(of: Primitive, scalar: Scalar<'_>, is_json: bool, out: &mut Vec<u
             unscaled(scalar, scale)
                 .filter(|number| number.unsigned_abs() < 10_u128.pow(precision))?,
         ),
-        (P::String, Scalar::Decimal(number)) if number.scale().unsigned_abs() <= 16_383 => {
+        (P::String, Scalar::Decimal(number)) if number.scale().unsigned_abs() <= TEXT_SCALE_MAX => {
             return write_plain(of, Scalar::Text(&number.to_plain_string()), false, out);
         }
         (P::String, Scalar::Bytes(bytes)) => {
@@ -91,6 +96,7 @@ fn write_plain(of: Primitive, scalar: Scalar<'_>, is_json: bool, out: &mut Vec<u
             Cell::Bytes(bytes)
         }
         (P::Uuid, Scalar::Bytes(bytes)) if bytes.len() == 16 => Cell::Bytes(bytes),
+        // These are the lengths of a UUID's groups. `from_hex` would take a `+` for a sign.
         (P::Uuid, Scalar::Text(text))
             if text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && !text.contains('+') =>
         {
@@ -113,6 +119,7 @@ fn write_plain(of: Primitive, scalar: Scalar<'_>, is_json: bool, out: &mut Vec<u
 
 /// A date or time goes only into a column of its own kind, or as text into one of strings.
 fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<()> {
+    // This converts some of Debezium's types, such as milliseconds to microseconds. Other values stay as they are.
     let logical = logical::read(typed).ok()?;
     let (kind, value) = match &logical {
         Some(logical) => (logical.kind, &logical.value),
@@ -124,6 +131,7 @@ fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<(
             typed.value,
         ),
     };
+    // A time with digits finer than microseconds does not fit.
     let micros = || {
         kind.micros(value)
             .filter(|_| finer_digits(value).is_empty())
@@ -131,6 +139,7 @@ fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<(
 
     let number = match (of, kind) {
         (Primitive::Date, Kind::Date) if let Value::Int32(days) = value => {
+            // A source's `-infinity` is `i32::MIN`, and query engines take the negative of the largest integer.
             (*days).max(-i32::MAX).into()
         }
         (Primitive::Date, Kind::Date) => {
@@ -139,6 +148,7 @@ fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<(
                 .into()
         }
         (Primitive::Time, Kind::Time) => {
+            // `parse_time` would lose the sign of `-00:30:00`.
             let us = value.as_str().map_or_else(micros, |text| {
                 parse_time(text).filter(|_| !text.starts_with('-'))
             });
@@ -155,7 +165,7 @@ fn write_logical(of: Primitive, typed: Typed<'_>, out: &mut Vec<u8>) -> Option<(
         {
             return write_plain(of, Scalar::Text(&typed.text()), false, out);
         }
-        // A count of milliseconds has become one of microseconds, which is not the record's number.
+        // `logical::read` has turned milliseconds into microseconds, but any other column gets the record's number.
         _ if logical
             .as_ref()
             .is_some_and(|logical| logical.form == Form::Millis) =>
@@ -239,9 +249,12 @@ fn unscaled(scalar: Scalar<'_>, scale: u32) -> Option<i128> {
     }
 }
 
-/// Reads ISO 8601. A text has an offset if and only if its column is a `timestamptz`.
+/// Reads ISO 8601 as microseconds, or as days for a date. A text has an offset if and only if its column is a
+/// `timestamptz`.
 fn iso_time(of: Primitive, text: &str) -> Option<i64> {
     let whole_micros = |ns: i128| (ns % 1000 == 0).then_some((ns / 1000) as i64);
+    // The parsers would silently drop an offset or a time that the column cannot hold, so the text's form is checked
+    // first.
     let is_local = |time: &str| {
         time.bytes()
             .all(|byte| byte.is_ascii_digit() || b":.".contains(&byte))
@@ -257,7 +270,8 @@ fn iso_time(of: Primitive, text: &str) -> Option<i64> {
     }
     match of {
         Primitive::Timestamptz => {
-            // The library's moments end a day before its dates, and 9999-12-31 often stands for "never".
+            // `jiff::Timestamp` ends before 9999-12-31, which often stands for "never". So the offset is applied
+            // here.
             let pieces = jiff::fmt::temporal::Pieces::parse(text).ok()?;
             let offset_ns = pieces
                 .to_numeric_offset()?
@@ -265,10 +279,10 @@ fn iso_time(of: Primitive, text: &str) -> Option<i64> {
                 .as_nanos();
             whole_micros(since_epoch(pieces.date().to_datetime(pieces.time()?)) - offset_ns)
         }
-        Primitive::Timestamp if is_local(text.get(11..)?) => {
+        Primitive::Timestamp if is_local(text.get("YYYY-MM-DDT".len()..)?) => {
             whole_micros(since_epoch(text.parse().ok()?))
         }
-        Primitive::Date if text.len() == 10 => Some(
+        Primitive::Date if text.len() == "YYYY-MM-DD".len() => Some(
             whole_micros(since_epoch(text.parse::<jiff::civil::Date>().ok()?.into()))? / DAY_US,
         ),
         Primitive::Time if is_local(text) && text.contains(':') => whole_micros(

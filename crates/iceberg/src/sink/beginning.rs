@@ -10,8 +10,8 @@ use super::settings::{ACCEPTED_STARTS, Settings};
 use crate::table::Target;
 use crate::table::mark::Mark;
 
-/// Adds to the mark the lost starts of those partitions that the table has no offset of, and warns
-/// of all that the mark has.
+/// Notes in the mark, which has the table's offsets, the log start of each partition that is new to the table and has
+/// lost records to retention. Warns while the mark has any such start.
 pub(super) async fn check(
     context: &SinkTaskContext,
     settings: &Settings,
@@ -25,6 +25,7 @@ pub(super) async fn check(
 
     partitions.retain(|assigned| !mark.offsets.contains_key(&assigned.partition));
     for (assigned, start) in context.lost_starts(&partitions).await? {
+        // Deleted records are no loss if `start.offsets` skips them anyway.
         let wanted = settings.start_offsets.get(&assigned.partition);
         if wanted.is_none_or(|wanted| *wanted < start) {
             mark.lost_starts.insert(assigned.partition, start);

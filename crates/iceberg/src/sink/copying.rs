@@ -3,6 +3,10 @@
 //!
 //! Rows that wait are committed before a table changes. Otherwise a rewind would read records of the
 //! earlier definition again, and change the table back without end.
+//!
+//! A copy keeps its tables equal to those of a source database. Each has a topic with only partition 0. A definition
+//! is the schemas of a table's key and row, and a signature is the hash of a type. A feed rewinds by forgetting its
+//! uncommitted rows, and its `rows` are `None` until it has loaded the table again.
 
 use std::sync::Arc;
 
@@ -33,24 +37,27 @@ impl Feed {
             ));
         }
 
-        // The table has these already, and they prove that the log was not cut.
+        // The table has these records already. `accept_rows` only compares them, to prove that the log was not cut.
         let next = self.span.to.get(&0).copied().unwrap_or(0);
         let (known, records) =
             records.split_at(records.partition_point(|record| record.offset < next));
         self.accept_rows(known).await?;
 
+        // The records before the copy's start offset count as read, and make no rows.
         let start = copy.start(&self.target.topic, self.span.topic_id.as_deref());
         let (skipped, records) =
             records.split_at(records.partition_point(|record| record.offset < start));
         self.note_records(skipped);
 
+        // The records of a run have the same schemas. Deletes carry no definition, so a run may have none.
         for run in records.chunk_by(|one, other| is_alike(one, other)) {
             let first = &run[0];
             if let Some(definition) = run.iter().find_map(|record| Definition::of(record)) {
                 self.align(copy, definition, first.offset).await?;
             }
 
-            // A definition has no row, and the table has no row with a key of another kind.
+            // A record with only a definition makes no row. A key with another signature than the table's matches no
+            // row.
             let key = first.key.schema.as_ref().map(signature);
             if !is_definition(first) && key.is_some() && self.table_key(copy)? == key {
                 self.accept_rows(run).await?;
@@ -77,6 +84,7 @@ impl Feed {
         offset: i64,
     ) -> Result<(), Error> {
         let schemas = [definition.key.clone(), definition.row.clone()];
+        // There is nothing to do if the feed has rewound, or the table has this definition already.
         let Some(rows) = self
             .rows
             .as_ref()
@@ -88,6 +96,8 @@ impl Feed {
         let wanted = Wanted::of_definition(definition)?;
         let key = signature(definition.key);
         let present = rows.columns.clone();
+        // Another type of key needs a new table, and the source then sends all rows again. Otherwise the table fits
+        // if giving it exactly the wanted columns would change nothing.
         let replaces = self.table_key(copy)?.is_some_and(|present| present != key);
         let is_fit = match present.filter(|_| !replaces) {
             Some(columns) => is_same(&wanted.replacing(&columns.shape)?, &columns.shape),
@@ -96,12 +106,14 @@ impl Feed {
 
         if !is_fit {
             self.commit_before(&[(0, offset)].into()).await?;
+            // A commit that fails makes the feed rewind, and these records then come again.
             if self.rows.is_none() {
                 return Ok(());
             }
 
             let settings = Arc::clone(&self.settings);
             let target = self.target.clone();
+            // The mark is a property of the table that names the copy, the topic and the key's signature.
             let mark = copy.mark(&target.topic, key);
             let work = move || {
                 if replaces {

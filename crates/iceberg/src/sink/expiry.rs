@@ -94,6 +94,7 @@ impl Expiry {
     ) {
         let now = Instant::now();
         let now_ms = crate::now_ms();
+        // A long gap between two calls means that the task was paused.
         if now - std::mem::replace(&mut self.stepped, now) > PAUSE_MIN {
             self.steady_since = now;
         }
@@ -106,8 +107,11 @@ impl Expiry {
             reading.hole.get_or_insert(Hole { from, age });
         }
 
+        // Right after a pause the high watermark may be stale, so reaching it proves nothing.
         let is_at_end =
             now - self.steady_since > PAUSE_MIN && end.is_some_and(|end| position >= end);
+        // Before the end, the task has caught up only to its last record's timestamp, which a producer may have set
+        // in the future. Without a record, 0 changes nothing.
         let reached_ms = reading
             .last_ms
             .take()
@@ -118,7 +122,8 @@ impl Expiry {
                 .max(if is_at_end { now_ms } else { reached_ms });
     }
 
-    /// Judges the holes, and adds the findings to the witnesses of the next commit.
+    /// Finds the holes that were unread for longer than tombstones are kept. The findings go into the `witnesses`,
+    /// the notes on each partition's last record that the next commit stores.
     pub(super) async fn judge(
         &mut self,
         context: &SinkTaskContext,
@@ -142,6 +147,7 @@ impl Expiry {
             self.retention = Some((retention, Instant::now()));
         }
 
+        // A topic that is not compacted has no such retention, and its holes are harmless.
         let retention = self.retention.and_then(|(retention, _)| retention);
         for (partition, reading) in &mut self.partitions {
             let hole = reading

@@ -2,6 +2,9 @@
 //!
 //! After any doubt a feed forgets everything that is not committed, loads the table, and continues
 //! from the table's offsets.
+//!
+//! That is called a rewind. The table stores the offsets in its mark. A copy is a sink that keeps its tables equal to
+//! those of a source database.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,9 +38,12 @@ pub(super) struct Feed {
     pub(super) partitions: BTreeSet<i32>,
     /// `None` until the table is loaded. The partitions are paused meanwhile.
     pub(super) rows: Option<Rows>,
+    /// `from` has the offsets that the table has, and `to` those that the feed has read to.
     pub(super) span: Span,
+    /// After a load it reads each partition's last record in the table again, to notice a truncated log.
     resume: Resume,
-    /// `None` for appends, and until the table is loaded.
+    /// It notices tombstones that compaction may have removed unread. `None` for appends, and until the table is
+    /// loaded.
     expiry: Option<Expiry>,
     /// `None` while the job has it.
     writer: Option<Writer>,
@@ -225,6 +231,7 @@ impl Feed {
     pub(super) async fn accept_rows(&mut self, mut records: &[SinkRecord]) -> Result<(), Error> {
         self.note_records(records);
 
+        // A rewind ends the loop, since the remaining records are read again.
         while let (Some(rows), [record, rest @ ..]) = (&mut self.rows, records) {
             let start = self.settings.start_offsets.get(&record.original_partition);
             if self.resume.is_repeated(record)? || start.is_some_and(|start| record.offset < *start)
@@ -233,6 +240,7 @@ impl Feed {
                 continue;
             }
 
+            // Only the first record is added. The later ones help to infer the types of new columns.
             match rows.add(records) {
                 Ok(Added::Row) => {}
                 Ok(Added::Rescued(reason)) => self.warn_of_rescue(&reason),
@@ -241,6 +249,8 @@ impl Feed {
                     "records without a value make no row; mode=upsert deletes by them, and kafka.columns=key keeps them",
                 ),
                 Ok(Added::Needs(wanted)) => {
+                    // The waiting rows were made for the old columns, and are read again unless they fit the new
+                    // ones.
                     match rows.prepare_table(&self.target, wanted).await {
                         Ok(new) if rows.columns.as_ref().is_none_or(|old| old.fit(&new.shape.schema)) => rows.columns = Some(new),
                         Ok(_) => self.rewind(),
@@ -249,12 +259,14 @@ impl Feed {
                     continue;
                 }
                 Err(error) if !error.is_data() => return Err(error),
+                // A copy must not lack a row, so it has no dead letters. Its table waits instead.
                 Err(error) if self.settings.copy.is_some() => return Err(self.explain(record, &error, Needs::new()).await),
                 Err(_) if self.rejected.contains(&(record.original_partition, record.offset)) => {}
                 Err(error) => {
                     let needs = rows.needs(record);
                     let error = self.explain(record, &error, needs).await;
                     self.context.reject(record, error).await?;
+                    // Beyond this bound, a rewind may send a record to the dead-letter queue twice.
                     if self.rejected.len() < REJECTED_MAX {
                         self.rejected.insert((record.original_partition, record.offset));
                     }
@@ -411,11 +423,13 @@ impl Feed {
         self.job = None;
         self.job_memory = 0;
         let (writer, outcome) = ended?;
+        // The job gives the writer back, which knows the table's size for the status.
         self.figures = self.writer.insert(writer).figures();
         self.warn_of_clock();
 
         match outcome {
             Err(error) => return self.recover(error),
+            // The load after the rewind will see whatever this job has committed.
             Ok(_) if self.is_job_stale => {}
             Ok(Done::Loaded {
                 columns,
@@ -432,14 +446,18 @@ impl Feed {
                 }
             }
             Ok(Done::Checked) => self.note_health(),
+            // The files are written, and wait for a later commit.
             Ok(Done::Written(Progress::Staged)) => {}
+            // The table has other offsets, columns or keys than the rows were made for.
             Ok(Done::Written(Progress::Outdated)) => self.rewind(),
             Ok(Done::Written(Progress::Committed(offsets))) => {
                 self.rejected.retain(|(partition, offset)| {
                     offsets.get(partition).is_some_and(|next| offset >= next)
                 });
                 self.span.from.extend(offsets);
-                self.waiting_since_ms[0] = None;
+                let [committing_since_ms, _] = &mut self.waiting_since_ms;
+                *committing_since_ms = None;
+                // The consumer group's offsets follow those of the table.
                 self.context.request_commit();
                 self.note_health();
             }
@@ -534,6 +552,7 @@ impl Feed {
 
     /// Starts the job that is due, if none runs.
     pub(super) async fn advance(&mut self) -> Result<(), Error> {
+        // This comes first, so that a commit stores its findings with the offsets that they are about.
         if let Some(expiry) = &mut self.expiry {
             expiry
                 .judge(&self.context, &self.target, &mut self.span.witnesses)
@@ -547,6 +566,7 @@ impl Feed {
         if self.is_busy() || self.partitions.is_empty() {
             return Ok(());
         }
+        // Offsets that have moved are committed even without rows.
         if has_table && self.span.from != self.span.to {
             if Instant::now() >= self.commit_due {
                 self.write();
@@ -561,14 +581,17 @@ impl Feed {
             return self.load().await.or_else(|error| self.recover(error));
         }
 
+        // An idle feed loads its table now and then, to update its figures and to notice a drop or a rollback.
         self.load_due = Instant::now() + CHECK_INTERVAL;
         self.waiting_since_ms = [None; 2];
         self.start(|writer| writer.load().map(|_| Done::Checked));
         Ok(())
     }
 
+    /// Starts the job that loads the table, and checks that the topic may continue in it.
     async fn load(&mut self) -> Result<(), Error> {
-        // The group has only offsets that the table had, so it remembers a table that is gone.
+        // The consumer group gets only offsets that the table has. So one that the table lacks reveals that the table
+        // was dropped or replaced.
         let consumed = self.context.committed_offsets(&self.assigned()).await?;
         let target = self.target.clone();
         let topic_id = self.context.topic_id(&self.target.topic);
@@ -576,12 +599,15 @@ impl Feed {
         let settings = Arc::clone(&self.settings);
 
         self.start(move |writer| {
+            // A copy drops a table from before a rebuild, and the writer must then forget that table's keys.
             if let Some(copy) = &settings.copy && copying::remove_if_stale(copy, &target)? {
-                *writer = Writer::new(target.clone(), true);
+                let is_upsert = true;
+                *writer = Writer::new(target.clone(), is_upsert);
             }
 
             let table = writer.load()?;
             let mark = table.map(|table| table.mark()).transpose()?.unwrap_or_default();
+            // This fails if the topic was deleted and created again.
             mark.check_topic(topic_id.as_deref(), &target)?;
             let lacks_consumed = consumed.iter().any(|(assigned, offset)| {
                 *offset > 0 && !mark.offsets.contains_key(&assigned.partition)
@@ -591,6 +617,8 @@ impl Feed {
                 return Err(target.gone());
             }
 
+            // Topics such as `a.b` and `a-b` get the same table name. If each is to have its own table, a topic that
+            // has never committed must not join the table of another.
             let mut topics = table
                 .iter()
                 .flat_map(|table| table.metadata.properties.keys())
@@ -611,7 +639,8 @@ impl Feed {
         Ok(())
     }
 
-    /// Hands the rows to a job. The feed must not be busy.
+    /// Hands the rows to a job, unless no table is loaded. The feed must not be busy. The job commits if that is due,
+    /// and always for upserts. Otherwise it usually only writes the files.
     pub(super) fn write(&mut self) {
         let Some((columns, rows)) = self
             .rows
@@ -628,11 +657,13 @@ impl Feed {
         if is_due {
             self.commit_due = Instant::now() + self.settings.commit_interval;
         }
+        // All records that wait now belong to the running commit.
         self.waiting_since_ms = [self.waiting_since_ms.into_iter().flatten().min(), None];
         self.load_due = Instant::now() + CHECK_INTERVAL;
 
         let context = self.context.clone();
         let waiter = self.target.waiter.clone();
+        // Only the job finds out that a key has no row. It runs on a blocking thread, and so needs the waiter.
         let reject = move |record: &SinkRecord| {
             let reason = "the event leaves out a value as unchanged, and the table has no row with its key. \
                           With unavailable.values=null the row gets null there";

@@ -84,6 +84,7 @@ impl SinkConnector for Connector {
         }
 
         let set = |_: &Settings, target: &Target, offsets: Vec<(i32, Option<i64>)>| {
+            // The mark has the table's offsets of the topic. A partition whose new offset is `None` loses its entry.
             let change = |mark: &mut Mark| {
                 mark.offsets
                     .retain(|partition, _| offsets.iter().all(|(changed, _)| changed != partition));
@@ -93,6 +94,7 @@ impl SinkConnector for Connector {
                         .filter_map(|(partition, offset)| Some((*partition, (*offset)?))),
                 );
             };
+            // Without a table all partitions begin at their start, so a reset or the offset 0 needs none.
             if !change_mark(target, &change)?
                 && offsets
                     .iter()
@@ -106,6 +108,7 @@ impl SinkConnector for Connector {
             Ok(())
         };
 
+        // `true` tells the worker that the connector has taken care of the offsets.
         for_each_table(&Config::new(Self::config(), settings.clone())?, topics, set)
             .await
             .map(|_| true)

@@ -22,6 +22,7 @@ pub(super) struct Proposal<'p> {
 impl Proposal<'_> {
     /// Returns the columns that the change needs, or `None` if the table has them.
     pub(super) fn wanted(&self) -> Result<Option<Wanted>, Error> {
+        // Without `schema.evolve`, only a new table gets columns.
         let may_grow = self.settings.evolves || self.shape.schema.fields.is_empty();
         let own = if may_grow {
             self.own_columns()
@@ -29,6 +30,8 @@ impl Proposal<'_> {
             Ok(Wanted::default())
         };
         let (wanted, changed) = own.and_then(|own| self.tried(own)).or_else(|error| {
+            // The record does not fit even with its own columns. A rescue column can take the values that fit no
+            // other.
             if self.shape.declared.rescue.is_none() {
                 return Err(error);
             }
@@ -44,6 +47,7 @@ impl Proposal<'_> {
                 .ok()
                 .filter(|_| may_grow)
                 .and_then(|own| rescuing(own).ok());
+            // The last resort adds only the rescue column, which is not enough for a new table.
             growing
                 .or_else(|| {
                     rescuing(Wanted::default())
@@ -56,6 +60,7 @@ impl Proposal<'_> {
         if changed == *self.shape {
             return Ok(None);
         }
+        // The schema of a MongoDB document is made from that one document, so its types are guessed too.
         let is_guessed =
             (!wanted.is_from_schema || self.change.is_document()) && !wanted.found.is_empty();
         Ok(Some(if is_guessed {
@@ -91,9 +96,11 @@ impl Proposal<'_> {
     /// One record says little about plain JSON: 10 may be followed by 10.5, and an empty array by a full one. The
     /// fields of the later records are added in the same step, which spares the table a schema for each.
     fn sampled(&self, own: Wanted) -> Wanted {
+        // A later record whose columns cannot be inferred adds none. It gets its error in its own turn.
         let mut all = own.clone();
         self.for_later(|other| evolve::unite(&mut all.found, other.columns().unwrap_or_default()));
 
+        // The columns to keep are the first record's, and the top-level ones that `partition.by` needs.
         let mut names: HashSet<String> = own.found.iter().map(|field| field.name.clone()).collect();
         names.extend(
             self.settings
@@ -106,8 +113,10 @@ impl Proposal<'_> {
             && let Ok(widest) = all.applied_to(self.shape)
         {
             // Fields that the first record lacks become columns only with a record that fits.
+            let allows_rescue = false;
             self.for_later(|other| {
-                if other.has_value() && other.write(&widest, false, &mut Vec::new()).is_ok() {
+                if other.has_value() && other.write(&widest, allows_rescue, &mut Vec::new()).is_ok()
+                {
                     names.extend(
                         other
                             .columns()
@@ -120,6 +129,7 @@ impl Proposal<'_> {
         }
 
         all.found.retain(|field| names.contains(&field.name));
+        // The sampled columns count only if the first record fits them, and they still change the table.
         match self.tried(all) {
             Ok((all, changed)) if changed != *self.shape => all,
             _ => own,

@@ -5,6 +5,8 @@
 //! where the leader epoch of the table's last record ends, which works even if compaction has taken that
 //! record. A lone broker or a restored disk may go on in the same epoch, so it also reads that record again.
 //! Once retention has taken both the record and the end of its epoch, nothing can be proven, and the task warns.
+//!
+//! That last record is the partition's witness. The table's mark stores it beside the partition's next offset.
 
 use std::collections::BTreeMap;
 
@@ -43,6 +45,8 @@ impl Resume {
                 mark.offsets.get(&number).copied(),
                 mark.witnesses.get(&number).copied(),
             ) {
+                // A witness far behind is not worth reading again. For a near one, the seek to the start makes the
+                // next position tell the log start offset.
                 (Some(next), Some(witness))
                     if (1..=WITNESS_DISTANCE_MAX).contains(&(next - witness.offset)) =>
                 {
@@ -88,9 +92,11 @@ impl Resume {
         };
 
         if check.is_locating {
+            // The position is the log start offset.
             let has_witness = position <= check.witness.offset;
             check.is_locating = false;
-            // A broker names the log's start as the end of an epoch that it no longer has.
+            // A broker names the log's start as the end of an epoch that it no longer has, so that end proves
+            // nothing. A start beyond `next` needs no warning, since the seek below then stops the task.
             if !has_witness
                 && position <= check.next
                 && check.epoch_end.is_some_and(|end| end <= position)
@@ -113,6 +119,7 @@ impl Resume {
             return false;
         }
 
+        // The consumer is still reading again what the table has.
         if position < check.next {
             return false;
         }
@@ -139,6 +146,8 @@ impl Resume {
             timestamp_ms,
             ..
         } = witness(record);
+        // Only these three fields identify a record. The witness was the last record before `next`, so a record at
+        // any other offset is a new one too.
         if (Witness {
             offset,
             timestamp_ms,
@@ -193,7 +202,7 @@ pub(super) async fn check_epochs(
         }
     }
 
-    // A leader knows the next epoch only once that has begun.
+    // A leader knows the next epoch only once that has begun, and the answer leaves out unknown epochs.
     let followed = context
         .epoch_ends(
             epochs

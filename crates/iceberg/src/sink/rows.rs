@@ -1,4 +1,7 @@
 //! Collects a topic's records as rows. It creates the table, and changes its schema, before a row needs that.
+//!
+//! A shape is a table's schema with the earlier names of its columns. The rescue column takes the values that fit no
+//! other column, as JSON.
 
 use std::sync::Arc;
 
@@ -19,7 +22,8 @@ use crate::table::stamp::Origin;
 use crate::table::writer::{Batch, COPY_MARK, Columns, Row};
 use crate::waiter::Job;
 
-/// The memory of a row besides its bytes, until its file is written.
+/// The memory of a row besides its bytes, until its file is written. An upsert counts it three times, because its
+/// commit also holds the key's hash and its entry of the index.
 const ROW_OVERHEAD: usize = 32;
 /// Pairs of schemas that are remembered as fitting the table.
 const SCHEMAS_MAX: usize = 16;
@@ -90,6 +94,7 @@ impl Rows {
             return Ok(Added::Tombstone);
         };
 
+        // This gives the columns that the record needs, `None` if the shape has them, or an error if it cannot fit.
         let needs = |shape: &Shape| {
             Proposal {
                 settings,
@@ -100,6 +105,7 @@ impl Rows {
             .wanted()
         };
         let Some(Columns { shape, .. }) = self.columns.as_deref() else {
+            // Without a table there is no row to delete, and any other record needs the table first.
             return if change.is_delete() {
                 Ok(Added::Row)
             } else {
@@ -114,6 +120,8 @@ impl Rows {
             |known: &[Option<data::Schema>; 2]| known.iter().map(Option::as_ref).eq(schemas);
         let is_known = change.is_delete() || self.known_schemas.iter().rev().any(is_same);
         let bytes = &mut self.batch.bytes;
+        // The first attempt passes `allows_rescue` as false. A new schema is examined even if its row fits, since it
+        // may widen, rename or drop columns.
         let written = change.write(shape, false, bytes);
         if written.is_err() || !is_known {
             match needs(shape) {
@@ -123,7 +131,8 @@ impl Rows {
                 Ok(Some(wanted)) if written.is_ok() && wanted.needs_rescue => {}
                 other => {
                     bytes.truncate(start);
-                    // A rename may be undone, and a known schema then needs a change again.
+                    // Fields with ids can rename columns. A rename may be undone, and a known schema then needs a
+                    // change again.
                     if change.fields().is_some() {
                         self.known_schemas.clear();
                     }
@@ -147,6 +156,7 @@ impl Rows {
         };
 
         if settings.shaping.is_upsert {
+            // The stamp orders the changes of a key that has records in several partitions.
             self.origin
                 .stamp(record.original_partition, record.timestamp_ms)
                 .write(bytes);
@@ -158,6 +168,8 @@ impl Rows {
                 .push(schemas.map(|schema| schema.cloned()));
         }
         if has_unchanged {
+            // The event leaves out a value as unchanged. The record is kept for the dead-letter queue, in case the
+            // table has no row to take that value from.
             self.memory += record.value.value.memory_size();
             self.batch
                 .unchanged
@@ -219,6 +231,7 @@ impl Rows {
             let mut table = None;
             for _ in 0..SCHEMA_ATTEMPTS {
                 let found = target.reload(&mut table)?;
+                // The table that the waiting rows were made for must still exist, and be the same one.
                 if known.as_ref().is_some_and(|known| {
                     found
                         .as_ref()
@@ -227,7 +240,8 @@ impl Rows {
                     return Err(target.gone());
                 }
                 let Some(table) = found else {
-                    create(&settings, &target, &wanted, None)?;
+                    let copy_mark = None;
+                    create(&settings, &target, &wanted, copy_mark)?;
                     continue;
                 };
 
@@ -240,6 +254,7 @@ impl Rows {
                     return Ok(present);
                 }
 
+                // This is false if another writer has changed the schema first.
                 if table.set_shape(wanted.applied_to(&present.shape)?)? {
                     let changed = Columns::of(table, &settings.declared)?;
                     // The record would otherwise ask for the same change without end.
@@ -258,6 +273,7 @@ impl Rows {
     }
 }
 
+/// Creates the table, unless it exists. `copy_mark` labels it as a table of a database's copy.
 pub(super) fn create(
     settings: &Settings,
     target: &Target,
@@ -268,9 +284,11 @@ pub(super) fn create(
     let mut properties = settings.table_properties();
     properties.extend(copy_mark.map(|mark| (COPY_MARK.to_owned(), mark.to_owned())));
     if wanted.fields.is_some() {
+        // The fields have ids, and this property makes the table follow their renames and drops.
         properties.extend([Marks::new(&target.topic).property()]);
     }
     if settings.shaping.is_upsert {
+        // The table remembers whether the topic has Debezium's change events or plain rows.
         properties.insert(
             envelope::property(&target.topic),
             wanted.is_event.to_string(),
@@ -289,7 +307,8 @@ pub(super) fn create(
         },
     )?;
 
-    // The name mapping needs the columns' ids, which the catalog chooses. A writer that comes first has set it.
+    // The name mapping needs the columns' ids, which the catalog chooses, so `set_shape` stores it afterwards. A
+    // writer that comes first has set it too. If the table is gone again, the caller's next load notices.
     let Some(mut table) = target.open_unchecked()? else {
         return Ok(());
     };

@@ -168,6 +168,7 @@ pub(super) fn definition() -> ConfigDef {
         ),
         text("scratch.dir", "The folder for temporary files, such as the index of keys."),
     ];
+    // `Destination` adds the settings of a sink that is a part of a database's copy.
     settings
         .into_iter()
         .fold(ConfigDef::new(), ConfigDef::define)
@@ -202,6 +203,7 @@ impl Settings {
             scratch: filled("scratch.dir")?.map_or_else(std::env::temp_dir, PathBuf::from),
             shaping: Shaping {
                 is_upsert: is("mode", "upsert")?,
+                // `auto` becomes `None`, which leaves the decision to the table.
                 has_events: (!is("value.envelope", "auto")?)
                     .then_some(is("value.envelope", "debezium")?),
                 is_json: [is("key.format", "json")?, is("value.format", "json")?],
@@ -232,6 +234,7 @@ impl Settings {
     }
 
     fn check(&self) -> Result<(), Error> {
+        // Any topic's name will do to check the form of the setting `table`.
         TableName::parse(&table_name(&self.table, "topic"))?;
 
         if self
@@ -267,10 +270,12 @@ impl Settings {
         {
             return Err(Error::config("rescue.column must not be among columns"));
         }
+        // A batch addresses its rows with 32 bits.
         if self.buffer_bytes > 2 << 30 {
             return Err(Error::config("buffer.bytes must be at most 2 GiB"));
         }
 
+        // The bound keeps the sums and products of these times from overflowing.
         let year = Duration::from_secs(365 * 86_400);
         let longest = self
             .commit_interval
@@ -281,6 +286,7 @@ impl Settings {
                 "commit.interval.ms, upkeep.interval.ms and upkeep.orphan.age.ms must be at most a year",
             ));
         }
+        // A file may wait a whole interval for its commit, and must not count as an orphan by then.
         if self.orphan_age < 2 * self.commit_interval {
             return Err(Error::config(
                 "upkeep.orphan.age.ms must be at least twice commit.interval.ms",

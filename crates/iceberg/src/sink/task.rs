@@ -1,6 +1,9 @@
 //! A task: it shares one buffer among its topics, and runs the upkeep of those whose first partition it has.
 //!
 //! Half of `buffer.bytes` fills while the other half is written. When both are full, the partitions are paused.
+//!
+//! A feed has the waiting rows of one topic, and at most one job that loads or writes its table. The upkeep merges a
+//! table's files and expires its snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,6 +37,7 @@ pub(crate) struct Task {
     report_due: Instant,
 }
 
+/// The upkeep that has run, and whether more files wait to be merged.
 type Round = (Upkeep, Result<bool, Error>);
 
 impl SinkTask for Task {
@@ -119,6 +123,7 @@ impl Task {
 
     async fn step(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
         for records in records.chunk_by(|a, b| a.original_topic == b.original_topic) {
+            // `open` has made a feed for each assigned topic.
             if let Some(feed) = self.feeds.get_mut(&records[0].original_topic) {
                 feed.accept(records).await?;
             }
@@ -128,16 +133,19 @@ impl Task {
         for feed in self.feeds.values_mut() {
             feed.note_positions();
         }
+
+        // Each feed takes the outcome of a finished job, without waiting, and starts the load or commit that is due.
         for feed in self.feeds.values_mut() {
             feed.collect(Duration::ZERO).await?;
             feed.advance().await?;
         }
 
+        // The feeds pause their partitions while the buffer is full, and resume them afterwards.
         let has_room = self.make_room().await?;
         for feed in self.feeds.values() {
             feed.steer(has_room);
         }
-        self.keep_up().await?;
+        self.run_upkeep().await?;
 
         if Instant::now() >= self.report_due {
             self.report_due = Instant::now() + REPORT_INTERVAL;
@@ -185,13 +193,14 @@ impl Task {
     }
 
     /// Collects a round of upkeep that has ended, and starts the one that is most overdue.
-    async fn keep_up(&mut self) -> Result<(), Error> {
+    async fn run_upkeep(&mut self) -> Result<(), Error> {
         let Some(interval) = self.settings.upkeep_interval else {
             return Ok(());
         };
         if let Some((topic, mut job)) = self.running_upkeep.take_if(|(_, job)| job.is_done()) {
             let (upkeep, outcome) = job.outcome().await?;
-            // A copy replaces its tables, and the next upkeep opens the new one.
+            // The copy of a database may replace a table, which halts its upkeep. That one is dropped here, and the
+            // next call makes one for the new table.
             if self.settings.copy.is_some() && outcome.as_ref().is_err_and(Error::is_halt) {
                 return Ok(());
             }
@@ -203,7 +212,8 @@ impl Task {
                     &format!("the upkeep of the table of {topic} failed: {error}"),
                 ),
             }
-            let pause = if matches!(outcome, Ok(true)) {
+            let has_more_to_merge = matches!(outcome, Ok(true));
+            let pause = if has_more_to_merge {
                 Duration::ZERO
             } else {
                 interval
@@ -226,6 +236,7 @@ impl Task {
             .iter()
             .filter(|(_, feed)| feed.partitions.contains(&0))
         {
+            // Without an age the upkeep only merges files, and the catalog removes the unneeded ones.
             let orphan_age = self
                 .settings
                 .has_own_upkeep()

@@ -32,6 +32,8 @@ pub(super) fn settings(settings: &Settings, table: &Table) -> Result<Option<Stri
     if !settings.partitioning.is_empty() && !has_partitions(settings, table, &shape)? {
         unmet.push("it has other partitions than partition.by names".to_owned());
     }
+
+    // `format-version` is given as a property, but a catalog does not store it as one.
     for (name, value) in settings
         .given_properties
         .iter()
@@ -53,16 +55,19 @@ pub(super) fn settings(settings: &Settings, table: &Table) -> Result<Option<Stri
     )))
 }
 
+/// Whether the table's current partition spec has the fields of `partition.by`, in their order.
 fn has_partitions(settings: &Settings, table: &Table, shape: &Shape) -> Result<bool, Error> {
     let spec = table
         .metadata
         .partitioner(table.metadata.default_spec_id)?
         .spec;
+    // Iceberg may leave a removed partition field in the spec, with the transform `void`.
     let fields = spec
         .fields
         .iter()
         .filter(|field| field.transform != Transform::Void);
 
+    // A name is a column's path with dots, or else another name of a top-level column, as before a rename.
     let scalars = shape.schema.scalars();
     let id_of = |name: &str| {
         let by_path = scalars
@@ -91,6 +96,8 @@ struct Columns<'c> {
 }
 
 impl Columns<'_> {
+    /// Adds to `unmet` each declared column that the struct with the id `parent` neither has nor can get. `prefix` is
+    /// the path of that struct.
     fn compare(
         &self,
         parent: i32,
@@ -101,8 +108,14 @@ impl Columns<'_> {
     ) {
         for wanted in declared {
             let name = format!("{prefix}{}", wanted.name);
-            let column = match self.shape.names.find(parent, columns, &wanted.name, 0) {
+            let first_index = 0;
+            let column = match self
+                .shape
+                .names
+                .find(parent, columns, &wanted.name, first_index)
+            {
                 ColumnMatch::Column(at) => &columns[at],
+                // The sink will add a column that is new, but not one that was dropped.
                 ColumnMatch::Unknown if self.evolves => continue,
                 ColumnMatch::Unknown | ColumnMatch::Dropped => {
                     unmet.push(format!("it has no column {name}"));

@@ -22,6 +22,7 @@ use crate::limits::{INDEX_BLOCK_ENTRIES, INDEX_FILTER_BYTES_MAX, INDEX_MERGE_ENT
 pub(super) type Hash = [u64; 2];
 
 const ENTRY_BYTES: usize = 32;
+const WRITE_BUFFER_BYTES: usize = 256 << 10;
 /// This many runs of one level become one run of the next.
 const MERGED_RUNS: usize = 8;
 /// All runs are merged once they have this many entries for each live one.
@@ -36,6 +37,7 @@ pub(super) struct Entry {
     pub(super) hash: Hash,
     pub(super) file: u32,
     pub(super) position: u32,
+    /// The timestamp and the partition of the row's record, packed into one number.
     pub(super) stamp: Stamp,
 }
 
@@ -169,6 +171,7 @@ impl Index {
                     .partition_point(|block_first| block_first < hash)
                     .saturating_sub(1);
                 for at in (first..run.firsts.len()).take_while(|at| run.firsts[*at] <= *hash) {
+                    // Sorted hashes often fall into the block that was read last.
                     if loaded.replace(at) != Some(at) {
                         run.read(at * INDEX_BLOCK_ENTRIES, INDEX_BLOCK_ENTRIES, &mut block)?;
                     }
@@ -190,6 +193,7 @@ impl Index {
         level: u32,
         is_live: &dyn Fn(&Entry) -> bool,
     ) -> io::Result<()> {
+        // The heap has the next entry of each run, the least one on top.
         let mut sources = Vec::from_iter(self.runs[first..].iter().map(Run::entries));
         let mut heads = BinaryHeap::new();
         for (index, source) in sources.iter_mut().enumerate() {
@@ -210,6 +214,7 @@ impl Index {
         });
 
         let count_max = self.runs[first..].iter().map(|run| run.count).sum();
+        // Read errors pass the filter, so that they fail the write before any old run is dropped.
         let run = self.write_run(
             merged.filter(|entry| entry.as_ref().map_or(true, is_live)),
             count_max,
@@ -224,13 +229,15 @@ impl Index {
         Ok(())
     }
 
+    /// Writes sorted entries as a run, whose `data_files` the caller sets. `count_max` sizes the filter.
     fn write_run(
         &self,
         entries: impl Iterator<Item = io::Result<Entry>>,
         count_max: usize,
         level: u32,
     ) -> io::Result<Run> {
-        let mut out = BufWriter::with_capacity(256 << 10, tempfile::tempfile_in(&self.folder)?);
+        let mut out =
+            BufWriter::with_capacity(WRITE_BUFFER_BYTES, tempfile::tempfile_in(&self.folder)?);
         let mut count = 0;
         let mut firsts = Vec::new();
         let mut filter = Filter::new(count_max);
@@ -240,7 +247,7 @@ impl Index {
                 hash,
                 file,
                 position,
-                stamp,
+                stamp: Stamp(stamp),
             } = entry?;
             if count % INDEX_BLOCK_ENTRIES == 0 {
                 firsts.push(hash);
@@ -250,7 +257,7 @@ impl Index {
                 hash[0],
                 hash[1],
                 u64::from(file) << 32 | u64::from(position),
-                stamp.0 as u64,
+                stamp as u64,
             ];
             out.write_all(words.map(u64::to_le_bytes).as_flattened())?;
             count += 1;

@@ -30,6 +30,9 @@ use crate::records::names::{MAPPING, Names};
 use crate::records::shape::Shape;
 use crate::waiter::Waiter;
 
+/// In a commit, this id stands for the schema that was added last.
+const LAST_ADDED_SCHEMA: i32 = -1;
+
 /// A topic, its table, and the means to reach the table.
 #[derive(Clone)]
 pub(crate) struct Target {
@@ -127,7 +130,8 @@ impl Table {
         Ok(true)
     }
 
-    /// Sets the schema, its name mapping and its marks. Returns false if another writer has changed the schema first.
+    /// Sets the schema, its name mapping, and the marks that tie its columns to those of a source database. Returns
+    /// false if another writer has changed the schema first.
     pub(crate) fn set_shape(&mut self, shape: Shape) -> Result<bool, Error> {
         let Shape {
             schema,
@@ -145,6 +149,7 @@ impl Table {
             });
         }
         if schema != *self.metadata.schema() {
+            // The last id never falls, so that the id of a dropped column is not used again.
             let last_column_id = schema
                 .all_fields()
                 .iter()
@@ -154,6 +159,7 @@ impl Table {
                 schema_id: self.metadata.next_schema_id(),
                 ..schema
             };
+            // The schema goes before the properties that name its columns.
             updates.splice(
                 ..0,
                 [
@@ -161,7 +167,9 @@ impl Table {
                         schema,
                         last_column_id,
                     },
-                    Update::SetCurrentSchema { schema_id: -1 },
+                    Update::SetCurrentSchema {
+                        schema_id: LAST_ADDED_SCHEMA,
+                    },
                 ],
             );
         }

@@ -16,11 +16,15 @@ use crate::limits::{COMMIT_TIME_MAX, MANIFEST_FILES};
 /// The property with the time before which unreferenced files may have been removed. No commit adds such a file.
 pub(crate) const SWEPT: &str = "klamm.swept-before-ms";
 
+/// The bounds of the first pause between two attempts, and of all later ones.
+const FIRST_PAUSE_MS_MAX: u64 = 20;
+const PAUSE_MS_MAX: u64 = 1000;
+
 /// The difference between a snapshot and its parent.
 #[derive(Clone)]
 pub(crate) struct Draft {
     id: i64,
-    /// Whether the table keeps its rows.
+    /// Whether the snapshot changes no rows, as when it only merges files.
     is_rewrite: bool,
     added: Vec<Manifest>,
     /// The commit is given up if the table no longer has one of these manifests.
@@ -29,6 +33,7 @@ pub(crate) struct Draft {
     open: BTreeMap<(i32, bool), Vec<Entry>>,
     counts: BTreeMap<String, i64>,
     oldest_file_ms: i64,
+    /// The topic's new offsets, if the snapshot moves them.
     pub(crate) mark: Option<Mark>,
     pub(crate) properties: Properties,
 }
@@ -90,6 +95,7 @@ impl Draft {
         Ok(())
     }
 
+    /// Counts an entry for the summary, and keeps it for a manifest.
     fn push(&mut self, table: &Table, entry: Entry) -> Result<(), Error> {
         let file = &entry.file;
         // Iceberg's summaries say "deleted" of data, and "removed" of all else.
@@ -118,6 +124,7 @@ impl Draft {
             }
         }
 
+        // A manifest has one partition spec, and either data files or delete files.
         let key = (file.spec_id, file.content != Content::Data);
         let entries = self.open.entry(key).or_default();
         entries.push(entry);
@@ -187,6 +194,8 @@ impl Draft {
             of(true).map(Manifest::live_files).sum(),
         );
 
+        // The manifest list cannot tell these totals, so they continue from the parent's. A total that the parent
+        // lacks is unknown, and is left out.
         let before = parent.map(Snapshot::summary);
         for name in ["files-size", "position-deletes", "equality-deletes"] {
             let total = format!("total-{name}");
@@ -223,7 +232,7 @@ impl Table {
         draft.write_manifests(self)?;
 
         let began = Instant::now();
-        let mut pause_max_ms = 20;
+        let mut pause_max_ms = FIRST_PAUSE_MS_MAX;
         loop {
             self.refresh()?;
             // A proxy may have repeated the last attempt, and passed on the refusal of the repeat.
@@ -249,6 +258,7 @@ impl Table {
                 .filter(|manifest| !draft.replaced.contains(&manifest.path))
                 .cloned()
                 .collect();
+            // The counts differ if another writer has removed a manifest that the draft replaces.
             if kept.len() + draft.replaced.len() != manifests.len()
                 || !complete(self, &mut attempt)?
             {
@@ -258,10 +268,11 @@ impl Table {
                 return Ok(true);
             }
 
+            // A random, growing pause keeps competing writers from colliding again.
             self.target
                 .waiter
                 .sleep(Duration::from_millis(crate::random() % pause_max_ms))?;
-            pause_max_ms = (pause_max_ms * 2).min(1000);
+            pause_max_ms = (pause_max_ms * 2).min(PAUSE_MS_MAX);
         }
     }
 
@@ -271,7 +282,7 @@ impl Table {
         draft.write_manifests(self)?;
         let manifest_list = self.new_url("metadata", "avro");
         draft.note_age(self, &manifest_list);
-        // The removal of orphans may already have deleted a file that is older than its fence.
+        // The removal of orphans may already have deleted a file that is older than `SWEPT`.
         if self
             .metadata
             .property(SWEPT)?
@@ -284,6 +295,8 @@ impl Table {
 
         let parent = self.metadata.current();
         let sequence_number = self.metadata.last_sequence_number + 1;
+        // New entries inherit the snapshot's sequence number. A kept manifest that only records earlier removals is
+        // left out.
         let added = draft.added.iter().map(|manifest| Manifest {
             sequence_number,
             min_sequence_number: manifest.min_sequence_number.min(sequence_number),
@@ -296,7 +309,8 @@ impl Table {
             )
             .collect();
 
-        // Ranges of UUIDs mislead one reader or another, whoever has written them. A manifest without ranges stays so.
+        // Readers skip a manifest by the ranges of its partition values. They disagree on the order of UUIDs, so such
+        // ranges are left out, even those of other writers. A manifest without ranges stays so.
         for spec in self
             .metadata
             .partition_specs
@@ -316,10 +330,12 @@ impl Table {
         }
 
         let mut summary = draft.summary(parent, &manifests);
+        // The summary repeats the earlier offsets, for catalogs that show no ancestors.
         summary.extend(Mark::repeated(&self.metadata, &self.target.topic));
         if let Some(swept_ms) = draft.properties.get(SWEPT) {
             summary.insert(SWEPT.to_owned(), swept_ms.clone());
         }
+        // New offsets also go into a property, which outlasts the snapshot's expiry and reveals a rollback.
         if let Some(mark) = draft.mark {
             let mark = Mark {
                 snapshot: Some((draft.id, sequence_number)),
@@ -363,6 +379,7 @@ impl Table {
 
         let is_committed = self.update(requirements, &updates)?;
         if is_committed {
+            // The cache spares reading this list back.
             self.list = (manifest_list, manifests.into());
         }
         Ok(is_committed)

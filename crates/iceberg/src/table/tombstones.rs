@@ -81,6 +81,7 @@ pub(super) fn add(
     output.upload(&path, written.content)?;
     output.finish()?;
 
+    // The commit fails if the file is so old by then that it may have been removed as an orphan.
     draft.note_age(table, &path);
     files.push(Tombstones { path, rows, bytes });
     draft

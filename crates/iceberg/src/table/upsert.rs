@@ -2,6 +2,9 @@
 //!
 //! The index has the rows and the tombstones of all writers, so a key has one row, and the latest, even if it has
 //! moved to another task's partition.
+//!
+//! The view has the table's data files, each with a number and its deleted rows. A stamp is the timestamp and the
+//! partition of a row's record. Within a partition the later offset wins, and between partitions the later timestamp.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
@@ -28,6 +31,7 @@ pub(super) struct Upserts {
     pub(super) hasher: Hasher,
     pub(super) view: View,
     index: Index,
+    /// The numbers of the data files whose keys are in the index.
     indexed: HashSet<u32>,
     /// The paths of the indexed files of tombstones, by numbers that no data file has.
     tombstones: BTreeMap<u32, String>,
@@ -152,11 +156,14 @@ impl Upserts {
             self.indexed.insert(*number);
         }
 
+        // The index is compacted if it has far more entries than the table has rows. With equality deletes that count
+        // is unknown, and the index goes by its last compaction.
         self.index
             .settle(view.rows().unwrap_or(0) as usize, &is_live)
             .retriable(INDEX_FAILED)
     }
 
+    /// Indexes the new files of recently deleted keys, which keep an older record from bringing such a key back.
     fn index_tombstones(&mut self, table: &Table) -> Result<(), Error> {
         let listed = tombstones::listed(table)?;
         let mut buffer = Vec::new();
@@ -180,6 +187,7 @@ impl Upserts {
                     Entry {
                         hash,
                         file: number,
+                        // A tombstone is never deleted by its position, so it needs none.
                         position: 0,
                         stamp,
                     },
@@ -258,13 +266,14 @@ impl Upserts {
             self.hasher
                 .hash(slice(&batch.bytes, &row.place), &mut buffer)
         });
+        // A change is a key's hash with the index of its row, so sorting keeps each key's changes in their order.
         let mut changes: Vec<(Hash, usize)> = hashes.zip(0..).collect();
         changes.sort_unstable();
 
-        let by_key = || changes.chunk_by(|a, b| a.0 == b.0);
+        let by_key = || changes.chunk_by(|(one, _), (other, _)| one == other);
         // Lists that grow leave freed memory behind, which the allocator keeps for a while.
         let mut hashes = Vec::with_capacity(changes.len());
-        hashes.extend(by_key().map(|changes| changes[0].0));
+        hashes.extend(by_key().map(hash_of));
         let mut reduced = Reduced::default();
         reduced.keys.reserve_exact(hashes.len());
         reduced.rows.reserve_exact(hashes.len());
@@ -280,14 +289,14 @@ impl Upserts {
         let needed = self.rows(
             by_key()
                 .filter(needs_row)
-                .flat_map(|changes| of_key(&found, changes[0].0)),
+                .flat_map(|changes| of_key(&found, hash_of(changes))),
         );
         let mut stored = self.fetch(table, &needed, &mut batch.bytes)?;
 
         for changes in by_key() {
             let key = Key {
-                hash: changes[0].0,
-                stamp: latest_stamp(&found, changes[0].0),
+                hash: hash_of(changes),
+                stamp: latest_stamp(&found, hash_of(changes)),
             };
             reduced.add(batch, key, stored.remove(&key.hash), changes)?;
         }
@@ -324,7 +333,8 @@ impl Upserts {
 }
 
 impl Reduced {
-    /// Applies one key's changes of the batch to its stamp and its row in the table.
+    /// Applies one key's changes of the batch. `key` has the key's stamp in the table, and `latest` its row there, if
+    /// an unchanged field needs that.
     fn add(
         &mut self,
         batch: &mut Batch,
@@ -337,6 +347,7 @@ impl Reduced {
         for (_, at) in changes {
             let row = &batch.rows[*at];
             let stamp = Stamp::at_end(slice(&batch.bytes, &row.place));
+            // The key has a later change from another partition.
             if key.stamp.outdates(stamp) {
                 continue;
             }
@@ -346,6 +357,7 @@ impl Reduced {
                 (_, false) => Some(row.place.clone()),
                 (Some(before), true) => Some(fill(&mut batch.bytes, &row.place, &before)?),
                 (None, true) if batch.nulls_unavailable => {
+                    // An empty row has null in each field.
                     Some(fill(&mut batch.bytes, &row.place, &(0..0))?)
                 }
                 (None, true) => {
@@ -354,14 +366,16 @@ impl Reduced {
                 }
             };
 
-            // A row that a later change replaces is not missed.
+            // This change replaces the earlier ones that could not be filled, so those need not be rejected.
             unfilled.clear();
+            // A key's time never goes back, even if the timestamps of its partition do.
             key.stamp = stamp.after(key.stamp);
             last_applied = Some(row.place.clone());
         }
 
         self.incomplete.append(&mut unfilled);
         let (place, all) = match (last_applied, latest) {
+            // No change was applied, so the table keeps what it has.
             (None, _) => return Ok(()),
             (Some(_), Some(row)) => (row, &mut self.rows),
             (Some(delete), None) => (delete, &mut self.tombstones),
@@ -376,6 +390,12 @@ impl Reduced {
 
 fn is_live(view: &View, tombstones: &BTreeMap<u32, String>, entry: &Entry) -> bool {
     view.is_live(entry.file, entry.position.into()) || tombstones.contains_key(&entry.file)
+}
+
+/// Returns the hash that the changes of one key share.
+fn hash_of(changes: &[(Hash, usize)]) -> Hash {
+    let (hash, _) = changes[0];
+    hash
 }
 
 /// Returns a key's entries among sorted ones.

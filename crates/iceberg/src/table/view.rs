@@ -32,6 +32,7 @@ pub(crate) struct LiveFile {
 }
 
 impl View {
+    /// Brings the view to the table's current snapshot.
     pub(crate) fn refresh(&mut self, table: &mut Table) -> Result<(), Error> {
         let current = table
             .metadata
@@ -66,7 +67,8 @@ impl View {
         self.numbers.retain(|path, _| live.contains(&**path));
         self.data
             .retain(|_, data_file| live.contains(&*data_file.file.path));
-        // A catalog such as Nessie shows no ancestors at all, so only a delete file that is gone is suspicious.
+        // A catalog such as Nessie shows no ancestors at all, so a rollback is assumed only if a delete file is gone
+        // too. All delete files are then read again.
         if !is_same_line
             && self
                 .applied_deletes
@@ -79,6 +81,7 @@ impl View {
         self.snapshot_id = current;
         self.applied_deletes.retain(|path| live.contains(&**path));
 
+        // New data files get their numbers first, since the deletes may name them.
         for file in files.iter().filter(|file| file.content == Content::Data) {
             if !self.numbers.contains_key(&file.path) {
                 let number = self.new_number();

@@ -168,6 +168,7 @@ impl Writer {
         } else {
             None
         };
+        // Upserts keep only the latest change of each key, and appends keep all rows.
         let reduced = match &mut upserts {
             Some(upserts) => upserts.reduce(table, &mut batch)?,
             None => Reduced {
@@ -175,6 +176,7 @@ impl Writer {
                 ..Reduced::default()
             },
         };
+        // These events leave out a value as unchanged, and their key has no row to take it from.
         for at in &reduced.incomplete {
             reject(&batch.unchanged[at])?;
         }
@@ -190,24 +192,28 @@ impl Writer {
             return Ok(Progress::Staged);
         }
 
-        let mut draft = Draft::new(false);
+        let is_rewrite = false;
+        let mut draft = Draft::new(is_rewrite);
         draft.add_files(table, std::mem::take(&mut self.staged))?;
         let is_committed = table.commit(draft, &mut |table, draft| {
-            // Each attempt checks the offsets and finds the deletes again, because another writer
-            // may have committed in between.
+            // Each attempt checks the offsets and finds the deletes again, because another writer may have committed
+            // in between. The mark has the new offsets, and `false` gives the commit up.
             draft.mark = advanced(table, &span)?.filter(|_| columns.fit(table.metadata.schema()));
             if let Some(upserts) = &mut upserts
                 && draft.mark.is_some()
             {
                 let Some(deletes) = upserts.write_deletes(table, &reduced.keys)? else {
+                    // Another task has committed a later change of one of these keys.
                     return Ok(false);
                 };
                 draft.add_files(table, deletes)?;
+                // Deleted keys are remembered, so that an older record cannot bring them back.
                 tombstones::add(table, draft, &bytes, &reduced.tombstones)?;
             }
             Ok(draft.mark.is_some())
         })?;
 
+        // The new files are indexed now, while their keys are still in memory.
         if let Some(upserts) = upserts {
             upserts.follow(table)?;
         }
@@ -306,6 +312,7 @@ fn write_files(
     }
     for place in rows {
         buffer.clear();
+        // The buffer gets the row's partition values, and is cloned only for a new partition.
         partitioner.write(Fields(slice(bytes, &place)), &mut buffer);
         match partitions.get_mut(&buffer) {
             Some(rows) => rows.push(place),
@@ -324,6 +331,7 @@ fn write_files(
             file.add(bytes, row)?;
         }
         let url = output.add(file.finish()?, (partitioner.spec.spec_id, partition))?;
+        // With these keys, the index need not read the file back after the commit.
         if let Some(upserts) = &mut upserts {
             let key = |row| Key {
                 hash: upserts.hasher.hash(row, &mut buffer),

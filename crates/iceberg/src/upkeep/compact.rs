@@ -2,6 +2,8 @@
 //!
 //! Writers go on deleting rows of the files that are merged. The merged file has the surviving rows in their order,
 //! so the commit moves these late deletes to their new positions.
+//!
+//! The view has the table's live data files, each with a number and the positions of its deleted rows.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -52,7 +54,8 @@ pub(super) fn run(
         .metadata
         .property("write.target-file-size-bytes")?
         .unwrap_or(TARGET_BYTES);
-    // A new file would escape older equality deletes.
+    // Equality deletes apply only to older files, so a merged file would bring their rows back. Such a table gets
+    // only its manifests merged.
     let plan = if view.has_equality_deletes() {
         Plan::default()
     } else {
@@ -71,7 +74,10 @@ pub(super) fn run(
     }
 
     let merged = write_groups(table, &plan.groups, unreadable)?;
-    let mut draft = Draft::new(true);
+    let is_rewrite = true;
+    let mut draft = Draft::new(is_rewrite);
+
+    // The old delete files go, so the deletes of the data files that stay are written again.
     let mut output = Output::new(table);
     output.add_deletes(
         plan.staying
@@ -86,7 +92,9 @@ pub(super) fn run(
         draft.replace(table, manifest, &removed)?;
     }
 
+    // The closure runs before each attempt, on the table as it is then. `false` gives the commit up.
     let is_committed = table.commit(draft, &mut |table, draft| {
+        // This fails if a rollback has taken records of the topic out of the table.
         table.mark()?;
         view.refresh(table)?;
         // A file has another number after a rollback that has brought rows of it back.
@@ -174,10 +182,12 @@ fn groups<'v>(files: impl Iterator<Item = (u32, &'v LiveFile)>, target: u64) -> 
         deleted.count() * 100 >= file.rows * DELETED_PERCENT_MAX
     };
 
+    // Each size class has one open group, with the sum of its live bytes.
     let mut open: BTreeMap<u32, (u64, Vec<Source>)> = BTreeMap::new();
     let mut groups = Vec::new();
     for (number, LiveFile { file, deleted }) in files {
         let bytes = live_bytes(file, deleted);
+        // A file near the target size is written again only if many of its rows are deleted.
         if bytes < target / 4 * 3 || is_sparse(file, deleted) {
             // The first size class ends at 1 MiB, and each further one at eight times the size.
             let size_class = (bytes >> 17).max(1).ilog2() / 3;
@@ -195,6 +205,7 @@ fn groups<'v>(files: impl Iterator<Item = (u32, &'v LiveFile)>, target: u64) -> 
         }
     }
 
+    // A group with few files waits for more, except for its sparse files.
     for (_, mut group) in open.into_values() {
         if group.len() < MERGE_FILES_MIN {
             group.retain(|source| is_sparse(&source.file, &source.deleted));
@@ -248,21 +259,24 @@ fn write_groups<'g>(
     for group in groups.clone() {
         let mut writer = FileWriter::new(&layout)?;
         for Source { file, deleted, .. } in group.iter().filter(has_rows) {
-            let mut is_written = true;
+            let mut is_writer_ok = true;
             let copied = read::scan(&table.files, file, None, &mut |position, memory, row| {
                 if deleted.contains(position) {
                     Ok(())
                 } else {
-                    writer.add(memory, row).inspect_err(|_| is_written = false)
+                    writer
+                        .add(memory, row)
+                        .inspect_err(|_| is_writer_ok = false)
                 }
             });
-            // Only a permanent failure to read is the file's fault.
-            if is_written && copied.as_ref().is_err_and(|error| !error.is_retriable()) {
+            // Only a permanent failure to read is the file's fault. Later rounds leave that file out.
+            if is_writer_ok && copied.as_ref().is_err_and(|error| !error.is_retriable()) {
                 unreadable.insert(file.path.clone());
             }
             copied?;
         }
 
+        // All files of a group have the same partition.
         output.add(
             writer.finish()?,
             (group[0].file.spec_id, group[0].file.partition.clone()),

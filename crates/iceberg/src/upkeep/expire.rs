@@ -57,6 +57,7 @@ impl Reach {
     ) -> Result<(), Error> {
         let needed = self.needed(table)?;
         let mut orphans = Vec::new();
+        // Only the files that a sink wrote for this table have a time in their names.
         let is_orphan = |name: &str| {
             table.written_ms(name).is_some_and(|ms| ms < before_ms) && !needed.contains(&hash(name))
         };
@@ -64,10 +65,12 @@ impl Reach {
             orphans.extend(table.files.list(&table.metadata.folder(kind), &is_orphan)?);
         }
 
-        // The fence is the newest orphan's time and not the clock's, or a clock that was ahead would hold up all commits.
+        // The fence is the time in `SWEPT`. It follows the newest orphan and not the clock, or a clock that was ahead
+        // would hold up all commits.
         let newest_ms = orphans.iter().filter_map(|url| table.written_ms(url)).max();
         let fence_ms = newest_ms.map_or(0, |ms| ms + 1);
         let mut fence = |table: &mut Table, draft: &mut Draft| {
+            // This fails if a rollback has taken records of the topic out of the table.
             table.mark()?;
             let swept_ms = table.metadata.property(SWEPT)?.unwrap_or(0).max(fence_ms);
             draft
@@ -75,7 +78,8 @@ impl Reach {
                 .insert(SWEPT.to_owned(), swept_ms.to_string());
             Ok(true)
         };
-        if orphans.is_empty() || !table.commit(Draft::new(true), &mut fence)? {
+        let keeps_rows = true;
+        if orphans.is_empty() || !table.commit(Draft::new(keeps_rows), &mut fence)? {
             return Ok(());
         }
 
@@ -114,11 +118,13 @@ impl Reach {
             }
         }
 
+        // The files of recently deleted keys are in no snapshot. A property lists them.
         needed.extend(
             tombstones::listed(table)?
                 .iter()
                 .map(|file| hash(&file.path)),
         );
+        // The cache forgets the lists and manifests that no snapshot has any more.
         self.contents.retain(|key, _| reached.contains(key));
         Ok(needed)
     }
@@ -142,6 +148,7 @@ fn remove_files(
     snapshots: &[Snapshot],
     mut known: HashSet<u64>,
 ) -> Result<(), Error> {
+    // Snapshots share manifests and files. Each visited one joins `known`, so that it is handled once.
     let mut unneeded = Vec::new();
     for snapshot in snapshots {
         if !known.insert(hash(&snapshot.manifest_list)) {
@@ -163,6 +170,7 @@ fn remove_files(
 
     // A file that was added to the table from another folder is not the table's to delete.
     let folders = ["data", "metadata"].map(|kind| table.metadata.folder(kind) + "/");
+    // Writers spell one folder in several ways, as with `s3://` and `s3a://`, so the scheme is left out.
     let bare = |url: &str| {
         url.split_once(':')
             .map_or(url, |(_, rest)| rest)
@@ -256,6 +264,7 @@ fn expired(metadata: &Metadata, removed: &[String], now_ms: i64) -> Result<Vec<S
         .or(metadata.property("history.expire.min-snapshots-to-keep")?);
 
     let is_young = |snapshot: &Snapshot| now_ms - snapshot.timestamp_ms < age_ms;
+    // The history has the newest snapshot first. The young ones stay, and so does the first old one.
     let history = metadata.ancestry(metadata.current().map(|current| current.snapshot_id));
     let kept_count = (history
         .iter()

@@ -22,7 +22,9 @@ pub(crate) struct Upkeep {
     view: View,
     /// Data files that could not be merged. They are not tried again.
     unreadable: HashSet<String>,
+    /// It expires snapshots, and caches which files the others need.
     reach: Reach,
+    /// The time of the last search for orphans, the files of commits that failed.
     swept_ms: i64,
     /// Whether the catalog has refused to remove schemas, as those on Iceberg before 1.9 do.
     keeps_schemas: bool,
@@ -44,12 +46,14 @@ impl Upkeep {
 
     /// Returns whether more files wait to be merged.
     pub(crate) fn run(&mut self) -> Result<bool, Error> {
+        // The table does not exist before the topic's first record.
         let Some(table) = self.target.reload(&mut self.table)? else {
             return Ok(false);
         };
 
         // A file that cannot be merged must not keep snapshots from expiring.
         let merged = compact::run(table, &mut self.view, &mut self.unreadable);
+        // Iceberg's `gc.enabled=false` forbids expiring snapshots and removing files.
         let is_collected = table.metadata.property("gc.enabled")?.unwrap_or(true);
         let Some(orphan_age) = self.orphan_age.filter(|_| is_collected) else {
             return merged;
@@ -63,6 +67,7 @@ impl Upkeep {
             self.swept_ms = now_ms;
         }
 
+        // A table whose snapshots never expire keeps its old schemas too.
         if !self.keeps_schemas && expire::snapshot_age_ms(&table.metadata)?.is_some() {
             match schemas::remove_unused(table) {
                 Err(error) if !error.is_retriable() => {

@@ -45,18 +45,19 @@ fn unused(metadata: &Metadata) -> Vec<i32> {
         .map(|field| field.source_id)
         .collect();
 
-    // An old partition spec needs the type of its column, and the name mapping cannot have some names. The newest
-    // schema with such a column stays.
-    let mut told: HashSet<(i32, String)> = HashSet::new();
-    let mut tells_more = |schema: &Schema| {
+    // An old partition spec needs the type of its column. The name mapping cannot hold a field's name that has a dot
+    // or that engines refuse. So the newest schema with such a column stays.
+    let mut covered: HashSet<(i32, String)> = HashSet::new();
+    let mut covers_more = |schema: &Schema| {
         let is_needed =
             |column: &&Field| sources.contains(&column.id) || names::is_unmappable(column);
-        let known = told.len();
+        let known = covered.len();
         let needed = schema.all_fields().into_iter().filter(is_needed);
-        told.extend(needed.map(|column| (column.id, names::field_name(column).to_owned())));
-        told.len() > known
+        covered.extend(needed.map(|column| (column.id, names::field_name(column).to_owned())));
+        covered.len() > known
     };
-    tells_more(current);
+    // The current schema always stays, so its columns are covered from the start.
+    covers_more(current);
 
     // A later schema stays too, so that no id is used twice.
     let older = metadata
@@ -66,7 +67,7 @@ fn unused(metadata: &Metadata) -> Vec<i32> {
         .filter(|schema| schema.schema_id < current.schema_id);
     let mut unused = Vec::new();
     for schema in older {
-        if !used.contains(&schema.schema_id) && !tells_more(schema) {
+        if !used.contains(&schema.schema_id) && !covers_more(schema) {
             unused.push(schema.schema_id);
         }
     }
