@@ -114,6 +114,7 @@ impl Check {
         self.member_of.iter().map(String::as_str).collect()
     }
 
+    /// Returns an authorizer with the cluster's ACLs that apply to the named resources.
     async fn authorizer(&self) -> Result<Authorizer, Failure> {
         let filters = filters(&self.resources.required()?, PatternFilter::Match);
         let admin = self.connection.admin()?;
@@ -134,6 +135,8 @@ impl Check {
             )));
         }
 
+        // Subjects and connectors are topic resources whose names begin with `/`. A setting of the brokers says
+        // whether `*` matches them, and it is read only if that matters.
         let mut is_of_service = false;
         for (kind, name) in self.resources.named() {
             is_of_service |= services::is_resource(kind, name);
@@ -141,7 +144,9 @@ impl Check {
         let has_wildcard = acls.iter().any(|acl| *acl.resource_name == *WILDCARD);
         let is_for_topics_only = is_of_service && has_wildcard && has_topics_only(&admin).await?;
 
-        Ok(Authorizer::new("", self.allow_if_no_acl)
+        // Only an invalid super user makes `new` fail.
+        let super_users = "";
+        Ok(Authorizer::new(super_users, self.allow_if_no_acl)
             .unwrap_or_default()
             .with_wildcard_for_topics_only(is_for_topics_only)
             .with_entries(acls))

@@ -158,7 +158,7 @@ impl Rules {
             Some(PatternFilter::Only(pattern)) => pattern,
             Some(_) => return Err(Failure::usage("a new ACL is literal or prefixed")),
         };
-        if self.subjects().is_empty() || !self.has_operations() {
+        if self.grantees().is_empty() || !self.has_operations() {
             return Err(Failure::usage(
                 "an ACL needs --allow or --deny, and --operation, --producer or --consumer",
             ));
@@ -168,7 +168,7 @@ impl Rules {
         for (kind, name) in self.resources.required()? {
             let operations = self.operations(kind);
             check_meaning((kind, name), pattern, &operations)?;
-            for (permission, principal, host) in self.subjects() {
+            for (permission, principal, host) in self.grantees() {
                 let host = host.unwrap_or(WILDCARD);
                 let acl = |operation: &Operation| {
                     Acl::new(
@@ -188,7 +188,7 @@ impl Rules {
     /// Returns filters for the resources whose ACLs are to be removed.
     pub(super) fn filters(&self) -> Result<Vec<AclFilter>, Failure> {
         let resources = self.resources.named();
-        let pattern = match (resources.is_empty(), self.subjects().is_empty()) {
+        let pattern = match (resources.is_empty(), self.grantees().is_empty()) {
             (true, true) => {
                 return Err(Failure::usage(
                     "name a resource, or a principal with --allow or --deny",
@@ -203,38 +203,38 @@ impl Rules {
     /// Whether the options select this ACL of one of the resources. An option that is not given
     /// selects every value.
     pub(super) fn selects(&self, acl: &Acl) -> bool {
-        let subjects = self.subjects();
-        let is_subject = subjects.iter().any(|&(permission, principal, host)| {
+        let grantees = self.grantees();
+        let is_grantee = grantees.iter().any(|&(permission, principal, host)| {
             (permission, principal) == (acl.permission, &acl.principal)
                 && host.is_none_or(|host| *host == *acl.host)
         });
-        (subjects.is_empty() || is_subject)
+        (grantees.is_empty() || is_grantee)
             && (!self.has_operations()
                 || self.operations(acl.resource_type).contains(&acl.operation))
     }
 
     /// Returns each principal with each of its hosts.
-    fn subjects(&self) -> Vec<(Permission, &Principal, Option<&str>)> {
+    fn grantees(&self) -> Vec<(Permission, &Principal, Option<&str>)> {
         let sides = [
             (Permission::Allow, &self.allow, &self.allow_host),
             (Permission::Deny, &self.deny, &self.deny_host),
         ];
 
-        let mut subjects = Vec::new();
+        let mut grantees = Vec::new();
         for (permission, principals, hosts) in sides {
             for host in hosts
                 .iter()
                 .map(|host| Some(&**host))
                 .chain(hosts.is_empty().then_some(None))
             {
-                subjects.extend(
+                grantees.extend(
                     principals
                         .iter()
                         .map(|principal| (permission, principal, host)),
                 );
             }
         }
-        subjects
+        grantees
     }
 
     fn has_operations(&self) -> bool {

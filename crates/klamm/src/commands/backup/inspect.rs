@@ -152,6 +152,8 @@ impl Verify {
         )
         .await?;
 
+        // The damaged objects are noted in the store for the running backup. Only a check of everything replaces the
+        // earlier findings, and any other adds to them.
         let is_complete = self.point.is_none() && !self.quick;
         self.store
             .note_damage(
@@ -161,6 +163,7 @@ impl Verify {
             )
             .await;
 
+        // `lacks` has the reasons why the restore point is not whole, and the gaps that nobody has accepted.
         let failure = if !verdict.damaged.is_empty() {
             Some("the backup is damaged")
         } else if !verdict.lacks.is_empty() {

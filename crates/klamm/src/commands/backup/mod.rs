@@ -125,6 +125,7 @@ impl Backup {
         }
 
         let mut options = BackupOptions::default();
+        // An option that stays `None` has the value that the location stores.
         if self.all_topics || !self.topic.is_empty() || !self.exclude.is_empty() {
             options.selection = Some(selection(&self.topic, &self.exclude)?);
         }
@@ -135,6 +136,7 @@ impl Backup {
         options.is_anew = self.anew;
         options.reports = !self.no_status;
 
+        // Without a subcommand, clap requires `--to`.
         let to = self.to.as_deref().unwrap_or_default();
         let admin = self.connection.admin()?;
         if self.caution.dry_run {
@@ -142,12 +144,14 @@ impl Backup {
             return self.caution.announce(|| outlook);
         }
         if let Some(folder) = StoreLocation::folder_of(to) {
-            // The folder is private because it will hold the users' keys. Its parent is not
-            // created: a missing one is more likely a volume that is not mounted.
+            // The folder is private because it will hold the users' keys. Its parent is not created: a missing one is
+            // more likely a volume that is not mounted. The folder usually exists, so the result is ignored.
             let _ = std::fs::DirBuilder::new().mode(0o700).create(folder);
         }
         let mut backup = klamm_backup::Backup::open(admin, self.store.open(to)?, options).await?;
 
+        // A shorter retention or fewer topics than the location stores would delete data. A person is asked, and a
+        // script only gets a note.
         let losses = backup.narrowing()?.join("\n");
         if !losses.is_empty() {
             if self.caution.consent.asks() {
@@ -165,6 +169,7 @@ impl Backup {
             let mut output = Output::stdout();
             output.line(summary(&round))?;
             output.flush()?;
+            // The problems are what this point lacks, and the earlier gaps that nobody has accepted.
             return match (round.point.lacks.is_empty(), round.problems.is_empty()) {
                 (false, _) => Err(Failure::new("the restore point is not whole")),
                 (true, false) => Err(Failure::new(
@@ -174,6 +179,7 @@ impl Backup {
             };
         }
 
+        // Each round makes one restore point. It is printed only if its warnings differ from the last round's.
         let mut last_sentences = None;
         let mut done = |round: &Round| {
             let sentences = sentences(round);
@@ -250,7 +256,8 @@ impl StoreOptions {
             .reopening(move |options| settings.location(&url, options).ok()))
     }
 
-    /// Reads the files with the store's settings and credentials as they are now.
+    /// Opens the store with its settings and credentials as their files have them now. `options` are further ones for
+    /// the store's client.
     fn location(&self, url: &str, options: &[(&str, &str)]) -> Result<StoreLocation, Failure> {
         const PREFIX: &str = "klamm.remote.";
         let whole = |name: &str| format!("{PREFIX}{}", name.strip_prefix(PREFIX).unwrap_or(name));
@@ -330,6 +337,7 @@ fn progress() -> impl Fn(u64) {
     }
 }
 
+/// Returns a round's warnings: the parts that the cluster does not show, and the problems.
 fn sentences(round: &Round) -> Vec<String> {
     [&round.unread[..], &round.problems[..]].concat()
 }

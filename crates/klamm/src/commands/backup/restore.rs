@@ -123,6 +123,7 @@ impl Restore {
         for partition in &outcome.aborted {
             output.line(format!("aborted the open transaction in {partition}"))?;
         }
+        // A topic that is `Done` was finished by an earlier run.
         let topics = counted(
             plan.topics
                 .iter()
@@ -141,6 +142,7 @@ impl Restore {
         let mut options = RestoreOptions::default();
         let mut names = Vec::new();
         for topic in &self.topic {
+            // In a pattern, `=` is a part of the regular expression.
             let renamed = topic.split_once('=').filter(|_| !topic.starts_with('^'));
             if let Some((old, new)) = renamed {
                 options.renames.insert(old.to_owned(), new.to_owned());
@@ -169,6 +171,7 @@ impl Restore {
         options.revives_rights = self.old_rights;
         options.skips_schemas = self.no_schemas;
         options.allows_torn_transactions = self.allow_torn_transactions;
+        // Without a named registry, the cluster's schemas are read from the registry's topic.
         if self.registry.is_named() {
             options.registry = Some(self.registry.client()?);
         }

@@ -69,6 +69,7 @@ impl Decommission {
             ));
         }
 
+        // The remainder is the replicas that the broker still holds, with the obstacles to moving them.
         let remainder = Remainder::of(&admin, id).await?;
         for warning in &remainder.warnings {
             note(warning);
@@ -77,6 +78,7 @@ impl Decommission {
             return self.show_plan(decommissioning, remainder).await;
         }
 
+        // Obstacles refuse the start only for a live broker. A dead one gives up the replicas that can move.
         decommissioning
             .check(&remainder)
             .await
@@ -86,7 +88,8 @@ impl Decommission {
             .confirm(|| format!("Broker {id} gives up {partitions}, and is then unregistered."))?;
 
         let is_stopped = AtomicBool::new(false);
-        // A second signal is for a cluster that does not answer.
+        // The first signal asks `carry_out` to stop. A second one does not wait for that, as the cluster may not
+        // answer. With `None`, only a signal ends the wait.
         let signals = async {
             asked_to_stop_or(None).await;
             is_stopped.store(true, Ordering::Relaxed);
@@ -194,6 +197,7 @@ impl Display {
             ))?,
             Progress::MustRun(objection) => self.say_verdict(with_advice(objection, id))?,
             Progress::Refilled => {
+                // A new round begins, in which everything is said again.
                 *self = Self::new(id);
                 say(&format!(
                     "broker {id} has got replicas again, such as those of a new topic; leave it running"
@@ -210,6 +214,7 @@ impl Display {
                  remove-voter {id}, or, in a static quorum, start it with process.roles=controller and only the \
                  controller's listener"
             )),
+            // `Progress` is non-exhaustive.
             _ => {}
         }
         Ok(())

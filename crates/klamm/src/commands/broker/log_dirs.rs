@@ -37,8 +37,9 @@ impl LogDirs {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
         let ids = if self.ids.is_empty() {
+            let include_fenced = false;
             admin
-                .describe_cluster(false)
+                .describe_cluster(include_fenced)
                 .await?
                 .brokers
                 .iter()

@@ -74,6 +74,7 @@ impl Maintenance {
         let mut output = Output::stdout();
         output.line(line)?;
         if !self.end {
+            // The last line says whether the node may stop, or why not, with the missing ACL if a request was denied.
             // The maintenance itself has succeeded either way.
             let verdict = super::may_stop::verdict(&admin, id).await;
             output

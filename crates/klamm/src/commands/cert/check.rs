@@ -73,6 +73,7 @@ type NamedChain<'a> = (&'a str, Result<Chain, String>);
 impl Check {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let settings = self.settings()?;
+        // The judge checks chains against the trust store and the revocation lists of these settings.
         let judge = Judge::new(&settings).context(|| "nothing can be checked".to_owned())?;
         let rules = PrincipalRules::parse(
             settings
@@ -179,6 +180,7 @@ fn read_settings(path: &Path, listener: Option<&str>) -> Result<SecuritySettings
         .into_iter()
         .map(|property| (property.key, property.value))
         .collect();
+    // The file's `config.providers` resolve variables such as `${file:..}`. A value without any resolves to `None`.
     let providers = Providers::new(|name| file.get(name).map(String::as_str));
 
     let is_known = |name: &str| {

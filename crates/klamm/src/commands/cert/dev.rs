@@ -66,6 +66,8 @@ impl Dev {
         let of_clients = format!("security.protocol=SSL\n{trust}");
         folder.add("client.properties", OWNER_ONLY, &of_clients)?;
 
+        // Each certificate has a name, its hosts, and the first lines of its properties file. Clients get no hosts,
+        // so their certificates cannot be a server's.
         let hosts = [&LOCAL_HOSTS.map(String::from)[..], &self.host].concat();
         let clients = self
             .client
@@ -101,6 +103,7 @@ struct Folder {
 }
 
 impl Folder {
+    /// Reads the folder's authority, or creates one.
     fn authority(&mut self) -> Result<Authority, Failure> {
         let key_file = self.path.join("ca.key");
         let what = || format!("cannot use the authority's key {}", key_file.display());
@@ -124,6 +127,7 @@ impl Folder {
         self.path.join(file).exists()
     }
 
+    /// Writes a file, unless it exists.
     fn add(&mut self, file: &str, mode: u32, text: &str) -> Result<(), Failure> {
         if self.has(file) {
             Ok(())

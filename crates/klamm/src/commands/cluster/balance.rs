@@ -99,7 +99,8 @@ impl Balance {
     }
 
     async fn execute(&self, admin: &Admin, is_stopped: &AtomicBool) -> Result<(), Failure> {
-        let mut line = ProgressLine::new(true);
+        let is_quiet_terminal = true;
+        let mut line = ProgressLine::new(is_quiet_terminal);
         let mut logged_at = Instant::now();
         let mut execution = Execution::new(
             admin,
@@ -114,9 +115,12 @@ impl Balance {
             },
         );
 
+        // This finishes the moves of a run that was killed, so it comes before the plan. It fails if the cluster
+        // balances itself or drains a broker.
         execution.prepare().await?;
         let plan = self.show_plan(admin).await?;
         let left_out = execution.run(&plan).await?;
+        // The execution owns the progress line, which is cleared when it is dropped.
         drop(execution);
 
         match left_out {
@@ -225,6 +229,8 @@ fn percent(before: Option<u64>, after: Option<u64>) -> String {
     changed(shown(before), shown(after))
 }
 
+/// Returns a row for each broker, with bars for its replicas and the use of its fullest disk. A `>` in the header
+/// aligns a column to the right.
 fn brokers(plan: &Plan) -> Table {
     let header = [
         ">BROKER",

@@ -64,7 +64,8 @@ impl Cost {
         prices.million_gets = self.get_price;
 
         let admin = self.connection.admin()?;
-        // A cluster without racks is refused before the wait.
+        // A zero duration returns at once, with the means since each broker's start. So a cluster without racks is
+        // refused before the wait.
         let mut bill = cost::measure(&admin, Duration::ZERO)
             .await?
             .bill(prices)
@@ -98,6 +99,7 @@ impl Cost {
     }
 }
 
+/// Returns the bill as text. A `>` in a header aligns a column to the right.
 fn shown(bill: &Bill) -> String {
     let mut table = Table::new(&[
         "TOPIC",
@@ -133,6 +135,8 @@ fn shown(bill: &Bill) -> String {
         );
     }
 
+    // Relayed bytes reach followers through the object store. The caveats are shown if the bill counts such bytes as
+    // free, or promises a saving.
     let promises_saving = bill
         .advice
         .iter()

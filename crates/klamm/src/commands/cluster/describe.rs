@@ -78,6 +78,7 @@ fn headline(picture: &Picture, features: &Features) -> String {
 /// Returns the table of nodes. Scripts count the columns from both ends, so the column of versions
 /// is added only on request.
 fn table_of(picture: &Picture, software: Option<&BTreeMap<i32, Software>>) -> Table {
+    // A `>` aligns a column to the right.
     let header = [
         ">NODE",
         "ROLES",
@@ -118,6 +119,7 @@ fn table_of(picture: &Picture, software: Option<&BTreeMap<i32, Software>>) -> Ta
             count(led),
             count(held),
         ];
+        // `row` takes an array with one cell for each column, so the longer row is built separately.
         match software {
             None => table.row(cells),
             Some(software) => {

@@ -99,7 +99,8 @@ impl Events {
     async fn ask(&self) -> Result<Answers<Vec<Event>>, Failure> {
         let admin = self.connection.admin()?;
         let mut answers = nodes::events(&admin).await?;
-        let controllers = match Picture::take(&admin).await {
+        // The brokers have answered. The cluster's description also has the voters, with their addresses.
+        let all_nodes = match Picture::take(&admin).await {
             Ok(picture) => picture.nodes(),
             Err(error) => {
                 note(&format!(
@@ -109,7 +110,7 @@ impl Events {
             }
         };
 
-        for node in controllers
+        for node in all_nodes
             .into_iter()
             .filter(|node| !node.is_broker && node.is_voter)
         {

@@ -1,4 +1,7 @@
 //! `klamm cluster health`.
+//!
+//! The findings' `copies` are about the data of replicas: damage, lost offsets, elections that wait, and the scrubs,
+//! which search the logs for damage.
 
 use std::io::{self, IsTerminal};
 
@@ -42,6 +45,8 @@ impl Health {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
         let mut findings = health::check(&admin, self.brokers.unwrap_or(0)).await?;
+        // The election of an offline partition may wait for a broker that could have the best log. Only the active
+        // controller knows that, and the check has asked only brokers.
         let may_wait = findings.has_quorum_leader && !findings.offline.is_empty();
         if may_wait && findings.copies.waiting_elections.is_empty() {
             // The verdict stands without this detail, and a controller's port may be closed to clients.

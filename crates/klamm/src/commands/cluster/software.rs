@@ -116,7 +116,8 @@ async fn ask(admin: Admin, id: i32, is_broker: bool) -> Option<Software> {
         .find(|config| config.name == VERSION_SETTING)
         .and_then(|config| config.value.as_deref());
 
-    // Klamm has one logger or none, and Kafka has one for each class.
+    // A release of Klamm that does not report its version has one logger, or refuses the request for them. Kafka has
+    // one for each class.
     let is_klamm = version.is_some()
         || loggers.configs.len() == 1
         || loggers.error_code == ErrorCode::INVALID_REQUEST;

@@ -68,11 +68,13 @@ impl Test {
         // The signals are caught from now on, so that one during the start leaves no folder behind.
         let closed = self.stop_with_stdin.then(signals::stdin_closed);
         let stop = tokio::spawn(signals::asked_to_stop_or(closed));
+        // The task installs its handlers only once it runs, and the start below blocks this thread.
         tokio::task::yield_now().await;
 
         let what = || "the schema registry".to_owned();
         let registry = TcpListener::bind(FREE_PORT).await.context(what)?;
-        // The free port of a node's own registry is not known here. The one beside it serves the same schemas.
+        // The settings may give a node a registry of its own. If that has port 0, its real port is not known here.
+        // The URL is then that of this command's registry, which serves the same schemas.
         let own = self.setting(OWN_REGISTRY);
         let registry_url = match own.filter(|address| !address.ends_with(":0")) {
             Some(url) if url.contains("://") => url.to_owned(),
@@ -97,6 +99,7 @@ impl Test {
         output.line(addresses.to_string())?;
         output.flush()?;
 
+        // Without `--faults` this returns `None`, which only turns off its branch below.
         let serve_faults = async {
             let (port, faults) = port.zip(faults)?;
             Some(port.serve(faults).await)

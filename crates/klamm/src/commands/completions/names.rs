@@ -61,17 +61,23 @@ async fn names(typed: &Typed, wanted: Names) -> Result<Vec<String>, Failure> {
             .collect(),
         Names::Profiles => Profile::names()?,
         Names::Topics => {
-            let topics = cluster(typed)?.admin()?.list_topics(false).await?;
+            let include_internal = false;
+            let topics = cluster(typed)?
+                .admin()?
+                .list_topics(include_internal)
+                .await?;
             topics.iter().map(|topic| topic.name.to_string()).collect()
         }
         Names::Groups => {
+            // The empty filters match groups of all states and types.
             let groups = cluster(typed)?.admin()?.list_groups(&[], &[]).await?;
             groups.into_iter().map(|group| group.id).collect()
         }
         Names::Brokers => {
+            let include_fenced = false;
             let brokers = cluster(typed)?
                 .admin()?
-                .describe_cluster(false)
+                .describe_cluster(include_fenced)
                 .await?
                 .brokers;
             brokers
@@ -80,6 +86,7 @@ async fn names(typed: &Typed, wanted: Names) -> Result<Vec<String>, Failure> {
                 .collect()
         }
         Names::Connectors => {
+            // The choice holds for the whole process, and its profile may name the worker.
             cluster(typed)?;
             let worker = Api::of_flags(typed.value("url"), typed.value("token"));
             serde_json::from_value(worker.get(&["connectors"]).await?).unwrap_or_default()
@@ -107,12 +114,14 @@ fn cluster(typed: &Typed) -> Result<Connection, Failure> {
 /// Returns the kind of names that follow these words.
 fn names_after(typed: &Typed) -> Option<Names> {
     let (command, action) = typed.path.split_once(' ').unwrap_or((&typed.path, ""));
+    // The last word may be an option that still lacks its value.
     if let Some(option) = &typed.open_option {
         return value_of(command, action, option);
     }
 
     let is_first = typed.positionals == 0;
     let (names, takes_several) = match (command, action) {
+        // These take no topic that exists. With an empty action, a subcommand comes next.
         ("topic" | "queue", "create" | "") | ("topic", "undelete") | ("table", "list" | "") => {
             return None;
         }

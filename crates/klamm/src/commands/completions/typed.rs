@@ -52,6 +52,8 @@ impl Typed {
         self.values.get(option).cloned()
     }
 
+    /// Notes an option's value, or that the next word is its value. Flags without a value and unknown options are
+    /// ignored.
     fn take_option<'a>(&mut self, word: &str, arguments: impl Iterator<Item = &'a Arg>) {
         let with_values: Vec<&Arg> = arguments
             .filter(|argument| argument.get_action().takes_values())

@@ -27,6 +27,7 @@ pub(crate) async fn alter(
     let kind = resource.kind;
     let names: Vec<String> = changes.iter().map(|change| change.name.clone()).collect();
     let outcomes = admin.alter_configs(&[(resource, changes)], dry_run).await?;
+    // The request succeeds even if the broker refuses the resource, so that refusal becomes the failure here.
     let (_, refused) = sort_out(outcomes, name_of);
     refused?;
 

@@ -35,8 +35,9 @@ pub(crate) struct List {
 impl List {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
+        let include_documentation = false;
         let answers = admin
-            .describe_configs(&resources(&admin).await?, false)
+            .describe_configs(&resources(&admin).await?, include_documentation)
             .await?;
 
         let refusals = answers
@@ -56,6 +57,7 @@ impl List {
         let seen = answers
             .into_iter()
             .filter_map(|(resource, entries)| Some((resource, entries.ok()?)));
+        // `is_own` keeps the values that were set at run time for that very resource, and no inherited ones.
         let changed: Vec<(ConfigResource, ConfigEntry)> = seen
             .flat_map(|(resource, entries)| {
                 entries

@@ -70,7 +70,8 @@ fn refuse(problems: &[String]) -> Result<(), Failure> {
     Err(Failure::new(problems.join("\nklamm: ")))
 }
 
-/// Prints the warnings about settings that have a `connector.class`, and returns their errors.
+/// Has the worker validate settings, which must have a `connector.class`. Prints the warnings, and returns the
+/// errors. With `checks`, the worker also checks the connector's database or store.
 pub(crate) async fn validate(
     api: &Api,
     name: &str,
@@ -107,6 +108,7 @@ pub(crate) async fn validate(
         }
     }
 
+    // `problems` is Klamm's addition to the answer, with the findings of that check. A missing list has no items.
     for problem in items(&infos["problems"]) {
         let mut text = format!("connector {name}: {}", cell(&problem["message"]));
         for remedy in items(&problem["remedies"]) {
@@ -155,17 +157,20 @@ pub(super) struct Create {
 impl Create {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let api = &self.described.api;
+        let checks_databases = false;
+        let no_query = "";
+
         for NewConnector {
             name,
             settings,
             initial_state,
-        } in self.described.validated(false).await?
+        } in self.described.validated(checks_databases).await?
         {
             if self.replace && items(&api.get(&["connectors"]).await?).contains(&json!(name)) {
                 api.call(
                     "PUT",
                     &["connectors", &name, "config"],
-                    "",
+                    no_query,
                     Some(&json!(settings)),
                 )
                 .await?;
@@ -181,7 +186,8 @@ impl Create {
             {
                 body["initial_state"] = state.initial_state().into();
             }
-            api.call("POST", &["connectors"], "", Some(&body)).await?;
+            api.call("POST", &["connectors"], no_query, Some(&body))
+                .await?;
             output.line(format!("created connector {name}"))?;
         }
         Ok(())

@@ -82,8 +82,12 @@ impl Connect {
 
     async fn dispatch(&self, output: &mut Output) -> Result<(), Failure> {
         let Some(command) = &self.command else {
-            return self.worker.serve(None).await;
+            let standalone = None;
+            return self.worker.serve(standalone).await;
         };
+
+        // `each` sends a request to a path below each named connector, and prints the given word for it.
+        let no_query = "";
         match command {
             ConnectCommand::Run(command) => command.run().await,
             ConnectCommand::List(command) => command.run(output).await,
@@ -95,15 +99,22 @@ impl Connect {
             ConnectCommand::Restart(command) => command.run(output).await,
             ConnectCommand::Offsets(command) => command.run(output).await,
             ConnectCommand::Pause(named) => {
-                named.each("PUT", &["pause"], "", "paused", output).await
+                named
+                    .each("PUT", &["pause"], no_query, "paused", output)
+                    .await
             }
             ConnectCommand::Resume(named) => {
-                named.each("PUT", &["resume"], "", "resumed", output).await
+                named
+                    .each("PUT", &["resume"], no_query, "resumed", output)
+                    .await
             }
             ConnectCommand::Stop(named) => {
-                named.each("PUT", &["stop"], "", "stopped", output).await
+                named
+                    .each("PUT", &["stop"], no_query, "stopped", output)
+                    .await
             }
             ConnectCommand::Delete { caution, named } => {
+                // An unknown name fails here, before a question or a dry run lists it. `confirm` ends a dry run.
                 if caution.dry_run || caution.consent.asks() {
                     for name in &named.names {
                         named.api.get(&["connectors", name]).await?;
@@ -115,7 +126,7 @@ impl Connect {
                         listed(&named.names)
                     )
                 })?;
-                named.each("DELETE", &[], "", "deleted", output).await
+                named.each("DELETE", &[], no_query, "deleted", output).await
             }
         }
     }

@@ -60,17 +60,19 @@ impl Offsets {
         };
 
         if method != "GET" {
+            // An unknown connector fails here, before the question. `confirm` ends a dry run.
             self.api.get(&["connectors", &self.connector]).await?;
             self.caution
                 .confirm(|| format!("Connector {} loses its present offsets.", self.connector))?;
         }
 
+        let no_query = "";
         let answer = self
             .api
             .call(
                 method,
                 &["connectors", &self.connector, "offsets"],
-                "",
+                no_query,
                 body.as_ref(),
             )
             .await?;

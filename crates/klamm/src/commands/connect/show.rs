@@ -26,6 +26,7 @@ pub(super) struct List {
 
 impl List {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        // The names are fetched separately, since the expanded list may lack a connector that has no status yet.
         let mut names: Vec<_> = items(&self.api.get(&["connectors"]).await?)
             .iter()
             .map(cell)
@@ -61,6 +62,7 @@ impl List {
             let worst = jobs(&status)
                 .find(|job| job["state"] == "FAILED")
                 .unwrap_or(&status["connector"]);
+            // `problem` puts the messages of a failure's trace on one line. Warnings are shown only without one.
             let problem = jobs(&status)
                 .find_map(problem)
                 .or_else(|| jobs(&status).find_map(warnings))
@@ -148,6 +150,7 @@ impl Describe {
         output.bytes(table.render().as_bytes())
     }
 
+    /// Returns what hides the connector's secrets, in its settings and in the texts of its errors.
     async fn secrets(&self, config: &Value) -> Secrets {
         let defined = self
             .api
@@ -246,6 +249,7 @@ fn unassigned(name: &str) -> Value {
     json!({ "name": name, "connector": { "state": "UNASSIGNED" }, "tasks": [] })
 }
 
+/// Returns the status of the connector itself, and then those of its tasks, which alone have an `id`.
 fn jobs(status: &Value) -> impl Iterator<Item = &Value> {
     [&status["connector"]]
         .into_iter()

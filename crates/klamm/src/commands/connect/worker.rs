@@ -101,10 +101,12 @@ impl WorkerOptions {
         klamm_node::process::raise_open_files_limit();
 
         let mut stop = pin!(signals::server_asked_to_stop());
+        // The start may wait long for the cluster. `noting_delay` tells the user so, and a signal ends the wait.
         let worker = tokio::select! {
             started = noting_delay(self.start(standalone)) => started?,
             _ = &mut stop => return Ok(()),
         };
+        // A change through `/admin/loggers` sets the log filter of this process.
         worker.on_log_levels(logging::set_filter);
         note(&format!(
             "the Connect worker is ready on {} after {} ms",

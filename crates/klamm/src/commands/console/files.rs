@@ -15,6 +15,9 @@ const CONNECT: &str = "klamm.console.connect.url";
 const READ_ONLY: &str = "klamm.console.read.only";
 const REGISTRY: &str = "klamm.console.registry.url";
 
+/// A name within this edit distance of a known one counts as a misspelling.
+const TYPOS_MAX: usize = 3;
+
 /// A file's settings, without the empty ones.
 pub(super) struct Settings {
     path: PathBuf,
@@ -65,11 +68,13 @@ impl Settings {
         Ok(cluster)
     }
 
-    /// Reads a file. Refuses any name with `klamm.` in it, except `further` and those of OpenID
-    /// Connect.
+    /// Reads a file. The known names are `further` and those of OpenID Connect. It refuses a likely misspelling of
+    /// one, and any other name with `klamm.` in it. The rest may be settings of a Kafka client.
     fn read(path: &Path, further: &[&str]) -> Result<Self, Failure> {
         let reading = || format!("cannot read {}", path.display());
         let file = properties::parse(&std::fs::read(path).context(reading)?).context(reading)?;
+        // The file's `config.providers` resolve variables such as `${file:..}`. Of a repeated name, the last line
+        // counts.
         let providers = Providers::new(|name| {
             file.iter()
                 .rfind(|property| property.key == name)
@@ -87,7 +92,7 @@ impl Settings {
         for property in &file {
             let name = &property.key;
             let place = || format!("{}:{}", path.display(), property.line);
-            let nearest = spelling::nearest(name, known.iter().copied(), 3);
+            let nearest = spelling::nearest(name, known.iter().copied(), TYPOS_MAX);
             if !known.contains(&&**name)
                 && (nearest.is_some() || name.to_lowercase().contains("klamm."))
             {

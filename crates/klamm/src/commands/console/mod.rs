@@ -114,19 +114,22 @@ pub(crate) struct Console {
 impl Console {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         klamm_node::process::raise_open_files_limit();
-        // Beside a list of clusters, the chosen profile plays no part.
+        // `Config` needs one client, but shows a list of clusters instead if it has one. That client then has no
+        // address, file or properties, so that the chosen profile plays no part in it.
         let single = if self.all_profiles || !self.cluster.is_empty() {
             &Connection::patient(None, None, Vec::new())
         } else {
             &self.connection
         };
-        let client = single.consumer_config(&[])?.client;
+        let overrides = [];
+        let client = single.consumer_config(&overrides)?.client;
         let openid = self.oidc.as_deref().map(files::openid).transpose()?;
         let access = self.access(&client.security, &[openid.as_ref()])?;
 
         let mut config = Config::new(&self.listen, client, access);
         config.tls = self.tls.as_deref().map(read_tls).transpose()?;
         config.hosts = self.host.clone();
+        // A read-only profile makes the console read-only. With `--all-profiles`, each does so only for its cluster.
         let is_guarded = choice::chosen()
             .profile()
             .is_some_and(|profile| profile.is_read_only());

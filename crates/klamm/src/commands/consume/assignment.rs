@@ -24,6 +24,7 @@ pub(crate) async fn partitions(
     topics: &[String],
     numbers: Option<&[i32]>,
 ) -> Result<Vec<TopicPartition>, Failure> {
+    // `missing` is one failure that names all topics which the cluster has refused.
     let (topics, missing) = sort_out(admin.describe_topics(topics).await?, |name| {
         format!("topic {name}")
     });
@@ -78,7 +79,8 @@ pub(super) async fn starts(
     let ranges = match position {
         Position::Beginning => return same(StartAt::Earliest),
         Position::End => return same(StartAt::Latest),
-        // An offset behind an open transaction is in the log, and its records may still come.
+        // `ranges` clamps an offset to the end, which for `read_committed` is the last stable offset. An offset
+        // beyond that is in the log, and its records may still come.
         Position::Offset(_) => {
             let whole_log = ConsumerConfig {
                 isolation_level: IsolationLevel::ReadUncommitted,
@@ -110,12 +112,14 @@ pub(crate) async fn ranges(
     from: Position,
     until: Boundary,
 ) -> Result<Ranges, Failure> {
+    // Only `BeforeEnd` has no boundary. It begins with the whole log, which is shortened below.
     let start = from.boundary().unwrap_or(Boundary::Beginning);
     let mut ranges =
         klamm_reader::ranges(admin, partitions, config.isolation_level, start, until).await?;
 
     match from {
         Position::Offset(offset) => {
+            // The offset was clamped to each partition's log. One example is shown for each direction.
             let moved = |is_moved: fn(i64, i64) -> bool| {
                 ranges
                     .iter()
@@ -135,6 +139,7 @@ pub(crate) async fn ranges(
             }
         }
         Position::BeforeEnd(count) => {
+            // Transaction markers and compaction leave gaps in the offsets, so the records are counted by reading.
             let counter = Consumer::new(for_scanning(config.clone()));
             let mut counter = counter.map_err(|error| Failure::new(error.to_string()))?;
             klamm_reader::keep_last(&mut counter, &mut ranges, count)

@@ -201,6 +201,7 @@ impl Consume {
             .connection
             .consumer_config(&self.range.settings(time::now_ms())?)?;
         if self.range.latest {
+            // `--latest` reads fixed ranges of existing records, without a group.
             config = assignment::for_scanning(config);
         } else if self.range.group.is_none() {
             // With the group.id of an application's file, a look at a topic would move that application's offsets.
@@ -211,6 +212,7 @@ impl Consume {
             Consumer::new(config.clone()).map_err(|error| Failure::new(error.to_string()))?;
 
         let admin = consumer.admin();
+        // `noting_delay` tells the user if the cluster takes long to answer.
         let topics = noting_delay(topics_matching(&admin, &self.topics)).await?;
         let partitions = assignment::partitions(&admin, &topics, self.range.partitions.as_deref());
         let partitions = noting_delay(partitions).await?;
@@ -226,6 +228,7 @@ impl Consume {
             assignment::note_open_transactions(&admin, &partitions).await?;
         }
 
+        // A member gets no starts, since it begins at its group's offsets.
         let starts = match &self.range.group {
             Some(group) => noting_delay(find_coordinator(&admin, group))
                 .await
@@ -235,7 +238,8 @@ impl Consume {
             ),
         };
 
-        // Other ends are found after the starts, so that none lies before its start.
+        // `progress` has the ends at which `--until-end` stops. `--from -N` keeps the ends that it has counted back
+        // from. Other ends are found after the starts, so that none lies before its start.
         let progress = match starts
             .as_ref()
             .and_then(|starts| starts.counted_ends.clone())

@@ -80,6 +80,7 @@ impl Dev {
             base_port: self.base_port,
             has_static_voters: self.static_voters,
         };
+        // This writes the settings and formats the storage of the nodes that are new.
         let nodes = folder.prepare()?;
 
         let mut options: Vec<String> = self
@@ -91,6 +92,7 @@ impl Dev {
         let mut processes = Processes::start(&nodes, &options)?;
 
         let mut is_announced = false;
+        // The console runs until this variable is dropped.
         let mut _console = None;
         while processes.running() > 0 {
             match processes.next() {

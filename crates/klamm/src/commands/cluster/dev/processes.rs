@@ -165,7 +165,7 @@ fn start(node: &Node, options: &[String], sender: &Sender<Event>) -> Result<Proc
         .into_iter()
         .flatten()
         .map(|output| read_lines(node.id, output, sender.clone()));
-    wait_for(node.id, child, readers.collect(), sender.clone());
+    watch_exit(node.id, child, readers.collect(), sender.clone());
 
     Ok(Process {
         id: node.id,
@@ -190,8 +190,8 @@ fn read_lines(
     })
 }
 
-/// Reports a process's end, after its last line.
-fn wait_for(
+/// Starts a thread that reports a process's end, after its last line.
+fn watch_exit(
     id: u16,
     mut child: Child,
     readers: Vec<thread::JoinHandle<()>>,
