@@ -62,7 +62,7 @@ pub(crate) fn write_assignment(
 
     let mut writer = Writer::new();
     writer.i16(version);
-    // Topic names are far shorter than what the format can say.
+    // Encoding fails only for a length that the format cannot hold, and topic names are far shorter.
     if assignment.encode(&mut writer, version).is_err() {
         return Vec::new();
     }

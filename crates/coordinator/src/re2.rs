@@ -107,7 +107,7 @@ struct Translation<'p> {
     /// Whether any part of the pattern so far has ignored case.
     ignores_case: bool,
     wide_classes: usize,
-    /// No `:]` is left in the rest.
+    /// Whether a search found no `:]` in the rest. Repeating it for each `[:` would take quadratic time.
     lacks_named_end: bool,
 }
 
@@ -358,6 +358,8 @@ impl<'p> Translation<'p> {
         Ok(ranges.map(|ranges| (ranges.to_owned(), letter.is_ascii_uppercase())))
     }
 
+    /// Translates the rest of `\pL`, `\p{Greek}` or `\p{^Greek}`. Returns the class, and whether it is negated.
+    /// `is_negated` is set for `\P`, which a `^` cancels.
     fn unicode_class(&mut self, is_negated: bool) -> Result<(String, bool), PatternError> {
         self.count_wide_class(/* is_wide */ true)?;
 
@@ -375,6 +377,7 @@ impl<'p> Translation<'p> {
         let (name, is_inverted) = name
             .strip_prefix('^')
             .map_or((&*name, false), |name| (name, true));
+        // RE2 knows only categories and scripts. The prefix rules out the `regex` crate's other properties.
         let class = if CATEGORIES.contains(&name) {
             name.to_owned()
         } else {
@@ -382,6 +385,7 @@ impl<'p> Translation<'p> {
         };
         let class = format!(r"\p{{{class}}}");
 
+        // The `regex` crate ignores the case of a name, while RE2's names all begin with a capital.
         let is_known = name.starts_with(|first: char| first.is_ascii_uppercase())
             && Regex::new(&class).is_ok();
         if is_known {
@@ -453,6 +457,7 @@ impl<'p> Translation<'p> {
             return Ok(false);
         }
 
+        // The caller has consumed the `[`. The look-ahead skips the colon after it.
         let mut rest = self.rest.clone().skip(1);
         let mut ahead = String::new();
         while !ahead.ends_with(":]")
@@ -482,12 +487,14 @@ impl<'p> Translation<'p> {
         Ok(true)
     }
 
-    /// One character, a range of them, or an escaped class.
+    /// Appends one item of a class to `ranges`: a character, a range, or an escaped class. The caller has consumed
+    /// `first`.
     fn class_item(&mut self, first: char, ranges: &mut String) -> Result<(), PatternError> {
         if first == '\\' {
             let letter = *self.rest.peek().ok_or(PatternError::Escape)?;
             if matches!(letter, 'd' | 'D' | 's' | 'S' | 'w' | 'W' | 'p' | 'P') {
                 self.rest.next();
+                // Each of these letters names a class, so this is never `None`.
                 if let Some((class, is_negated)) = self.escaped_class(letter)? {
                     self.count_wide_class(is_negated && self.ignores_case)?;
                     let _ = write!(ranges, "[{}{class}]", if is_negated { "^" } else { "" });
@@ -499,6 +506,7 @@ impl<'p> Translation<'p> {
         let low = self.class_char(first)?;
         push_char(ranges, low);
 
+        // A `-` before the closing bracket is a literal.
         let mut ahead = self.rest.clone();
         let is_range = ahead.next() == Some('-') && ahead.peek().is_some_and(|next| *next != ']');
         if is_range {
@@ -508,6 +516,7 @@ impl<'p> Translation<'p> {
             if high < low {
                 return Err(PatternError::Class);
             }
+            // Each character's case has to be folded, so a range of more than 256 counts as slow to compile.
             self.count_wide_class(u32::from(high) - u32::from(low) > 0xff && self.ignores_case)?;
             ranges.push('-');
             push_char(ranges, high);

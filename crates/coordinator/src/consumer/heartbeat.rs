@@ -1,4 +1,10 @@
 //! ConsumerGroupHeartbeat: how a member joins, stays, and learns what it is to read.
+//!
+//! A member sends `JOINING_EPOCH` (0) to join and `LEAVING_EPOCH` (-1) to leave. A static member sends `AWAY_EPOCH`
+//! (-2) to leave for a while and keep its partitions.
+//!
+//! A `Draft` is a view of the group that a decision changes. Its `write` collects a record and applies it to the
+//! draft at once. The group itself changes only when the records are in the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +27,8 @@ use crate::record::CoordinatorRecord;
 
 /// From this version on, members generate their own id.
 const MEMBER_ID_REQUIRED_FROM: i16 = 1;
+/// The rebalance timeout in a request that leaves it as it is.
+const TIMEOUT_UNCHANGED: i32 = -1;
 
 /// The outcome of a heartbeat.
 pub(crate) struct Beat {
@@ -85,7 +93,7 @@ pub(crate) fn validate(
 }
 
 fn validate_join(request: &ConsumerGroupHeartbeatRequest<'_>) -> Result<(), Refusal> {
-    if request.rebalance_timeout_ms == -1 {
+    if request.rebalance_timeout_ms == TIMEOUT_UNCHANGED {
         return Err(Refusal::Invalid(
             "RebalanceTimeoutMs must be provided in the first request",
         ));
@@ -138,15 +146,18 @@ impl Draft<'_> {
 
         let subscription = updated(&member.subscription, context, request);
         let change = self.resubscribe(surroundings, &member, subscription)?;
+        // The group's regular expressions are matched against the cluster's topics, if that is due.
         let refresh =
             may_see.and_then(|may_see| self.refresh_regexes(surroundings, change.regex, may_see));
 
         // Three epochs follow each other: a change raises the group's, a new target assignment
         // catches up with that, and then the member moves towards the target.
         if change.needs_assignment() || needs_check {
+            // If the subscription does not call for it, the epoch rises only if the group's topics have changed.
             self.advance_epoch(surroundings.cluster, change.needs_assignment());
         }
         self.assign_if_due(surroundings);
+        // This is the member after one step of its reconciliation, or `None` if it stays as it is.
         let next = self.next_step(
             surroundings,
             &member_id,
@@ -159,10 +170,10 @@ impl Draft<'_> {
         self.records
             .extend(next.iter().map(|next| record::current(self.group_id, next)));
 
-        let now = next
+        let reconciled = next
             .as_ref()
             .unwrap_or_else(|| self.state.members.get(&member_id).unwrap_or(&member));
-        let response = self.answer(surroundings, request, now, &member.assigned);
+        let response = self.answer(surroundings, request, reconciled, &member.assigned);
         Ok(Beat {
             member_id,
             response,
@@ -196,6 +207,8 @@ impl Draft<'_> {
             None if is_joining => Ok(Arc::new(Member::new(Arc::clone(member_id)))),
             None => Err(Refusal::UnknownInstance(instance_id.into())),
             Some(holder) if is_joining => {
+                // The holder must have released its instance id. A classic member cannot send `AWAY_EPOCH`, so it
+                // is replaced without that.
                 if !holder.is_classic() && holder.epoch != AWAY_EPOCH {
                     return Err(Refusal::UnreleasedInstance(Arc::clone(&holder.id)));
                 }
@@ -248,6 +261,7 @@ impl Draft<'_> {
         let old = &member.subscription;
         let names_changed = old.topics != subscription.topics;
 
+        // The group uses the assignor that most members ask for, so this member's record may change it.
         let default = surroundings.settings.consumer.default_assignor().name();
         let preferred = |draft: &Self| -> Box<str> {
             draft
@@ -268,6 +282,7 @@ impl Draft<'_> {
             ));
         }
 
+        // This validates a new expression, and deletes the old one's record if no other member uses it.
         let regex = self.change_regex(&old.regex, &subscription.regex)?;
         Ok(Resubscription {
             names_changed,
@@ -287,7 +302,7 @@ impl Draft<'_> {
     ) -> ConsumerGroupHeartbeatResponse<'static> {
         let is_subscribing =
             request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
-        let is_full = request.rebalance_timeout_ms != -1
+        let is_full = request.rebalance_timeout_ms != TIMEOUT_UNCHANGED
             && is_subscribing
             && request.topic_partitions.is_some();
         let is_told =
@@ -376,7 +391,7 @@ fn updated(
             .subscribed_topic_regex
             .as_deref()
             .map_or_else(|| Arc::clone(&old.regex), Into::into),
-        rebalance_timeout_ms: if rebalance_timeout_ms == -1 {
+        rebalance_timeout_ms: if rebalance_timeout_ms == TIMEOUT_UNCHANGED {
             old.rebalance_timeout_ms
         } else {
             rebalance_timeout_ms

@@ -1,4 +1,7 @@
 //! How members leave: permanently, temporarily, or because their session expired.
+//!
+//! A `Draft` is a view of the group that a decision changes. Its `write` collects a record and applies it to the
+//! draft at once. The group itself changes only when the records are in the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -92,7 +95,8 @@ impl Draft<'_> {
             return Departure::Records(self.records);
         }
 
-        let had_consumers = self.state.subscriptions.classic_members() < self.state.members.len();
+        let had_consumer_protocol =
+            self.state.subscriptions.classic_members() < self.state.members.len();
         for member_id in members {
             let regex = self
                 .state
@@ -100,6 +104,7 @@ impl Draft<'_> {
                 .get(member_id)
                 .map(|member| Arc::clone(&member.subscription.regex));
             self.remove_member(member_id);
+            // A regular expression's record is deleted with its last subscriber. An empty one stands for none.
             let regex = regex.filter(|regex| !regex.is_empty());
             if let Some(regex) =
                 regex.filter(|regex| self.state.subscriptions.regex_count(regex) == 0)
@@ -108,18 +113,21 @@ impl Draft<'_> {
             }
         }
 
-        if had_consumers && self.may_downgrade(surroundings) {
+        if had_consumer_protocol && self.may_downgrade(surroundings) {
             return Departure::Downgrade(self.downgrade(surroundings, /* rebalances */ true));
         }
 
+        // The new epoch makes a later heartbeat assign the freed partitions. Its record has a hash of the
+        // subscribed topics, by which changes to them are noticed.
         let metadata_hash = surroundings
             .cluster
             .hash_of(self.state.subscriptions.topics());
         let epoch = self.state.epoch + 1;
         self.write(record::epoch(self.group_id, epoch, metadata_hash));
         if self.state.members.is_empty() {
-            // The next member to join need not wait for the assignment interval.
-            self.write(record::target_epoch(self.group_id, epoch, 0));
+            // With no time of assignment, the next member to join need not wait for the assignment interval.
+            let never_ms = 0;
+            self.write(record::target_epoch(self.group_id, epoch, never_ms));
         }
         Departure::Records(self.records)
     }

@@ -80,6 +80,7 @@ pub(super) fn partition_metadata_tombstone(group_id: &str) -> Record {
     CoordinatorRecord::tombstone(key.into())
 }
 
+/// Returns a member's metadata record. Only a member of the classic protocol has the `classic` part.
 pub(super) fn subscription(group_id: &str, member_id: &str, subscription: &Subscription) -> Record {
     let text = |text: &str| text.to_owned().into();
     let classic = subscription
@@ -107,6 +108,7 @@ pub(super) fn subscription(group_id: &str, member_id: &str, subscription: &Subsc
             .iter()
             .map(|topic| text(topic))
             .collect(),
+        // An empty expression stands for none, in the record as in a `Subscription`.
         subscribed_topic_regex: Some(text(&subscription.regex)),
         rebalance_timeout_ms: subscription.rebalance_timeout_ms,
         server_assignor: subscription.assignor.as_deref().map(text),

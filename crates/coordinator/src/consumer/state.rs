@@ -97,6 +97,7 @@ impl StoredConsumerGroup {
                 GroupKey::ConsumerGroupCurrentMemberAssignment(key),
                 Some(GroupValue::ConsumerGroupCurrentMemberAssignment(value)),
             ) => self.change_member(&key.member_id, |member| record::read_current(member, value)),
+            // This frees the member's partitions. The guard keeps a tombstone from creating a member.
             (GroupKey::ConsumerGroupCurrentMemberAssignment(key), None)
                 if self.members.contains_key(&*key.member_id) =>
             {
@@ -122,6 +123,8 @@ impl StoredConsumerGroup {
                 self.assigned_ms = value.assignment_timestamp;
             }
             (GroupKey::ConsumerGroupRegularExpression(key), value) => {
+                // `subscriptions` counts the expressions that match each topic, so the old topics are taken out
+                // first.
                 self.forget_regex(&key.regular_expression);
                 if let Some(GroupValue::ConsumerGroupRegularExpression(value)) = value {
                     let resolved = ResolvedRegex {
@@ -138,6 +141,7 @@ impl StoredConsumerGroup {
                         .insert(key.regular_expression.as_ref().into(), Arc::new(resolved));
                 }
             }
+            // The other tombstones are about a member that is gone, or are part of the group's deletion.
             _ => {}
         }
     }

@@ -67,10 +67,12 @@ impl Draft<'_> {
         preferred.unwrap_or_else(|| surroundings.settings.consumer.default_assignor())
     }
 
+    /// Returns the assignor's input: each member with the ids of its topics and its last target, and the partition
+    /// counts of those topics.
     fn subscribers(&self, cluster: &ClusterView) -> Subscribers {
         let find = |member: &Member| self.state.subscribed_ids(member, cluster);
         let is_uniform = self.state.subscriptions.is_uniform();
-        // In a uniform group one member's topics stand for all, and no subscriptions are compared.
+        // In a uniform group all members have the same subscription, so the first one's topics stand for all.
         let common = self
             .state
             .members
@@ -90,8 +92,10 @@ impl Draft<'_> {
         });
         let members: Vec<Subscriber> = members.collect();
 
-        let distinct = common.iter().chain(subscribed.0.values());
+        let SubscribedTopics(by_subscription) = subscribed;
+        let distinct = common.iter().chain(by_subscription.values());
         let topics: BTreeSet<Uuid> = distinct.flat_map(|topics| topics.iter().copied()).collect();
+        // The ids were just looked up in `cluster`, so every topic is found.
         let count = |id| {
             cluster
                 .topic_by_id(id)

@@ -29,6 +29,8 @@ impl Offsets {
             .map(|partition| partition.partition_index);
 
         if !is_subscribed {
+            // Only an offset that is committed, or pending in an open transaction, needs a tombstone. Deleting a
+            // missing offset is no error.
             let known = partitions
                 .clone()
                 .filter(|index| self.is_known(group_id, &topic.name, *index));

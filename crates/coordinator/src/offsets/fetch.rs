@@ -46,6 +46,7 @@ impl Offsets {
         require_stable: bool,
         cluster: &ClusterView,
     ) -> OffsetFetchResponseTopics<'static> {
+        // The id is zero if the request only names the topic.
         let topic_id = if topic.topic_id.is_zero() {
             present_id(cluster, &topic.name)
         } else {
@@ -107,6 +108,7 @@ fn present_id(cluster: &ClusterView, name: &str) -> Uuid {
     cluster.topic(name).map_or(Uuid::ZERO, |topic| topic.id)
 }
 
+/// Whether two topic ids may be those of one topic. Zero stands for an unknown id.
 fn may_be_same(committed: Uuid, asked: Uuid) -> bool {
     committed == Uuid::ZERO || asked == Uuid::ZERO || committed == asked
 }

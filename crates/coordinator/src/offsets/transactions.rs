@@ -158,12 +158,14 @@ impl Offsets {
     /// # Panics
     /// If one does not hold.
     pub(crate) fn check_invariants(&self) {
+        // A store is tight if it keeps no empty map for a group or a topic.
         assert!(self.committed.is_tight(), "an offset map is kept empty");
         assert!(
             self.pending.values().all(OffsetStore::is_tight),
             "a pending offset map is kept empty"
         );
 
+        // Every entry of the index must be pending. Equal counts then prove the reverse.
         let mut open = 0;
         for (group_id, topics) in &self.open {
             for (topic, partitions) in topics {

@@ -1,4 +1,7 @@
 //! Timers: sessions and rebalance phases end, requests time out, offsets expire.
+//!
+//! A *scan* walks over all groups and deletes their expired offsets, or their offsets of deleted topics. It works
+//! in *slices* of one write each, so that requests are served in between.
 
 use std::sync::Arc;
 
@@ -42,6 +45,7 @@ impl Shard {
             return Step::default();
         }
 
+        // The oldest answer that waits for a commit is the first to time out.
         if self
             .waiting
             .front()
@@ -49,6 +53,7 @@ impl Shard {
         {
             return self.give_up_waiting(now);
         }
+        // A heartbeat has resolved a group's regular expressions, and the topics have yet to be written.
         if let Some(refresh) = self.regex_refreshes.pop_front() {
             return self.adopt_regexes(refresh, now);
         }
@@ -59,8 +64,9 @@ impl Shard {
         if self.next_expiry_ms <= now.monotonic_ms {
             self.next_expiry_ms =
                 now.monotonic_ms + self.settings.offsets_retention_check_interval_ms;
-            self.start_scan(None, now);
+            self.start_scan(/* deleted_topics */ None, now);
         }
+        // `since_ms` is when the scan is due. It lies in the future after a failed append.
         if self
             .scans
             .front()
@@ -129,8 +135,8 @@ impl Shard {
         }
     }
 
-    /// Goes on with the first scan. It stays the first until nothing of it is left, so that a slice whose
-    /// append fails can come back.
+    /// Runs one slice of the first scan. The scan stays in the queue even after its last slice, since a failed
+    /// append puts the slice's groups back into it. The next call drops it.
     fn scan_slice(&mut self, now: Moment) -> Step<'static> {
         let Some(mut scan) = self.scans.pop_front() else {
             return Step::default();
@@ -149,6 +155,7 @@ impl Shard {
                 Some(deleted) => {
                     self.offsets
                         .forget_topics(&group_id, deleted, &mut tombstones);
+                    // A share group has no offsets. It gets a record that drops the topics from its partitions.
                     let topics: Vec<Uuid> = deleted.iter().map(|topic| topic.id).collect();
                     tombstones.push_group(&group_id, self.forget_share_topics(&group_id, &topics));
                 }

@@ -1,4 +1,11 @@
 //! Consumer groups in the shard: the requests of their members, and their timers.
+//!
+//! A request is decided on a `Draft`, a view of the group that collects records. The group itself changes only when
+//! they are in the log. A `Turn` lends the timers to a group, and collects the answers and the write that become
+//! the input's `Step`.
+//!
+//! The cluster's `changes` count the changes to its topics. A group notes the count at which it last compared its
+//! topics with the cluster's, and `needs_check` once the count has moved.
 
 use std::sync::Arc;
 
@@ -59,6 +66,7 @@ impl Shard {
         outcome.unwrap_or_else(|refusal| refuse(context, &refusal))
     }
 
+    /// Handles the heartbeat of a member that joins or stays.
     fn beat(
         &mut self,
         context: &RequestContext<'_>,
@@ -88,7 +96,7 @@ impl Shard {
             Some(Group::Consumer(group)) => group.draft(),
             Some(Group::Share(_) | Group::Streams(_)) => return Err(Refusal::NoSuchGroup),
             _ if request.member_epoch != JOINING_EPOCH => return Err(Refusal::NoSuchGroup),
-            None => Draft::new(group_id, Vec::new()),
+            None => Draft::new(group_id, /* records */ Vec::new()),
             Some(Group::Classic(group)) if group.is_empty() => {
                 Draft::new(group_id, vec![CoordinatorRecord::group_tombstone(group_id)])
             }
@@ -121,15 +129,19 @@ impl Shard {
         let session_timeout_ms = self.session_timeout_ms(group_id, context.now);
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         match self.groups.get_mut(group_id) {
+            // The records replace this group, so its waiting joins and syncs get REBALANCE_IN_PROGRESS.
             Some(Group::Classic(group)) => group.give_way(&mut turn),
             Some(Group::Consumer(group)) => {
                 group.note_check(changes, beat.epoch);
+                // This restarts the member's session. A new member's session starts when its record is appended.
                 group.hear_from(&mut turn, &beat.member_id, session_timeout_ms);
             }
+            // `beat` has refused the other kinds, and a new group exists only once its records are appended.
             Some(Group::Share(_) | Group::Streams(_)) | None => {}
         }
         let step = turn.into_step();
 
+        // The timer writes the resolved regular expressions, after this heartbeat's records.
         self.regex_refreshes.extend(beat.refresh);
         let response = Response::ConsumerGroupHeartbeat(beat.response);
         self.write_and_answer(
@@ -250,6 +262,7 @@ impl Shard {
             settings: &self.settings,
             cluster: &mut self.cluster,
         };
+        // The caller has checked the kind of the group, so this always matches.
         let Some(Group::Consumer(group)) = self.groups.get(&*request.group_id) else {
             return Step::default();
         };
@@ -269,17 +282,22 @@ impl Shard {
         };
 
         match joined {
-            Err(refusal) => self.answer_join(context, join_error("", refusal.code())),
+            Err(refusal) => {
+                self.answer_join(context, join_error(/* member_id */ "", refusal.code()))
+            }
             Ok(ClassicJoined::MemberIdRequired(member_id)) => self.answer_join(
                 context,
                 join_error(&member_id, ErrorCode::MEMBER_ID_REQUIRED),
             ),
+            // The member has replaced the last one of the consumer protocol, so the group becomes a classic one.
             Ok(ClassicJoined::Downgraded {
                 response,
                 downgrade,
             }) => write_downgrade(downgrade, Some(answer(response))),
             Ok(ClassicJoined::Joined { response, records }) => {
                 let member_id: Arc<str> = response.member_id.as_ref().into();
+                // The member's deadline for SyncGroup starts now, or in `take_effect` once its records are
+                // appended.
                 if records.is_empty() {
                     self.await_sync(&request.group_id, &member_id, context.now);
                     return self.write_and_answer(
@@ -330,19 +348,23 @@ impl Shard {
         request: &SyncGroupRequest<'_>,
     ) -> Step<'static> {
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
+        // The caller has checked the kind of the group, so this always matches.
         let Some(Group::Consumer(group)) = self.groups.get_mut(&*request.group_id) else {
             return Step::default();
         };
 
         let response = match group.sync_classic(request, &self.cluster) {
             Ok(response) => {
+                // This cancels the member's deadline for SyncGroup.
                 group.note_sync(&request.member_id);
-                // A classic member has its own session timeout, so the default is not used.
-                group.hear_from(&mut turn, &request.member_id, 0);
+                // This restarts the session. A classic member has its own timeout, so the group's is not used.
+                let unused_timeout_ms = 0;
+                group.hear_from(&mut turn, &request.member_id, unused_timeout_ms);
                 response
             }
             Err(refusal) => {
                 if refusal == Refusal::RebalanceInProgress {
+                    // The member is removed unless it joins again within its rebalance timeout.
                     group.await_rejoin(&mut turn, &request.member_id);
                 }
                 sync_error(refusal.code())

@@ -1,4 +1,7 @@
 //! The shard and its log: appends, commits and replay.
+//!
+//! A write's `Completion` says what happens when it is committed or fails. A *scan* deletes offsets in the
+//! background, and no request waits for it.
 
 use std::sync::Arc;
 
@@ -27,10 +30,12 @@ impl Shard {
     /// records take effect now. Their answers are returned when they are committed.
     pub fn appended(&mut self, mut write: Write<'_>, base_offset: i64, now: Moment) {
         if let Completion::Transactional { batch, answer } = write.completion {
+            // The answer was moved out, so the field is filled again before `write` is passed on.
             write.completion = Completion::Nothing;
             return self.transactional_appended(write, batch, answer, base_offset, now);
         }
 
+        // A rebalance is noted for the caller. Its reason is found from the members before the replay.
         self.rebalance = self.rebalance_of(&write);
         let Write {
             records,
@@ -48,6 +53,7 @@ impl Shard {
                     &record.key,
                     record.value.as_ref(),
                 );
+                // These update the members' deadlines. Each ignores the records of other kinds of groups.
                 self.follow_consumer_record(&record.key, now);
                 self.follow_share_record(&record.key, now);
                 self.follow_streams_record(&record.key, now);
@@ -55,9 +61,11 @@ impl Shard {
         }
         self.written_end = base_offset + records.len() as i64;
 
+        // The records have deleted a consumer group, and this classic group takes its place.
         if let Some(Conversion::Downgrade { group, rebalances }) = conversion {
             self.finish_downgrade(group, rebalances, now);
         }
+        // A join starts its timers now, and only its answer waits for the commit.
         match self.take_effect(completion, now) {
             Completion::Nothing | Completion::Scan { .. } => {}
             completion => self.wait_for_commit(completion, now),
@@ -146,12 +154,15 @@ impl Shard {
         turn.into_answers()
     }
 
+    /// Answers the requests that waited for a write that has failed or timed out. A classic group holds its waiting
+    /// requests itself, so there is nothing to answer if it is gone.
     pub(super) fn fail(
         &mut self,
         completion: Completion,
         error: ErrorCode,
         now: Moment,
     ) -> Vec<Answer> {
+        // The log's error is mapped to one that clients expect from a coordinator.
         let error = coordinator_error(error);
         let mut turn = Turn::new(now, &self.settings, &mut self.timers);
         match completion {
@@ -164,6 +175,7 @@ impl Shard {
             }
             Completion::NewGroup { group_id, request } => {
                 if let Some(Group::Classic(group)) = self.groups.get_mut(&group_id) {
+                    // The join that created the group gets the error.
                     group.fail_creation(&mut turn, request, error);
                 }
             }
@@ -171,11 +183,13 @@ impl Shard {
                 group_id, request, ..
             } => {
                 if let Some(Group::Classic(group)) = self.groups.get_mut(&group_id) {
+                    // The waiting syncs get the error, and the group rebalances.
                     group.reject_assignment(&mut turn, request, error);
                 }
             }
             Completion::StaticReplacement(replacement) => {
                 if let Some(Group::Classic(group)) = self.groups.get_mut(&replacement.group_id) {
+                    // The static member's join gets the error, and its old member id is restored.
                     group.revert_replacement(&mut turn, *replacement, error);
                 }
             }
@@ -260,6 +274,7 @@ impl Shard {
             }
             (GroupKey::GroupMetadata(key), None) => self.remove_classic(&key.group),
             (key, value) => {
+                // Each `group_id` is `Some` only for the keys of its own kind of group.
                 if let Some(group_id) = consumer::group_id(key) {
                     self.replay_consumer(group_id, key, value);
                 } else if let Some(group_id) = share::group_id(key) {

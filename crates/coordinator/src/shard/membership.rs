@@ -1,4 +1,7 @@
 //! The requests of group members: JoinGroup, SyncGroup, Heartbeat, LeaveGroup. And DeleteGroups.
+//!
+//! A `Turn` lends the timers to a group, and collects the answers and the write that become the input's `Step`. A
+//! `Parked` request is one that can be answered later.
 
 use std::sync::Arc;
 
@@ -56,12 +59,15 @@ impl Shard {
             Arc::clone(&group_id),
             context.now.wall_ms,
         ));
+        // The record only says that the group exists, so it is made before the join changes the group.
         let creation = group.creation_record();
         group.join(&mut turn, join, random);
         let replaced = self
             .groups
             .insert(Arc::clone(&group_id), Group::Classic(group));
 
+        // The replaced group is deleted in the same batch. A consumer group also travels with the write as its
+        // `conversion`, which restores it if the append fails.
         let (mut records, replaced) = match replaced {
             Some(Group::Consumer(group)) => (group.tombstones(), Some(group)),
             Some(Group::Streams(group)) => (group.tombstones(), None),
@@ -231,6 +237,7 @@ impl Shard {
                 .map(|member| leave_response(member, ErrorCode::UNKNOWN_MEMBER_ID))
                 .collect(),
         };
+        // The answer waits only if the group has written a record.
         turn.answer_when_committed(context.request, left(context, members));
         turn.into_step()
     }

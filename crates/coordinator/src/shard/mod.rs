@@ -216,6 +216,8 @@ impl Shard {
         self.committed_end = end_offset;
         self.next_expiry_ms = now.monotonic_ms + self.settings.offsets_retention_check_interval_ms;
 
+        // The log holds no deadlines, so `take_over` gives every member a whole session. `Surroundings`,
+        // `Intervals` and `Terms` each look up the timeout of one kind of group, which a group may override.
         let surroundings = Surroundings {
             now,
             settings: &self.settings,
@@ -301,7 +303,9 @@ impl Shard {
     /// # Panics
     /// If one does not hold.
     pub fn check_invariants(&self) {
+        // A request may wait in only one place: in a classic group, or in `waiting`.
         let mut parked: BTreeSet<RequestId> = BTreeSet::new();
+        // Checks that involve timers are for an active shard only, since `finish_loading` starts the timers.
         for (group_id, group) in &self.groups {
             match group {
                 Group::Classic(group) => {

@@ -43,6 +43,7 @@ impl Shard {
         let (records, response) = check.commit(request);
 
         let response = Response::OffsetCommit(response);
+        // Each accepted partition has a record. Without any there is nothing to wait for.
         if records.is_empty() {
             return Step::answer(context.request, response);
         }
@@ -56,6 +57,8 @@ impl Shard {
         }
     }
 
+    /// Checks the sender, and returns which partitions it may commit. A member of a consumer or streams group that
+    /// sends an earlier epoch may commit only those that it has owned since then.
     fn admit_commit(
         &mut self,
         context: &RequestContext<'_>,
@@ -64,11 +67,13 @@ impl Shard {
         self.unavailable().map_or(Ok(()), Err)?;
 
         let generation = request.generation_id_or_member_epoch;
+        // An administrator, or a consumer that assigns itself, sends no generation and needs no existing group.
         let is_simple = generation < 0;
         match self.groups.get_mut(request.group_id.as_ref()) {
             Some(Group::Classic(group)) => {
                 let instance_id = request.group_instance_id.as_deref();
                 group.validate_commit(&request.member_id, instance_id, generation)?;
+                // In these states a commit restarts the member's session, as a heartbeat does.
                 if matches!(
                     group.state(),
                     GroupState::Stable | GroupState::PreparingRebalance
@@ -115,10 +120,12 @@ impl Shard {
         let response = if self.groups.contains_key(group.group_id.as_ref()) {
             self.offsets.fetch(group, require_stable, &self.cluster)
         } else {
+            // An unknown group is no error. An empty store answers "no offset" for each partition.
             Offsets::default().fetch(group, require_stable, &self.cluster)
         };
         let response = Response::OffsetFetch(response);
 
+        // The response may show records that are appended and not committed yet, so it waits for those.
         if self.is_settled() {
             return Step::answer(context.request, response);
         }
@@ -172,6 +179,7 @@ impl Shard {
             ..OffsetDeleteResponse::default()
         };
 
+        // `answer_when_committed` makes the answer the write's completion. Without a write it answers at once.
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         if !records.is_empty() {
             turn.write(records, Completion::Nothing);

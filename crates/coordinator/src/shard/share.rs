@@ -1,4 +1,10 @@
 //! Share groups in the shard: the requests of their members and administrators, and their timers.
+//!
+//! A request is decided on a `Draft`, a view of the group that collects records. The group itself changes only when
+//! they are in the log, and `write_and_answer` holds the answer back until they are committed.
+//!
+//! A *state* is a partition's delivery state, which a share coordinator stores. An answer's `start` and `end` name
+//! the states that the caller has to initialise and to delete there.
 
 use std::sync::Arc;
 
@@ -55,6 +61,7 @@ impl Shard {
         })
     }
 
+    /// Handles the heartbeat of a member that joins or stays.
     fn beat_share_group(
         &mut self,
         context: &RequestContext<'_>,
@@ -62,6 +69,8 @@ impl Shard {
     ) -> Result<Step<'static>, ShareRefusal> {
         let group_id = &*request.group_id;
         let intervals = Intervals::of(group_id, &self.settings.share, &self.cluster);
+        // This counts the changes to the cluster's topics. The group compares its own topics with them only if the
+        // count has moved since `note_check`.
         let changes = self.cluster.changes();
 
         let (draft, needs_check, since_ms) = match self.groups.get(group_id) {
@@ -73,9 +82,13 @@ impl Shard {
             None if request.member_epoch == JOINING_EPOCH => (Draft::new(group_id), true, None),
             _ => return Err(ShareRefusal::NoSuchGroup),
         };
-        let checks = (needs_check, intervals.is_starting(since_ms, context.now));
+        // An initialisation of states that is under way is not repeated until it is overdue.
+        let is_starting = intervals.is_starting(since_ms, context.now);
+        let checks = (needs_check, is_starting);
         let beat = draft.heartbeat(&mut self.cluster, &intervals, context, request, checks)?;
 
+        // The member's session restarts. A new group or member exists only once its records are appended, and the
+        // session starts then.
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
         if let Some(Group::Share(group)) = self.groups.get_mut(group_id) {
             group.note_check(changes, beat.epoch);
@@ -156,6 +169,7 @@ impl Shard {
         let draft = match self.groups.get(&*request.group_id) {
             Some(Group::Share(group)) => Ok(group.draft()),
             Some(_) => Err(ShareRefusal::NoSuchGroup),
+            // Offsets may be set before any member has joined, which creates the group.
             None => Ok(Draft::new(&request.group_id)),
         };
 
@@ -212,6 +226,7 @@ impl Shard {
             .and_then(|group| group.draft().end_topics(&self.cluster, &names));
 
         match ended {
+            // `responses` has only the topics without a state. The others are in `end`.
             Ok((responses, end, records)) => {
                 let response = DeleteShareGroupOffsetsResponse {
                     responses,

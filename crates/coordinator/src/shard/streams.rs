@@ -89,6 +89,8 @@ impl Shard {
         let group_id = &*request.group_id;
         let session_timeout_ms = self.terms(group_id).session_timeout_ms;
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
+        // The group keeps the notes in memory, and the member's session restarts. A new group exists only once its
+        // records are appended, and a sender that cannot join yet leaves no notes.
         if let (Some(Group::Streams(group)), Some(notes)) =
             (self.groups.get_mut(group_id), beat.notes)
         {
@@ -104,6 +106,7 @@ impl Shard {
         };
 
         match beat.initial_delay_ms {
+            // This is the group's first member. The completion calls `wait_for_members` once it is in the log.
             Some(delay_ms) if !beat.records.is_empty() => {
                 let completion = Completion::OpenedStreamsGroup {
                     group_id: group_id.into(),

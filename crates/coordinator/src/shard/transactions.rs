@@ -12,6 +12,8 @@ use crate::step::{Step, Write};
 
 /// From this version on, TxnOffsetCommit can return GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.
 const KIP_1319_FROM: i16 = 6;
+/// The OffsetCommit version that a group is told. It refuses old ones, which must not apply to TxnOffsetCommit.
+const NEWEST_VERSION: i16 = i16::MAX;
 
 impl Shard {
     /// TxnOffsetCommit 0–6, given as the equivalent OffsetCommit. The offsets take effect when a
@@ -50,6 +52,8 @@ impl Shard {
             right,
         };
         let (records, response) = check.commit(request);
+        // A member with an earlier epoch may commit only the partitions that it has owned since then. One stale
+        // partition refuses the whole request.
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         if partitions.any(|partition| partition.error_code == ErrorCode::STALE_MEMBER_EPOCH) {
             return refuse(ErrorCode::STALE_MEMBER_EPOCH);
@@ -59,6 +63,7 @@ impl Shard {
             request: context.request,
             response: Response::OffsetCommit(response),
         };
+        // Each accepted partition has a record. Without any there is nothing to wait for.
         if records.is_empty() {
             return Step {
                 answers: vec![answer],
@@ -74,8 +79,8 @@ impl Shard {
         }
     }
 
-    /// A producer that names no member may commit in any state of the group, since old producers
-    /// never name one.
+    /// Checks the sender, and returns which partitions it may commit. A producer that names no member may commit in
+    /// any state of the group, since old producers never name one.
     fn admit_txn_commit(
         &self,
         context: &RequestContext<'_>,
@@ -87,24 +92,26 @@ impl Shard {
         let member_id = &*request.member_id;
         let generation = request.generation_id_or_member_epoch;
         let instance_id = request.group_instance_id.as_deref();
-        let is_nobody = generation < 0 && member_id.is_empty() && instance_id.is_none();
+        let names_no_member = generation < 0 && member_id.is_empty() && instance_id.is_none();
 
         match self.groups.get(request.group_id.as_ref()) {
             Some(Group::Share(_)) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
-            Some(_) if is_nobody => Ok(CommitRight::All),
+            Some(_) if names_no_member => Ok(CommitRight::All),
             Some(Group::Classic(group)) => {
                 match group.validate_commit(member_id, instance_id, generation) {
-                    // The transaction's own fencing protects what another member may own by now.
+                    // REBALANCE_IN_PROGRESS means that the member and its generation are valid, and only the
+                    // assignment is outstanding. That does not stop a transactional commit.
                     Ok(()) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => Ok(CommitRight::All),
                     Err(error) => Err(error),
                 }
             }
             Some(Group::Consumer(group)) => group
-                .admit_commit(member_id, generation, i16::MAX)
+                .admit_commit(member_id, generation, NEWEST_VERSION)
                 .map(CommitRight::Consumer),
             Some(Group::Streams(group)) => group
-                .admit_commit(member_id, generation, i16::MAX)
+                .admit_commit(member_id, generation, NEWEST_VERSION)
                 .map(CommitRight::Streams),
+            // A commit without a generation needs no existing group. Its records create one.
             None if generation < 0 => Ok(CommitRight::All),
             None if context.api_version >= KIP_1319_FROM => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             None => Err(ErrorCode::ILLEGAL_GENERATION),
@@ -134,7 +141,7 @@ impl Shard {
         }
     }
 
-    /// A batch of a transaction is in the log.
+    /// Applies a transaction's batch that was appended. Its answer waits for the commit.
     pub(super) fn transactional_appended(
         &mut self,
         write: Write<'_>,
@@ -145,6 +152,7 @@ impl Shard {
     ) {
         match batch {
             TransactionalBatch::Offsets(OffsetsProducer { producer_id, .. }) => {
+                // Replayed with a producer id, the offsets stay pending until that producer's marker.
                 for (record_offset, record) in (base_offset..).zip(&write.records) {
                     self.replay(
                         record_offset,
@@ -160,6 +168,7 @@ impl Shard {
                 is_commit,
                 ..
             }) => {
+                // This applies or drops the pending offsets, and moves `written_end` past the marker.
                 self.replay_marker(base_offset, producer_id, is_commit);
             }
         }

@@ -1,4 +1,10 @@
 //! ShareGroupHeartbeat: how a member joins, stays, learns what it is to read, and leaves.
+//!
+//! A `Draft` is a view of the group that a decision changes. Its `write` collects a record and applies it to the
+//! draft at once. The group itself changes only when the records are in the log.
+//!
+//! A partition can be assigned only once a share coordinator has initialised its delivery *state*. To *start* a
+//! partition is to ask for that.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -78,9 +84,11 @@ impl Draft<'_> {
             ));
         }
 
-        let is_asked_for = has_resubscribed || self.has_unassigned_partitions();
-        if is_asked_for || needs_check {
-            self.advance_epoch(cluster, is_asked_for);
+        // The group's epoch rises if it needs an assignment, or if the check finds that its topics have changed. A
+        // new target assignment follows the epoch, and the member follows the target.
+        let needs_assignment = has_resubscribed || self.has_unassigned_partitions();
+        if needs_assignment || needs_check {
+            self.advance_epoch(cluster, needs_assignment);
         }
         self.assign_if_due(cluster, intervals.assignment_interval_ms, context.now);
         self.reconcile(cluster, &member_id, has_resubscribed);
@@ -150,6 +158,7 @@ impl Draft<'_> {
 
     /// Gives a member its target at once, since no other member has to revoke anything first.
     fn reconcile(&mut self, cluster: &ClusterView, member_id: &Arc<str>, has_resubscribed: bool) {
+        // The caller has written the member to the draft, so it is always found.
         let Some(member) = self.state.members.get(member_id) else {
             return;
         };
@@ -158,6 +167,7 @@ impl Draft<'_> {
             return;
         }
 
+        // The target may be older than the subscription, since assignments keep an interval.
         let target = self.state.target(member_id);
         let is_subscribed = |topic_id: &Uuid| {
             let topic = cluster.topic_by_id(*topic_id);
@@ -200,6 +210,8 @@ impl Draft<'_> {
         })
     }
 
+    /// Records that the subscribed partitions are being initialised, except those for which `is_started` holds.
+    /// Returns the request to the share coordinators; `None` if there is no such partition.
     fn start_partitions(
         &mut self,
         cluster: &ClusterView,
@@ -226,8 +238,8 @@ impl Draft<'_> {
 
         let known = self.partitions();
         let partitions = starting.iter().flat_map(|(topic_id, (_, partitions))| {
-            // The group consumes the topic already: what was written to its new partitions meanwhile belongs
-            // to it.
+            // New partitions of a topic that the group already consumes begin at offset 0, so that it misses none
+            // of their records.
             let start_offset = if known.initialized.contains_key(topic_id) {
                 0
             } else {

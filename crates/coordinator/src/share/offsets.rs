@@ -1,4 +1,7 @@
 //! A share group's start offsets: initialising, altering and deleting the states of its partitions.
+//!
+//! A *state* is a partition's delivery state, which a share coordinator stores. The group only records which states
+//! are initialised, being initialised, or being deleted. `change_partitions` adds that record to `records`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,6 +56,7 @@ impl Draft<'_> {
         let mut answers = Vec::new();
         for wanted in topics {
             let topic = cluster.topic(&wanted.topic_name);
+            // An unknown topic counts as having no partitions, so each requested one gets the error.
             let count = topic.map_or(0, |topic| topic.partition_count() as i32);
             let mut indexes = BTreeSet::new();
 
@@ -70,6 +74,7 @@ impl Draft<'_> {
                 if !(0..count).contains(&index) {
                     return answer(index, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
                 }
+                // If a partition is listed twice, its first offset counts.
                 if indexes.insert(index) {
                     let start_offset = partition.start_offset;
                     partitions.push(StartingPartition {
@@ -91,6 +96,8 @@ impl Draft<'_> {
             }
         }
 
+        // The group's record only marks the partitions as being initialised. The offsets go to the share
+        // coordinators, in `partitions`.
         if !starting.is_empty() {
             self.change_partitions(|partitions| partitions.start(&starting));
         }
@@ -123,7 +130,7 @@ impl Draft<'_> {
             let topic = cluster.topic(name);
             let partitions = topic.and_then(|topic| match known.initialized.get(&topic.id) {
                 Some((_, partitions)) => Some((topic, partitions.clone())),
-                // An earlier deletion did not finish.
+                // An earlier deletion did not finish. `deleting` keeps no partitions, so all are deleted.
                 None if known.deleting.contains_key(&topic.id) => {
                     Some((topic, (0..topic.partition_count() as i32).collect()))
                 }

@@ -42,7 +42,7 @@ pub(crate) struct StoredShareGroup {
     pub(super) assigned_ms: i64,
     /// By member id.
     pub(super) targets: BTreeMap<Arc<str>, Arc<Partitions>>,
-    /// `None` if the log has no record of them.
+    /// The partitions that have a state at a share coordinator; `None` if the log has no record of them.
     pub(super) partitions: Option<Arc<StatePartitions>>,
 }
 
@@ -114,6 +114,7 @@ impl StoredShareGroup {
                     _ => None,
                 };
             }
+            // The other tombstones are written together with the one that removes the member or the group.
             _ => {}
         }
     }

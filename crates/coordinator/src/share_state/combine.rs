@@ -13,6 +13,7 @@ pub(super) fn combine(
     start_offset: i64,
 ) -> Vec<ShareStateBatch> {
     let mut batches: Vec<_> = known.iter().chain(new).copied().collect();
+    // Batches below the start offset are dropped, and so are those with an empty range.
     batches.retain(|batch| {
         batch.last_offset >= start_offset && batch.first_offset <= batch.last_offset
     });
@@ -28,12 +29,14 @@ pub(super) fn combine(
     let mut ahead = batches.into_iter().peekable();
     let mut at = i64::MIN;
     loop {
+        // A batch that has ended is removed only when it comes to the top, since it decides nothing before.
         while open
             .peek()
             .is_some_and(|(_, _, last_offset)| *last_offset < at)
         {
             open.pop();
         }
+        // If no batch is open, the sweep jumps to the next one.
         if open.is_empty() {
             let Some(next) = ahead.peek() else {
                 return combined;
@@ -49,6 +52,7 @@ pub(super) fn combine(
             ));
         }
 
+        // Both checks are only defensive: the steps above leave a batch on top that covers `at`.
         let Some(&(delivery_count, delivery_state, last_offset)) = open.peek() else {
             continue;
         };
@@ -72,6 +76,7 @@ pub(super) fn combine(
             _ => combined.push(piece),
         }
 
+        // A batch may end at `i64::MAX`, and no offset follows that.
         let Some(next) = until.checked_add(1) else {
             return combined;
         };

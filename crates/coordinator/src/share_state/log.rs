@@ -139,6 +139,8 @@ impl ShareStateShard {
         }
     }
 
+    /// Replaces a share partition's state by the snapshot at `offset`. `state_epoch` and `leader_epoch_max` never
+    /// fall, since they fence stale requests.
     fn replay_snapshot(&mut self, key: ShareStateKey, value: &ShareSnapshotValue, offset: i64) {
         let known = self.states.get(&key);
         let updates = known.map_or(0, |known| known.updates);
@@ -160,6 +162,7 @@ impl ShareStateShard {
                 .iter()
                 .map(ShareStateBatch::from)
                 .collect(),
+            // Only a full count starts again. A snapshot for another reason, such as an idle partition, keeps it.
             updates: if updates >= self.settings.updates_per_snapshot {
                 0
             } else {
@@ -168,6 +171,7 @@ impl ShareStateShard {
             snapshot_offset: offset,
         };
 
+        // The set has each state's latest snapshot. The log may be deleted up to the first of them.
         self.snapshot_offsets.insert(offset);
         if let Some(earlier) = self.states.insert(Arc::new(key), state) {
             self.snapshot_offsets.remove(&earlier.snapshot_offset);

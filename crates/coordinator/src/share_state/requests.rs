@@ -35,6 +35,7 @@ impl ShareStateShard {
 
         let has_begun = start_offset != UNINITIALIZED;
         let state = SharePartitionState {
+            // The snapshot epoch numbers the snapshots of one share partition.
             snapshot_epoch: known.map_or(0, |known| known.snapshot_epoch + 1),
             state_epoch,
             start_offset,
@@ -70,6 +71,7 @@ impl ShareStateShard {
             start_offset: state.start_offset,
             batches: state.batches.clone(),
         };
+        // `leader_epoch_max` is the highest epoch that was stored. `of_leader` has refused lower ones.
         if state.leader_epoch_max == leader_epoch {
             return self.answer(context, Ok(reply));
         }
@@ -82,6 +84,7 @@ impl ShareStateShard {
             delivery_complete_count: state.delivery_complete_count,
             batches: Vec::new(),
         };
+        // The record takes its leader epoch from the state, not from the change.
         let state = SharePartitionState {
             leader_epoch,
             ..state.clone()

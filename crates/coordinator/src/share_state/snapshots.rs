@@ -37,6 +37,7 @@ impl ShareStateShard {
             return ShareStateStep::default();
         }
 
+        // The oldest answer that waits for a commit is the first to time out.
         let overdue = self
             .waiting
             .pop_front_if(|waiting| waiting.deadline_ms <= now.monotonic_ms);
@@ -48,9 +49,12 @@ impl ShareStateShard {
             };
         }
 
+        // The timer's writes pause for a while after the log has refused one.
         if self.paused_until_ms > now.monotonic_ms {
             return ShareStateStep::default();
         }
+
+        // Each of the two jobs below may take several writes, so it stays due until it finds nothing to write.
         if !self.deleted_topics.is_empty() {
             let records = self.tombstones();
             if records.is_empty() {

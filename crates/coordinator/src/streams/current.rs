@@ -1,4 +1,6 @@
 //! How a member gets from the tasks it has to those it should have.
+//!
+//! A *copy* is a standby or warm-up task: it keeps a task's state and does not run the task.
 
 use std::collections::BTreeSet;
 
@@ -175,6 +177,7 @@ impl Step<'_> {
             let is_free =
                 !self.state.is_run_by_others(self.member, task) && self.is_free_in_process(task);
             if is_free {
+                // The task is stored with the epoch of its assignment, and replaces the member's copy of it.
                 active.insert(task.clone(), next.epoch);
                 standby.remove(task);
                 warmup.remove(task);
@@ -182,6 +185,7 @@ impl Step<'_> {
             has_all &= is_free;
         }
 
+        // Several processes may have a copy of a task, so only the member's own process must have released it.
         for (copies, wanted) in [
             (standby, &self.target.standby),
             (warmup, &self.target.warmup),

@@ -43,6 +43,7 @@ impl StreamsGroup {
         let profile = &member.profile;
         let assigned = &member.assigned;
         let target = self.state.target(&member.id);
+        // These are the changelog offsets that the member last reported, if any. They are kept in memory only.
         let offsets = self.task_offsets(&member.id).cloned().unwrap_or_default();
         let tag =
             |tag: &klamm_protocol::messages::streams_group_member_metadata_value::KeyValue<
@@ -81,6 +82,7 @@ impl StreamsGroup {
                 standby_tasks: task_ids(&target.standby),
                 warmup_tasks: task_ids(&target.warmup),
             },
+            // A streams group admits no members of the classic protocol.
             is_classic: false,
         }
     }

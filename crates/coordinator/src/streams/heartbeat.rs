@@ -1,4 +1,12 @@
 //! StreamsGroupHeartbeat: how a member joins, stays, and learns what it is to run.
+//!
+//! A `Draft` is a view of the group that a decision changes. Its `write` collects a record and applies it to the
+//! draft at once. The group itself changes only when the records are in the log.
+//!
+//! `Terms` are the group's effective settings. A `TopicPlan` has a topology's tasks and internal topics, and is
+//! *ready* if all topics exist with the right partition counts. A member's *profile* is its metadata record. A
+//! member of Klamm's own Streams library *asks for help* with deployments by a client tag: it may change the
+//! topology, and its tasks are warmed up before they move.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -30,6 +38,8 @@ use crate::record::CoordinatorRecord;
 
 /// From this version on members know the status that tells of missing client tags.
 const TAG_STATUS_FROM: i16 = 1;
+/// The rebalance timeout in a request that leaves it as it is.
+const TIMEOUT_UNCHANGED: i32 = -1;
 
 /// The outcome of a heartbeat.
 pub(crate) struct Beat {
@@ -95,6 +105,8 @@ impl StreamsGroup {
             epoch: request.member_epoch,
         };
 
+        // This is `Some` if a joining member that asks for help brings another version of the topology. Unless that
+        // is an older one, the group adopts it, and its topics must be ready first.
         let version = draft.judge_version(request)?;
         if let Some(topology) = version.as_ref().and_then(Version::topology) {
             let plan = topics::plan(topology, surroundings.cluster)?;
@@ -103,6 +115,7 @@ impl StreamsGroup {
             }
         }
 
+        // A member of a restarted process replaces one from before the restart, and inherits its tasks.
         let successor = draft.succeed_dead_member(request);
         let has_restarted = successor.is_some();
         if request.member_epoch == JOINING_EPOCH {
@@ -114,6 +127,7 @@ impl StreamsGroup {
             None => draft.admit(caller, owned.as_ref())?,
         };
 
+        // A warm-up task that has caught up calls for a new assignment too, in which it can become active.
         let has_changed = draft.introduce(&member, context, request)
             || version.is_some()
             || self.has_warmed_up(&member, &terms);
@@ -123,19 +137,23 @@ impl StreamsGroup {
         };
 
         let (plan, metadata_hash) = self.plan_topics(&topology, surroundings)?;
+        // A plan that is not ready may list no tasks to check against.
         if plan.is_ready()
             && let Some(owned) = &owned
         {
             refuse_unknown_tasks(&plan, owned)?;
         }
         draft.advance_epoch(&topology, &plan, metadata_hash, &terms, has_changed);
+        // These are the member's changelog offsets, or `None` if the request reports none.
         let offsets = self.offsets_after(request)?;
 
+        // Nothing is assigned during the initial rebalance delay.
         let waits = is_first || self.waits_for_members();
         if has_restarted && !waits {
             // The successor's tasks must not run in an epoch in which the dead member had them.
             draft.assign(self, &terms, &plan, surroundings.now.wall_ms);
         }
+        // `assign_if_due` returns false if an assignment has to wait for the assignment interval.
         let is_delayed = waits || !draft.assign_if_due(self, surroundings, &terms, &plan);
         draft.reconcile(&request.member_id, owned.as_ref())?;
 
@@ -156,6 +174,8 @@ impl StreamsGroup {
             missing_tags(context, profile, &terms),
         ];
         let mut statuses: Vec<_> = statuses.into_iter().flatten().collect();
+        // Such a member learns whether tasks are on their way. Each step of a move takes a heartbeat, so its
+        // interval is capped.
         if member.asks_for_help() {
             statuses.extend(draft.state.deployment_statuses(member, self, &terms));
             response.heartbeat_interval_ms = terms
@@ -186,7 +206,7 @@ impl StreamsGroup {
         })
     }
 
-    /// What the group has to remember of a heartbeat.
+    /// Returns the facts of a heartbeat that the group keeps in memory only.
     fn notes_after(
         &self,
         request: &StreamsGroupHeartbeatRequest<'_>,
@@ -196,6 +216,8 @@ impl StreamsGroup {
         surroundings: &Surroundings<'_>,
         plan: &Arc<TopicPlan>,
     ) -> Result<Notes, Refusal> {
+        // The endpoint epoch rises when an endpoint or the tasks behind it change. Every member is then sent the
+        // list of endpoints again.
         let now = draft.state.members.get(&*request.member_id);
         let has_moved = now.is_some_and(|now| {
             let has_endpoint = now.profile.user_endpoint.is_some();
@@ -212,11 +234,13 @@ impl StreamsGroup {
                 .topology
                 .clone()
                 .ok_or(Refusal::BrokenTopology)?,
+            // The plan is reused until the topology or this count of changes to the cluster's topics differs.
             changes: surroundings.cluster.changes(),
             epoch: draft.state.group.epoch,
             plan: Arc::clone(plan),
             offsets,
             endpoint_epoch: self.endpoint_epoch() + i32::from(has_moved),
+            // The first member that asked for the shutdown stays on record.
             shutdown: self.shutdown_requested_by().cloned().or(asks_for_shutdown),
         })
     }
@@ -309,6 +333,7 @@ impl Draft<'_> {
         owned: Option<&Tasks>,
         terms: &Terms,
     ) -> StreamsGroupHeartbeatResponse<'static> {
+        // The caller has written the member to the draft, so it is always found.
         let member = self.state.members.get(&*request.member_id);
         let assigned = member.map(|member| &member.assigned);
         let lacks_some = owned.is_some_and(|owned| {
@@ -329,7 +354,7 @@ impl Draft<'_> {
 
         StreamsGroupHeartbeatResponse {
             member_id: request.member_id.to_string().into(),
-            member_epoch: member.map_or(0, |member| member.epoch),
+            member_epoch: member.map_or(JOINING_EPOCH, |member| member.epoch),
             heartbeat_interval_ms: terms.heartbeat_interval_ms,
             task_offset_interval_ms: terms.task_offset_interval_ms,
             acceptable_recovery_lag: terms.acceptable_recovery_lag,
@@ -433,6 +458,7 @@ fn updated(
                 value: text(&tag.value),
             })
             .collect();
+        // Profiles are compared, so the order of the tags must not matter. The first value of a key counts.
         tags.sort_by(|left, right| left.key.cmp(&right.key));
         tags.dedup_by(|second, first| second.key == first.key);
         tags
@@ -446,7 +472,7 @@ fn updated(
         client_id: text(context.client_id),
         client_host: text(context.client_host),
         rebalance_timeout_ms: match request.rebalance_timeout_ms {
-            -1 => old.rebalance_timeout_ms,
+            TIMEOUT_UNCHANGED => old.rebalance_timeout_ms,
             given => given,
         },
         topology_epoch: request
@@ -454,6 +480,7 @@ fn updated(
             .as_ref()
             .map_or(old.topology_epoch, |topology| topology.epoch),
         process_id: request.process_id.as_deref().map_or(old.process_id, text),
+        // A join has all fields, so a missing endpoint means none. In later heartbeats it means unchanged.
         user_endpoint: if is_joining {
             endpoint
         } else {

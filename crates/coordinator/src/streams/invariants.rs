@@ -23,6 +23,7 @@ impl StreamsGroup {
                 "{id} gives up tasks unasked"
             );
 
+            // A task still runs while it is being revoked.
             let active: BTreeSet<_> = member
                 .assigned
                 .active
@@ -33,6 +34,7 @@ impl StreamsGroup {
                 assert!(running.insert(*task), "task {task:?} runs twice");
             }
 
+            // The members of a process share its state directory, so only one may have a task, in whatever role.
             let assigned = &member.assigned;
             let revoking = &member.revoking;
             let copies = [
@@ -48,6 +50,7 @@ impl StreamsGroup {
             }
         }
 
+        // `static_members` is keyed by instance id, so two members with the same id would share an entry.
         let instances = self
             .state
             .members

@@ -6,6 +6,9 @@
 //!
 //! Two kinds of members get no further tasks. A leaving one is about to close. A stale one lacks stores that
 //! the task may already fill, and would leave a gap in them; it gets tasks only if no current member stays.
+//!
+//! Members of Klamm's own Streams library *ask for help* by a client tag. A *copy* is a standby or warm-up task. A
+//! `TaskId` is a subtopology and a partition, and a member `can_run` the subtopologies that its version has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -69,13 +72,15 @@ impl<'g> Moves<'g> {
         let mut targets = Targets::of(self.state);
         for (chosen, assigned) in &balanced {
             for task in &assigned.active {
+                let (subtopology, _) = task;
                 let is_stateful = plan
-                    .source(&task.0)
+                    .source(subtopology)
                     .is_some_and(|source| source.is_stateful);
                 self.place(task, chosen, is_stateful, &mut targets);
             }
         }
 
+        // Standby tasks come last, since a process keeps the first role in which it is given a task.
         for (chosen, assigned) in &balanced {
             for task in assigned
                 .standby
@@ -90,9 +95,11 @@ impl<'g> Moves<'g> {
 
     /// Decides who runs a task that the assignor gives to `chosen`, and who warms it up.
     fn place(&self, task: &TaskId, chosen: &'g Member, is_stateful: bool, targets: &mut Targets) {
+        let (subtopology, _) = task;
         let mut members = self.state.members.values().map(|member| &**member);
-        let owner = members
-            .find(|member| member.assigned.active.contains_key(task) && member.can_run(&task.0));
+        let owner = members.find(|member| {
+            member.assigned.active.contains_key(task) && member.can_run(subtopology)
+        });
 
         let takers = || {
             self.staying
@@ -100,6 +107,7 @@ impl<'g> Moves<'g> {
                 .copied()
                 .filter(|member| self.may_take(member, task))
         };
+        // The lowest rank wins: the present owner, then a warm copy, then any copy, then the fewest tasks.
         let rank = |member: &&Member| {
             let has_it = member.assigned.active.contains_key(task);
             (
@@ -115,14 +123,15 @@ impl<'g> Moves<'g> {
         } else {
             takers().min_by_key(rank)
         };
-        // A subtopology that no present member knows is not run.
+        // Without a taker the task stays with its owner. Without an owner either, it is not run.
         let Some(next_owner) = next_owner.or(owner) else {
             return;
         };
 
         let must_warm_up = is_stateful && !self.is_warm(next_owner, task);
         let with_state = owner.or_else(|| takers().find(|member| self.is_warm(member, task)));
-        // The threads of a process share its disk.
+        // A member with the state runs the task during the warm-up. A move within a process needs none, since its
+        // threads share the disk.
         match with_state.filter(|member| {
             must_warm_up && member.profile.process_id != next_owner.profile.process_id
         }) {

@@ -1,10 +1,16 @@
 //! Validation of a heartbeat, before its group is looked up.
+//!
+//! A member sends `JOINING_EPOCH` (0) to join and -1 to leave. A static member sends `AWAY_EPOCH` (-2) to leave for
+//! a while.
 
 use klamm_protocol::messages::StreamsGroupHeartbeatRequest;
 use klamm_protocol::messages::streams_group_heartbeat_request::{TaskIds, Topology};
 
 use super::error::Refusal;
 use super::member::{AWAY_EPOCH, JOINING_EPOCH};
+
+/// The rebalance timeout in a request that leaves it as it is.
+const TIMEOUT_UNCHANGED: i32 = -1;
 
 /// Refuses a heartbeat that no group could accept.
 pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refusal> {
@@ -61,7 +67,7 @@ pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(),
 }
 
 fn validate_join(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refusal> {
-    if request.rebalance_timeout_ms == -1 {
+    if request.rebalance_timeout_ms == TIMEOUT_UNCHANGED {
         return Err(Refusal::Invalid(
             "RebalanceTimeoutMs must be provided in the first request",
         ));
@@ -88,6 +94,7 @@ fn validate_join(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refus
         .subtopologies
         .iter()
         .flat_map(|subtopology| &subtopology.state_changelog_topics);
+    // A changelog gets one partition for each task. The count 0 leaves the number to the coordinator.
     if let Some(topic) = changelogs.find(|topic| topic.partitions != 0) {
         let reason = format!(
             "changelog topic {} cannot ask for a number of partitions",

@@ -4,6 +4,9 @@
 //! process id and another start is dead, and nobody has to wait for its session to end. Should it be alive
 //! after all, because the directory was copied, it is fenced like any member that was removed. It then joins
 //! as one that rejoins, which replaces nobody, so the two cannot push each other out for ever.
+//!
+//! Klamm's own Streams library sends these client tags: `START` is a random id of this start of the process,
+//! `THREADS` is its number of members, and `REJOINS` marks a thread that has been a member before.
 
 use std::sync::Arc;
 
@@ -34,6 +37,8 @@ impl Draft<'_> {
         let (alive, mut dead): (Vec<_>, Vec<_>) = of_process
             .cloned()
             .partition(|member| member.tag(tags::START) == Some(start));
+        // A static member replaces its own instance, and any other the first dead member without an instance id.
+        // The successor inherits the tasks.
         let place = dead
             .iter()
             .position(|member| member.instance_id() == request.instance_id.as_deref())?;
@@ -42,6 +47,7 @@ impl Draft<'_> {
         // The process may have fewer threads than before. Its last thread to join removes the
         // remaining dead members.
         let threads = tags::of_request(request, tags::THREADS).and_then(|count| count.parse().ok());
+        // `alive` lacks the successor. A process that gives no count is taken to have one thread.
         if alive.len() + 1 >= threads.unwrap_or(1) {
             for member in &dead {
                 for tombstone in record::member_tombstones(self.group_id, &member.id) {

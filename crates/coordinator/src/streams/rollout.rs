@@ -6,6 +6,8 @@
 //!
 //! The topology's epoch never changes, and a stale member's is one less. Kafka's clients always send epoch 0,
 //! so a higher one would make a coordinator admit them with any topology.
+//!
+//! This applies to members of Klamm's own Streams library, which *ask for help* with deployments by a client tag.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -57,6 +59,7 @@ impl Draft<'_> {
         };
 
         let given = topology::from_request(given)?;
+        // A rollout keeps the topology's epoch, so a member with another epoch is left to Kafka's rules.
         if known.epoch != given.epoch || topology::is_same(known, &given) {
             return Ok(None);
         }
@@ -66,7 +69,9 @@ impl Draft<'_> {
             ));
         }
 
-        match (contains(&given, known), contains(known, &given)) {
+        let keeps_all = contains(&given, known);
+        let adds_nothing = contains(known, &given);
+        match (keeps_all, adds_nothing) {
             (true, true) => Ok(Some(Version::Adjusted(Arc::new(given)))),
             (true, false) if may_swap_generated_names(known, &given) => Err(Refusal::Invalid(
                 "the topology adds an unnamed store or repartition topic beside another of its kind, so their \

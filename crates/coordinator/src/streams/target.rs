@@ -37,6 +37,8 @@ impl Draft<'_> {
         is_due
     }
 
+    /// Computes the target assignment, and writes the targets that are new or have changed. `terms` are the group's
+    /// settings, and `plan` has the topology's tasks.
     pub(super) fn assign(
         &mut self,
         group: &StreamsGroup,
@@ -44,6 +46,8 @@ impl Draft<'_> {
         plan: &TopicPlan,
         now_ms: i64,
     ) {
+        // Members of Klamm's own Streams library ask for help with deployments. If all do, `Moves` adjusts Kafka's
+        // assignment so that a stateful task is warmed up before it moves.
         let targets = if self.state.all_ask_for_help() {
             Moves::new(&self.state, group, terms).targets(plan)
         } else {
@@ -65,6 +69,7 @@ impl Draft<'_> {
             }
         }
 
+        // This record marks the epoch as assigned, and starts the assignment interval.
         self.write(record::target_epoch(
             self.group_id,
             self.state.group.epoch,
@@ -74,8 +79,8 @@ impl Draft<'_> {
 }
 
 impl StreamsGroup {
-    /// Returns the targets that Kafka's assignor gives these members. Without topics to read there is nothing
-    /// to run.
+    /// Returns the targets that Kafka's assignor gives these members. They have no warm-up tasks, and no tasks at
+    /// all while a topic is missing or has the wrong number of partitions.
     pub(super) fn kafkas_targets<'m>(
         &self,
         members: impl Iterator<Item = &'m Member>,
@@ -92,6 +97,7 @@ impl StreamsGroup {
             standby_replicas: terms.standby_replicas.max(0) as usize,
         };
 
+        // The assignor returns the tasks in the order of the members.
         let target = |(member, assigned): (&TaskRunner, AssignedTasks)| {
             let target = Tasks {
                 active: assigned.active,

@@ -27,6 +27,7 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
+    /// Returns a group's settings. `with_override` clamps the group's own value to the broker's range.
     pub(crate) fn of(group_id: &str, broker: &StreamsGroupSettings, cluster: &ClusterView) -> Self {
         let own = cluster.overrides(group_id);
         let mut session_timeout_ms = broker
@@ -35,6 +36,7 @@ impl Terms {
         let mut heartbeat_interval_ms = broker
             .heartbeat_interval_ms
             .with_override(own.streams_heartbeat_interval_ms);
+        // `klamm.streams.session.timeout.ms` takes precedence, and may be below the broker's minimum.
         if let Some(short_ms) = own.streams_short_session_timeout_ms {
             session_timeout_ms = short_ms.max(SHORT_SESSION_MS_MIN);
             heartbeat_interval_ms =

@@ -4,6 +4,9 @@
 //! A repartition topic has the partitions that the application asks for, or as many as the largest source of
 //! the subtopology that writes it. Topics that are read together (copartitioned) need the same number. A
 //! changelog has as many as its subtopology has tasks.
+//!
+//! An internal topic is *fixed* if the application asks for a number of partitions. Otherwise its `partitions` are
+//! 0, and it is *flexible*. The application's own source topics are *external*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -111,6 +114,7 @@ impl<'t> Planner<'t> {
 
         let mut planned = Vec::new();
         for subtopology in &self.topology.subtopologies {
+            // A subtopology has one task for each partition of the largest topic that it reads.
             let tasks = sources(subtopology)
                 .filter_map(|topic| self.count(topic))
                 .max();
@@ -204,6 +208,7 @@ impl<'t> Planner<'t> {
             if is_complete {
                 break;
             }
+            // A pass that finds no new count would repeat for ever.
             if counts.len() == before {
                 return Err(invalid(
                     "the partitions of repartition topics depend on themselves".to_owned(),
@@ -252,6 +257,8 @@ impl<'t> Planner<'t> {
         let external = topics.iter().copied().filter(|topic| !is_internal(topic));
         let external: Vec<&str> = external.collect();
 
+        // External topics cannot be changed, so they decide. Without any, the fixed topics of the whole topology
+        // decide, and else the largest of `topics`.
         let wanted = if !external.is_empty() {
             self.same_count(&external)?
         } else if !fixed.is_empty() {

@@ -1,4 +1,7 @@
 //! Timers: markers are sent again, transactions time out, unused ids expire.
+//!
+//! A transaction is *decided* once its PrepareCommit or PrepareAbort is committed. The `agenda` has such
+//! transactions by the time of their next step.
 
 use std::sync::Arc;
 
@@ -63,6 +66,7 @@ impl TransactionShard {
             return TransactionStep::default();
         }
 
+        // This is the oldest uncommitted write that a request still waits for.
         let overdue = self
             .waiting
             .iter_mut()
@@ -90,6 +94,7 @@ impl TransactionShard {
             return self.go_on(now);
         }
 
+        // A full write may have left ids out, so each of the two checks below then stays due.
         if self.next_timeout_check_ms <= now.monotonic_ms {
             let timed_out = self.time_out(now);
             if !timed_out.is_full() {
@@ -97,7 +102,7 @@ impl TransactionShard {
             }
             return TransactionStep {
                 answers: Vec::new(),
-                write: self.write(timed_out.changes, None),
+                write: self.write(timed_out.changes, /* answer */ None),
             };
         }
 
@@ -109,7 +114,7 @@ impl TransactionShard {
             }
             return TransactionStep {
                 answers: Vec::new(),
-                write: self.write(expired.changes, None),
+                write: self.write(expired.changes, /* answer */ None),
             };
         }
         TransactionStep::default()

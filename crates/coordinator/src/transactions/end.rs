@@ -3,6 +3,9 @@
 //! From transaction version 2 on, the end of each transaction raises the producer's epoch. A
 //! request with the old epoch is then a retry after a lost response. One with the present epoch
 //! ends another transaction.
+//!
+//! A producer's last epoch is `i16::MAX - 1`, since `i16::MAX` is kept for fencing it. The epochs are then
+//! *exhausted*, and it goes on with a new producer id and epoch 0.
 
 use klamm_protocol::ErrorCode;
 
@@ -26,7 +29,8 @@ enum Decision {
 }
 
 impl TransactionShard {
-    /// EndTxn 0–5. `client_version` is the transaction version that the request shows.
+    /// EndTxn 0–5. `client_version` is the transaction version that the request shows. The caller supplies
+    /// `unused_producer_id` if the producer's epochs are exhausted.
     pub fn end_transaction(
         &mut self,
         context: &RequestContext<'_>,
@@ -38,6 +42,7 @@ impl TransactionShard {
         let ending = Ending {
             is_commit,
             client_version,
+            // The producer keeps its id, unless `decide_end` finds its epochs exhausted.
             next_producer_id: NO_PRODUCER_ID,
             now_ms: context.now.wall_ms,
         };
@@ -76,6 +81,7 @@ impl TransactionShard {
         }
     }
 
+    /// Decides an EndTxn of transaction version 2 or later.
     fn decide_end(
         &self,
         now: Moment,
@@ -84,6 +90,7 @@ impl TransactionShard {
         unused_producer_id: Option<i64>,
     ) -> Result<Decision, ErrorCode> {
         let entry = self.entry(producer.transactional_id)?;
+        // An id is busy while an earlier change is unfinished, such as an uncommitted record or missing markers.
         if entry.is_busy(now) {
             return Err(self.busy_error(now));
         }
@@ -105,6 +112,7 @@ impl TransactionShard {
             current.state,
             TransactionState::Ongoing | TransactionState::Empty
         );
+        // Only a retry may have another epoch, and only while the transaction that it ended is the latest state.
         if current.producer_epoch != producer.producer_epoch && (is_open || !is_repeated) {
             return Err(ErrorCode::PRODUCER_FENCED);
         }
@@ -128,11 +136,13 @@ impl TransactionShard {
                 Err(ErrorCode::INVALID_TXN_STATE)
             }
             _ => {
+                // If the caller had no unused id at hand, the error makes the client try again.
                 let next_producer_id = if current.is_epoch_exhausted() {
                     unused_producer_id.ok_or(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?
                 } else {
                     NO_PRODUCER_ID
                 };
+                // The state becomes PrepareCommit or PrepareAbort, with the next epoch.
                 Ok(Decision::End(current.prepared(&Ending {
                     next_producer_id,
                     ..ending

@@ -50,6 +50,7 @@ impl TransactionShard {
         self.change(&id, next, context.request, response)
     }
 
+    /// Returns the id's next state, and the response to send once that is committed.
     fn decide_init(
         &self,
         now: Moment,
@@ -60,6 +61,8 @@ impl TransactionShard {
 
         let created;
         let current = match self.transactions.get(request.transactional_id) {
+            // An id is busy while an earlier change is unfinished, such as an uncommitted record or missing
+            // markers.
             Some(entry) if entry.is_busy(now) => return Err(self.busy_error(now)),
             Some(entry) => &entry.current,
             None => {
@@ -67,6 +70,8 @@ impl TransactionShard {
                 &created
             }
         };
+        // A producer that goes on after an error sends its id and epoch (KIP-360). A known transactional id must
+        // have that producer id, or have replaced it because its epochs were exhausted.
         if request
             .expected
             .is_some_and(|expected| !current.may_be_of(expected))
@@ -75,6 +80,7 @@ impl TransactionShard {
         }
 
         if current.state == TransactionState::Ongoing {
+            // The abort raises the epoch. An unused producer id is supplied only if the epochs are exhausted.
             let next = self.fence(
                 current,
                 request.unused_producer_id.unwrap_or(NO_PRODUCER_ID),
@@ -87,12 +93,15 @@ impl TransactionShard {
         }
 
         let expected = request.expected.map(|(_, epoch)| epoch);
+        // A producer whose response was lost still has `last_producer_epoch`, the one before the present.
         let is_last =
             |epoch| epoch == current.producer_epoch || epoch == current.last_producer_epoch;
         let next = if current.is_epoch_exhausted() && expected.is_none_or(is_last) {
             let producer_id = unused_producer_id(request)?;
+            // The new producer id begins at epoch 0. The old epoch is remembered for a producer that may retry.
             current.rotated(producer_id, timeout_ms, expected.is_some(), now.wall_ms)
         } else {
+            // This raises the epoch, or repeats it for a retry. It fails for any other expected epoch.
             let next = current.initialized(timeout_ms, expected, now.wall_ms);
             next.map_err(|_| ErrorCode::PRODUCER_FENCED)?
         };

@@ -1,4 +1,7 @@
 //! The shard and its log: appends, commits and replay.
+//!
+//! A transaction is *decided* once its PrepareCommit or PrepareAbort is committed. It then waits in `unsent` for
+//! its markers to be sent, or in the `agenda` for the timer to complete it or to send them again.
 
 use std::sync::Arc;
 
@@ -50,7 +53,7 @@ impl TransactionShard {
         error: ErrorCode,
         now: Moment,
     ) -> Vec<TransactionAnswer> {
-        // A scan that has more to write stays due, and would fail again at once.
+        // A check for timed-out or expired ids stays due while it has more to write, and would fail again at once.
         let retry_ms = now.monotonic_ms + TRANSACTION_RETRY_MS;
         for due_ms in [&mut self.next_timeout_check_ms, &mut self.next_expiry_ms] {
             if *due_ms <= now.monotonic_ms {
@@ -63,8 +66,10 @@ impl TransactionShard {
                 continue;
             };
             if entry.is_decided() {
+                // The record would have completed the transaction. No client retries that, so the timer does.
                 self.agenda.insert((retry_ms, id));
             } else if entry.current.producer_epoch == NO_PRODUCER_EPOCH {
+                // InitProducerId made this entry for a new id, which has no record in the log.
                 self.transactions.remove(&id);
             }
         }
@@ -101,11 +106,13 @@ impl TransactionShard {
 
     /// Makes the oldest uncommitted change of an id its current state.
     fn apply(&mut self, id: Arc<str>, now: Moment) {
+        // An id keeps its entry while it has uncommitted changes, so it is always found.
         let Some(entry) = self.transactions.get_mut(&id) else {
             return;
         };
         let seen_open_ms = entry.seen_open_ms;
         let mut changes = std::mem::take(&mut entry.uncommitted).into_iter();
+        // A change of `None` is the tombstone of an expired id.
         let Some(next) = changes.next().flatten() else {
             self.transactions.remove(&id);
             return;
@@ -121,12 +128,15 @@ impl TransactionShard {
             }
         }
 
+        // A timeout that is shorter than the interval of the timeout checks brings the next check forward.
         if let Some(check_ms) = self.early_check_ms(&next, now) {
             self.next_timeout_check_ms = self.next_timeout_check_ms.min(check_ms);
         }
 
         let entry = TransactionEntry {
             uncommitted: changes.collect(),
+            // The timeout also counts from when a check first saw the transaction open. Adding partitions must not
+            // restart it.
             seen_open_ms: seen_open_ms.filter(|_| next.state == TransactionState::Ongoing),
             ..TransactionEntry::new(next)
         };

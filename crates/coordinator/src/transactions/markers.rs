@@ -1,4 +1,8 @@
 //! The markers that end transactions. They are handed to the driver until each partition has its marker.
+//!
+//! The *driver* is the shard's caller, which does the I/O. A transaction is *decided* from the commit of its
+//! PrepareCommit or PrepareAbort until its completion is appended. Its `partitions` are then those without a
+//! marker.
 
 use klamm_protocol::ErrorCode;
 
@@ -46,6 +50,7 @@ impl TransactionShard {
         let count = self.unsent.len().min(MARKERS_TAKEN_MAX);
         let taken: Vec<_> = self.unsent.drain(..count).collect();
 
+        // The queue has only ids. One whose transaction is no longer decided needs no markers.
         let markers = taken.into_iter().filter_map(|id| {
             let current = &self
                 .transactions
@@ -83,6 +88,7 @@ impl TransactionShard {
             .into_iter()
             .filter(|outcome| outcome.coordinator_epoch == self.coordinator_epoch)
         {
+            // An outcome is stale if its transaction was completed meanwhile, or if the id has a later one.
             let entry = self.transactions.get_mut(&outcome.transactional_id);
             let Some(entry) = entry.filter(|entry| entry.is_decided()) else {
                 continue;
@@ -97,6 +103,7 @@ impl TransactionShard {
             // This progress is not stored. The next coordinator sends all markers again, which does
             // no harm.
             for (topic, index) in &outcome.written {
+                // A topic is missing if all its markers were reported before.
                 let Some(indexes) = current.partitions.get_mut(topic) else {
                     continue;
                 };
@@ -112,6 +119,7 @@ impl TransactionShard {
                     Some(current.completed(context.now.wall_ms)),
                 ))
             } else {
+                // The timer hands out the remaining markers again.
                 let retry_ms = context.now.monotonic_ms + TRANSACTION_RETRY_MS;
                 self.agenda.insert((retry_ms, outcome.transactional_id));
             }
@@ -124,7 +132,7 @@ impl TransactionShard {
         }];
         TransactionStep {
             answers,
-            write: self.write(completed, None),
+            write: self.write(completed, /* answer */ None),
         }
     }
 }

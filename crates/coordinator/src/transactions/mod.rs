@@ -286,6 +286,7 @@ impl TransactionShard {
             "waiting out of order"
         );
 
+        // Each id must be in `waiting` once for each of its uncommitted changes. Both sides are sorted by id.
         let ids = self.waiting.iter().flat_map(|waiting| &waiting.ids);
         let mut written: Vec<&Arc<str>> = ids.collect();
         written.sort();
