@@ -120,9 +120,11 @@ impl Cluster {
         }
 
         let folder = tempfile::Builder::new().prefix("klamm-").tempdir()?;
+        // These are the controllers' ports. Every node's settings list them all, so they are reserved first.
         let ports = (0..count)
             .map(|_| Port::reserve())
             .collect::<Result<Vec<_>, _>>()?;
+        // All nodes get the same settings, so only a single node can take its id from them.
         let first_id = chosen_id(settings).filter(|_| count == 1).unwrap_or(1);
         let voters: Vec<_> = (first_id..=i32::MAX)
             .zip(&ports)
@@ -131,6 +133,7 @@ impl Cluster {
 
         let mut all = defaults(count);
         all.push(format!("controller.quorum.voters={}", voters.join(",")));
+        // The caller's settings come last, so that they override the defaults.
         all.extend(
             settings
                 .iter()
@@ -180,6 +183,7 @@ fn chosen_id(settings: &[(&str, &str)]) -> Option<i32> {
 /// Returns the default settings: small internal topics and short waits, as suit a test.
 fn defaults(count: usize) -> Vec<String> {
     let replicas = count.min(3);
+    // With several nodes, one replica may fall out of sync without stopping writes.
     let min_isr = if count < 3 { 1 } else { 2 };
     let mut settings = vec![
         format!("default.replication.factor={replicas}"),
@@ -203,7 +207,7 @@ fn defaults(count: usize) -> Vec<String> {
         ]);
     }
 
-    // Members of these groups learn of their partitions from a heartbeat.
+    // Members of these groups learn of their partitions from a heartbeat, so short intervals speed up rebalances.
     for kind in ["consumer", "share", "streams"] {
         let waits = [
             "assignment.interval.ms=0",

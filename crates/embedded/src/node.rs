@@ -124,6 +124,8 @@ impl Node {
 
         let threads = Threads(Arc::new(WorkerThreads::start(loaded.node.worker_threads)?));
         let environment = environment(&threads);
+        // As with `kafka-storage format`, the folder gets the default release and features, and the voters come
+        // from the settings. A node that starts again keeps its folder as it is.
         let format = FormatOptions {
             cluster_id: self.cluster_id.clone(),
             controllers: InitialControllers::Configured,
@@ -140,6 +142,7 @@ impl Node {
         if let Some(step) = self.when_serving.clone() {
             launch = launch.when_serving(move |server| step(server));
         }
+        // The node runs on its own threads. The send fails only if `Running` was dropped, and then nobody waits.
         environment.spawn(TaskThread::Control, move || async move {
             let _ = report.send(serve(launch, &report, stopped).await);
         });
@@ -147,6 +150,7 @@ impl Node {
             _threads: threads,
             stop,
             reports,
+            // `wait_for_brokers` takes the observer from the first report.
             observer: None,
         });
         Ok(())
