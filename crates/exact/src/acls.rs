@@ -4,6 +4,9 @@
 //! promotion. Rights by prefix or `*` are not: they would also open the target's own topics. Denials of
 //! that kind are copied as literal ones, and first, so that nobody gains a right. A new topic gets the denials
 //! to read before it exists, because the target may grant Read by prefix or `*`.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster. Its *role* is a topic
+//! setting that says who may write. A *promotion* makes it writable.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -37,6 +40,7 @@ impl Mirror {
         topic: &str,
         to: &str,
     ) -> Result<(), Error> {
+        // A flow without an interval copies no ACLs.
         if self.flow.settings.acls_interval.is_none() {
             return Ok(());
         }
@@ -68,6 +72,7 @@ impl Mirror {
                 "{site} must take the denials of {to} first, unless sync.topic.acls.enabled is false"
             )
         };
+        // A target without an authorizer enforces nothing. It may say so for the request or for each ACL.
         for acls in denials.chunks(ACLS_MAX) {
             let created = match self.target.admin.create_acls(acls).await {
                 Err(error) if is_refused(&error, ErrorCode::SECURITY_DISABLED) => return Ok(()),
@@ -83,6 +88,8 @@ impl Mirror {
         Ok(())
     }
 
+    /// Creates the ACLs that the target lacks, and deletes none. It does nothing unless both clusters have an
+    /// authorizer.
     pub(super) async fn copy_acls(&self) -> Result<(), Error> {
         let (Some(acls), Some(present)) =
             (all_acls(&self.source).await?, all_acls(&self.target).await?)
@@ -96,6 +103,7 @@ impl Mirror {
             .source
             .groups(&surveys.source.brokers, /* require_stable */ false)
             .await?;
+        // `topics` is sorted. A group counts as mirrored only if it has an offset in one of them.
         let is_copied = |topic: &str| topics.binary_search(&topic).is_ok();
         groups.retain(|group| {
             self.flow.groups.allows(&group.name)
@@ -106,6 +114,7 @@ impl Mirror {
         });
 
         let topics = topics.iter().map(|name| (AclResourceType::Topic, *name));
+        // A literal ACL for a group that is named `*` would apply to all groups of the target.
         let groups = groups
             .iter()
             .filter(|group| group.name != "*")

@@ -89,6 +89,7 @@ pub(super) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool
     if let (AnyBatch::V2(a), AnyBatch::V2(b)) = (a, b) {
         let a = a.header();
         let b = b.header();
+        // An empty batch is left by compaction or fills a gap in a copy, so it proves nothing.
         if a.count == 0
             || b.count == 0
             || a.last_offset() < b.base_offset
@@ -114,6 +115,8 @@ pub(super) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool
         }
     }
 
+    // Compaction changes the checksum, and the old formats lack these header fields, so the records decide. Batches
+    // of an old format that end at different offsets are not compared.
     if a.last_offset() == b.last_offset() {
         have_same_records(a, b)
     } else {

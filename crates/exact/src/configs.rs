@@ -1,4 +1,6 @@
 //! Keeps the settings of copies like those of their sources.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -81,17 +83,22 @@ impl Mirror {
             .collect()
     }
 
+    /// Alters the copies whose settings differ. A topic that fails does not stop the others. A promotion passes
+    /// `Removals::Ignored`, under which a copy must not lose records.
     pub(super) async fn copy_configs(
         &self,
         surveys: &Surveys,
         removals: Removals,
     ) -> Result<(), Error> {
         let topics = self.copied_topics(surveys);
-        let sources = describe(&self.source, None, &topics, None).await?;
-        let copies = describe(&self.target, None, &topics, None).await?;
+        let any_broker = None;
+        let all_settings = None;
+        let sources = describe(&self.source, any_broker, &topics, all_settings).await?;
+        let copies = describe(&self.target, any_broker, &topics, all_settings).await?;
 
         let mut outcome = Ok(());
         for (topic, source) in &sources {
+            // A topic whose settings cannot be read on one side, as after its deletion, is left as it is.
             let (Ok(source), Some(Ok(copy))) = (source, copies.get(topic)) else {
                 continue;
             };
@@ -103,6 +110,7 @@ impl Mirror {
                 continue;
             }
 
+            // A value `is_own` if the topic sets it. An inherited one could change with the broker's default.
             let is_set = |name: &str, value: &str| {
                 copy.get(name)
                     .is_some_and(|config| config.is_own && config.value == value)

@@ -1,4 +1,6 @@
 //! Deletes the copy of a deleted topic, once it is certain that the topic was deleted and not lost.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -87,8 +89,9 @@ impl Mirror {
             .try_for_each(|answer| self.target.check(answer.error_code))
     }
 
-    /// Asks every broker by name. A list also lacks the topics that one broker has not heard of yet, and
-    /// those that the mirror may no longer describe.
+    /// Fails unless every broker of the source confirms that the copied topic is gone. Each is asked by name, since
+    /// a list of all topics also lacks those that one broker has not heard of yet, and those that the mirror may no
+    /// longer describe.
     async fn confirm_deletion(&self, source: &Survey, copy: &TopicView) -> Result<(), Error> {
         let topic = MetadataRequestTopic {
             name: Some(copy.name().into()),
@@ -100,7 +103,9 @@ impl Mirror {
             ..Default::default()
         };
 
+        // This is the id of the source's topic. A topic of the same name with another id is a new one.
         let copied_id = copy.state.as_ref().map(|state| state.peer_topic_id);
+        // At least one broker has to confirm it.
         let mut is_gone = !source.brokers.is_empty();
         for broker in &source.brokers {
             let response = self
@@ -118,6 +123,7 @@ impl Mirror {
                 self.source.check(found.error_code)?;
                 is_gone &= Some(found.topic_id) != copied_id;
             }
+            // The answer of another cluster at the same address proves nothing.
             is_gone &= response.cluster_id.as_deref() == Some(&source.cluster_id);
         }
 

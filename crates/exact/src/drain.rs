@@ -1,4 +1,9 @@
 //! The first step of a promotion: fences the source and copies all that it has.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster. A *promotion* makes
+//! copies writable. A *fenced* source refuses producers: by its *role*, a topic setting of Klamm, or on Apache
+//! Kafka by a size limit. `Surveys` are the topics of both clusters at one moment, and a `Pair` is a copy with its
+//! source.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +29,8 @@ use super::topics::subject;
 const FENCE_SETTLING: Duration = Duration::from_secs(1);
 
 impl Mirror {
-    /// Copies all that the source has. It is fenced only once the copy is close, to keep the outage short.
+    /// Copies all that the source has. It is fenced only once the copy is close, to keep the outage short. Returns
+    /// the surveys from after the fence. Failures that do not stop a promotion are added to `problems`.
     pub(super) async fn drain(
         self: &Arc<Self>,
         surveys: &Surveys,
@@ -33,6 +39,7 @@ impl Mirror {
     ) -> Result<Surveys, Error> {
         let copies = self.in_role(&surveys.target, MirrorRole::Copy);
         for pair in copies.filter_map(|copy| surveys.pair(copy)) {
+            // The source may itself be a copy of a third cluster, or have failed over to one.
             if let Some(other) = pair.other_writer() {
                 return Err(Error::new(format!(
                     "topic {} takes its writes in cluster {other}, which this flow cannot fence",
@@ -48,6 +55,7 @@ impl Mirror {
             .await?;
             retry(timeout, async || self.has_reached(&ends)).await?;
 
+            // Settings and ACLs are copied a last time. A flow without an interval does not follow them.
             if self.flow.settings.configs_interval.is_some()
                 && let Err(error) = self.copy_configs(surveys, Removals::Ignored).await
             {
@@ -76,6 +84,8 @@ impl Mirror {
             ))
         };
 
+        // `follow_topics` copies the records that `draining` waits for. It ignores the source's removals, since
+        // such a loss may be the reason for the promotion.
         tokio::select! {
             biased;
             drained = draining => drained,
@@ -177,6 +187,8 @@ impl Mirror {
                     pair.source.name()
                 )));
             }
+            // A probe is an empty write that a leader answers once its whole log is committed. Only a topic with a
+            // role takes one; the others have the mirror epoch 0.
             let with_role: Vec<_> = views
                 .iter()
                 .filter(|view| view.mirror_epoch > 0)
@@ -186,6 +198,7 @@ impl Mirror {
         }
 
         let ends = all_of(site.bounds(&views, Bound::HighWatermark).await)?;
+        // A last stable offset below the end shows an open transaction. That matters only for final ends.
         let stable = all_of(
             site.bounds(if are_final { &views } else { &[] }, Bound::LastStable)
                 .await,

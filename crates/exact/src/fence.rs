@@ -1,4 +1,8 @@
 //! Stops producers on the old side of a fail-over. Their open transactions can still end.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster. A *promotion* fences the
+//! source and makes the copy writable. A topic's *role* says who may write to it. It is kept in the setting
+//! `MIRROR_STATE`, with an epoch and the id of its *peer* in the other cluster.
 
 use futures_util::future::LocalBoxFuture;
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
@@ -57,12 +61,14 @@ impl Mirror {
 
     /// Takes back the fences of a promotion that gave up, and returns the topics that take writes again. A
     /// topic whose copy is promoted stays fenced.
+    // Boxing the future and not inlining the function keep the machine code small.
     #[inline(never)]
     pub fn cancel_promotion(&self) -> LocalBoxFuture<'_, Result<Vec<String>, Error>> {
         Box::pin(async move {
             let surveys = self.surveys().await?;
             let mut lifted = Vec::new();
             for name in self.copied_topics(&surveys) {
+                // A topic that is being copied exists in both clusters.
                 let source = &surveys.source.topics[name];
                 let copy = &surveys.target.topics[name];
                 let changes = if source.state.as_ref().is_some_and(|state| {
@@ -70,6 +76,7 @@ impl Mirror {
                 }) {
                     vec![unset(MIRROR_STATE)]
                 } else if has_fence(&source.configs) {
+                    // The fence has overwritten these settings. It is never copied, so the copy has the old values.
                     let kept = describe_one(&self.target, name).await?;
                     FENCE
                         .map(|(name, _)| {
@@ -78,10 +85,12 @@ impl Mirror {
                         })
                         .into()
                 } else {
+                    // This source was not fenced for this copy.
                     continue;
                 };
 
-                // The new epoch fails a promotion that is still running.
+                // Setting the same role again raises the copy's epoch, which fails a promotion that is still
+                // running.
                 self.set_role(&surveys, Pair { source, copy }, MirrorRole::Copy)
                     .await?;
                 self.source

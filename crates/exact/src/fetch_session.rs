@@ -2,6 +2,9 @@
 //!
 //! Fetches are incremental (KIP-227), so an idle partition costs nothing. A partition's offsets move on as
 //! soon as its batches are fetched; the target refuses all later appends if one fails.
+//!
+//! A *copy* is the partition in the target cluster that mirrors one of the source cluster. A *lane* copies the
+//! partitions that have the same leaders.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +19,9 @@ use super::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS};
 use super::plan::Removals;
 use super::progress::{Copied, Route};
 use super::window::{Backlog, Plan, Sample, Window};
+
+/// The log start offset of an append that deletes no records.
+const KEEP_LOG_START: i64 = -1;
 
 /// The position of one partition in a session.
 pub(super) struct Cursor<'r> {
@@ -197,7 +203,8 @@ impl<'r> FetchSession<'r> {
         }
     }
 
-    /// Returns the append that follows from a partition's answer.
+    /// Returns the append that follows from a partition's answer, and moves its cursor `at` past it. `None` if the
+    /// copy needs no change.
     pub(super) fn take(
         &mut self,
         at: usize,
@@ -207,27 +214,35 @@ impl<'r> FetchSession<'r> {
     ) -> Result<Option<Append>, Error> {
         let cursor = &mut self.cursors[at];
         cursor.high_watermark = data.high_watermark;
+        // A run is the whole batches at the front of `bytes`, if there are any.
         let run = Run::of(bytes)?;
+        // During a promotion removals are ignored, so the copy keeps the records that the source deletes.
         let log_start_offset = if self.removals == Removals::Followed {
             data.log_start_offset
         } else {
-            -1
+            KEEP_LOG_START
         };
 
         let end_offset = cursor.end_offset;
         let has_gap = cursor.fetch_offset > end_offset;
+        // A gap after the copy's end is filled with a bridge: abort markers for the `lost` transactions, and empty
+        // batches.
         let (batches, next_offset) = match &run {
+            // `after` puts a bridge before the run if one is needed.
             Some(run) => (run.after(end_offset, &cursor.lost), run.end_offset),
+            // The source has nothing behind the gap, so the bridge alone brings the copy to its end.
             None if has_gap && data.high_watermark == cursor.fetch_offset => (
                 batches::bridge(end_offset, cursor.fetch_offset, &cursor.lost).into(),
                 cursor.fetch_offset,
             ),
+            // Only the log start has moved.
             None if !has_gap && log_start_offset > cursor.log_start_offset => {
                 (Vec::new().into(), end_offset)
             }
             None => return Ok(None),
         };
 
+        // The window guesses from these sizes where to fetch ahead. Old message formats have no base offset.
         let sample = run.as_ref().map(|run| Sample {
             bytes: run.bytes.len(),
             batches: run.batches,
@@ -252,6 +267,7 @@ impl<'r> FetchSession<'r> {
         };
         Ok(Some(Append {
             bytes: MirrorWrite {
+                // The target refuses this epoch if the copy's role has changed since, as by a promotion.
                 mirror_epoch: cursor.route.copy.mirror_epoch,
                 action,
             }
@@ -259,6 +275,7 @@ impl<'r> FetchSession<'r> {
             copied: run.map_or_else(Copied::default, |run| Copied {
                 records: run.records,
                 bytes: run.bytes.len() as u64,
+                // Batches without timestamps have -1.
                 max_timestamp: Some(run.max_timestamp).filter(|timestamp| *timestamp >= 0),
             }),
         }))

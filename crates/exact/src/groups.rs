@@ -1,4 +1,7 @@
 //! Requests about groups and their committed offsets, without retries.
+//!
+//! A `Site` is one of a mirror's two clusters. A *copy* is the topic in the target cluster that mirrors a topic of
+//! the source cluster. Its *mirror epoch* rises whenever its role changes, as when it is made writable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -104,6 +107,7 @@ impl Site {
         fetched.remove(group).ok_or_else(|| self.silent())?
     }
 
+    /// Returns all committed offsets of these groups, with one request. Each group may fail on its own.
     pub(super) async fn fetch_offsets(
         &self,
         coordinator: i32,
@@ -194,6 +198,7 @@ impl Site {
             .flat_map(|topic| &topic.partitions)
             .map(|partition| partition.error_code);
         match codes.find(|code| code.is_error()).unwrap_or_default() {
+            // The commit names no member, which a coordinator accepts only for an empty group.
             ErrorCode::UNKNOWN_MEMBER_ID => Ok(Commit::HasMembers),
             code => self
                 .check(code)

@@ -3,6 +3,14 @@
 //! A lane works in sessions. It finds each copy's end, checks it against the source, and then fetches and
 //! appends in a pipeline. Any failure ends the session. The next one begins at once without the partitions
 //! that failed, which join again after a pause.
+//!
+//! A `Route` is a partition of the source with its *copy* in the target. The mirror's `progress` has each route's
+//! ends, failures and time of retry. The `Reader` chooses between the source's leader and a follower in the
+//! mirror's rack. After its `failed` it reads the leader for a while. Only a promotion, which makes copies
+//! writable, runs lanes with `Removals::Ignored`.
+//!
+//! A session fetches in *rounds*. A backlog is *spread* over several fetches of one round. A *share* fetches some
+//! of the partitions that are behind, and a *guess* fetches ahead in one of them, at an estimated offset.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -55,6 +63,7 @@ impl Lanes {
 
     /// Restarts the lanes whose routes have changed.
     pub(super) fn assign(&mut self, mirror: &Arc<Mirror>, routes: Vec<Route>) {
+        // The progress and the metrics drop the partitions that are no longer copied.
         mirror.progress.assign(&routes);
         mirror.forget_ended_partitions();
 
@@ -71,12 +80,14 @@ impl Lanes {
         }
 
         self.running.retain(|brokers, (routes, task)| {
+            // A lane never returns, so a finished one has panicked and is started again.
             let stays = wanted.get(brokers) == Some(routes) && !task.is_finished();
             if !stays {
                 task.abort();
             }
             stays
         });
+        // The set keeps the results of ended tasks until they are taken.
         while self.tasks.try_join_next().is_some() {}
 
         for (brokers, routes) in wanted {
@@ -162,6 +173,7 @@ impl<'m> Lane<'m> {
         removals: Removals,
         reader: &mut Reader,
     ) -> Result<Infallible, Error> {
+        // A lane has at least one route, and all have the same leaders.
         let source = connect(&mirror.source, &routes[0].source).await?;
         let target = connect(&mirror.target, &routes[0].copy).await?;
         let mut lane = Self {
@@ -172,7 +184,7 @@ impl<'m> Lane<'m> {
         };
 
         loop {
-            // The partitions of the last session keep their time until they are aligned again.
+            // Each session gets a new shared time, so that it does not renew that of partitions that it leaves out.
             lane.seen = Sighting::at(mirror.now_ms());
             let cursors = lane.align(&due).await?;
             if !cursors.is_empty() {
@@ -183,6 +195,7 @@ impl<'m> Lane<'m> {
                 for route in session.routes() {
                     mirror.progress.begin_session(route, &lane.seen);
                 }
+                // The session ends when a paused partition may join again, or when the reader has to choose again.
                 let until = mirror
                     .progress
                     .next_retry(routes)
@@ -229,7 +242,8 @@ impl<'m> Lane<'m> {
         Ok(cursors)
     }
 
-    /// `None` if the copy has diverged.
+    /// Checks a copy against its source, and returns the cursor at which copying goes on; `None` if the copy has
+    /// diverged. `source` and `copy` are the offsets that the two logs have.
     async fn align_one(
         &self,
         route: &'m Route,
@@ -253,14 +267,19 @@ impl<'m> Lane<'m> {
         mirror
             .progress
             .saw_source_end(route, source.end, mirror.now_ms());
+        // The last batches are compared, unless that was done before and the copy has since had no failure and no
+        // other writer.
         if !mirror.progress.is_verified(route, copy.end)
             && compare::has_diverged(&theirs, &ours).await?
         {
+            // The partition stops. The task that follows the topics is woken, and truncates it if the flow allows.
             mirror.progress.diverged(route, source.end, copy.end);
             mirror.stale.notify_one();
             return Ok(None);
         }
 
+        // The markers of the copy's open transactions may be among the deleted offsets, so the first append aborts
+        // those transactions. A new copy, which ends at 0, has missed nothing.
         let mut lost = Vec::new();
         if source.start > copy.end && copy.end > 0 {
             let name = route.name();
@@ -285,6 +304,7 @@ impl<'m> Lane<'m> {
             fetch_offset,
             lost,
             high_watermark: source.end,
+            // No batches have been fetched yet whose sizes a guess could use.
             sample: None,
         }))
     }
@@ -320,6 +340,7 @@ impl<'m> Lane<'m> {
         let bandwidth = &self.mirror.flow.bandwidth;
         loop {
             let began = Instant::now();
+            // This waits while too many rounds are uncommitted. The channel closes when `acknowledge` ends.
             let Ok(room) = in_flight.reserve().await else {
                 return Ok(());
             };
@@ -335,6 +356,7 @@ impl<'m> Lane<'m> {
                 return Ok(());
             };
 
+            // The session's window sizes the next round by these totals, and by the time that this one takes.
             let mut harvest = Harvest::default();
             let mut requests = Vec::new();
             let mut has_failure = false;
@@ -346,6 +368,7 @@ impl<'m> Lane<'m> {
                 harvest.has_empty_share |= answer.purpose == Purpose::Share && appends.bytes == 0;
                 has_failure = appends.has_failure;
 
+                // Appends count towards the limit with their encoded size, which compression may have reduced.
                 let written: usize = appends.writes.iter().map(|(_, bytes)| bytes.len()).sum();
                 bandwidth.spend(written + appends.dropped_bytes);
                 if !appends.writes.is_empty() {
@@ -357,6 +380,7 @@ impl<'m> Lane<'m> {
                 }
             }
             if !requests.is_empty() {
+                // A spread round holds its part of the mirror's memory budget until its appends are committed.
                 room.send(InFlight {
                     requests,
                     _budget: round.budget,
@@ -388,7 +412,8 @@ impl<'m> Lane<'m> {
         reader: &mut Reader,
     ) -> Result<Option<Round<'m>>, Error> {
         let source = &self.mirror.source;
-        // The replica in the mirror's rack is near, so one fetch fills the line.
+        // Spreading makes up for long round trips, which a follower in the mirror's rack does not have. `prepare`
+        // opens spare connections, and returns `None` without a backlog, budget or connections.
         let spread = if reader.reads_follower() {
             None
         } else {
@@ -412,6 +437,7 @@ impl<'m> Lane<'m> {
             answer = ask(source, connection, request, Purpose::Follow) => answer?,
             () = reader.overdue() => return Ok(None),
         };
+        // The reader keeps the id, so that the lane's next session replaces this one at the broker.
         reader.session_id = answer.fetched.session_id;
         session.answered(answer.fetched.session_id);
         Ok(Some(Round {
@@ -420,6 +446,7 @@ impl<'m> Lane<'m> {
         }))
     }
 
+    /// Turns the answer to one fetch into appends, and notes the progress of its partitions.
     fn take(
         &self,
         session: &mut FetchSession<'m>,
@@ -430,6 +457,7 @@ impl<'m> Lane<'m> {
         let mirror = self.mirror;
         let now_ms = self.mirror.now_ms();
         let mut appends = Appends::default();
+        // A follower may lag, so only the leader's answer shows that the known ends are up to date.
         if !is_follower {
             self.seen.renew(now_ms);
         }
@@ -442,11 +470,13 @@ impl<'m> Lane<'m> {
                 ))
             };
 
+            // Every requested partition is found, unless the response has topic names in place of ids.
             let (at, route) = session
                 .find(data.topic_id, data.partition)
                 .ok_or_else(too_old)?;
 
             let fetched = response.batches(data);
+            // A guess loses the batches that were already fetched, and all of them if it would leave a gap.
             let batches = session.continuation(at, fetched, answer.purpose);
             appends.dropped_bytes += fetched.len() - batches.len();
             // A guess that has missed says nothing about the offsets that the copy needs next.
@@ -463,6 +493,7 @@ impl<'m> Lane<'m> {
                     appends.writes.push((&route.copy, append.bytes));
                     appends.copied.push((route, append.copied));
                 }
+                // There is nothing to append, which clears the failures of a copy that has caught up.
                 Ok(None) => mirror.progress.succeeded(route),
                 Err(error) => {
                     mirror.fail(route, &error);

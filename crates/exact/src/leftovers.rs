@@ -40,6 +40,7 @@ pub(super) struct Leftovers {
 }
 
 impl Leftovers {
+    /// Notes the keys of the copy's next batch. `shared` says which of its records the source has too.
     pub(super) fn take(
         &mut self,
         batch: &AnyBatch<'_>,
@@ -63,6 +64,7 @@ impl Leftovers {
 
         let mut records = batch.records(DecompressLimits::default())?;
         if header.is_some_and(|header| header.attributes.is_control()) {
+            // A marker ends its producer's transaction, whose records count only after a commit.
             let marker = records
                 .next_record()?
                 .and_then(|record| EndTxnMarker::parse(&record).ok());
@@ -89,6 +91,7 @@ impl Leftovers {
                 offset: record.offset,
                 is_left_over: !is_shared && record.value.is_some(),
             };
+            // A record without a key neither replaces another nor can be replaced.
             let Some(key) = record.key.map(|key| self.hasher.hash_one(key)) else {
                 continue;
             };
@@ -100,6 +103,7 @@ impl Leftovers {
             }
         }
 
+        // The limit bounds the memory. Beyond it, `verdict` says that deleted keys cannot be ruled out.
         if self.alive.len() + self.open.values().map(HashMap::len).sum::<usize>()
             > LEFTOVER_KEYS_MAX
         {

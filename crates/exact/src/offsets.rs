@@ -2,6 +2,8 @@
 //!
 //! An offset beyond the copy's end is committed as that end, and follows as records arrive. An offset on the
 //! target goes back only after a new commit on the source, so a group may move to the target early.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -71,6 +73,8 @@ impl Mirror {
         .collect()
     }
 
+    /// Lists the source's groups, and updates `groups` and the mirror's share groups. A broker's failure is
+    /// returned only after the other brokers' lists are applied.
     async fn find_groups(&self, groups: &mut BTreeMap<String, Followed>) -> Result<(), Error> {
         let cluster = self
             .source
@@ -99,6 +103,7 @@ impl Mirror {
         let listed = lists.iter().flatten().flatten();
         for group in listed.filter(|group| self.flow.groups.allows(&group.name)) {
             if group.is_share_group {
+                // A share group has no committed offsets. Another task copies its state.
                 share_groups.insert(group.name.clone());
             } else {
                 let followed = groups.entry(group.name.clone()).or_default();
@@ -116,6 +121,7 @@ impl Mirror {
         copies: &Ends,
     ) -> Result<(), Error> {
         let mut names: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+        // A group's coordinator is taken here, and put back only if it answers for the group.
         for (name, group) in groups.iter_mut() {
             if let Some(coordinator) = group.source_coordinator.take() {
                 names.entry(coordinator).or_default().push(name.clone());
@@ -136,6 +142,7 @@ impl Mirror {
                 }
             };
             for (name, offsets) in fetched {
+                // A group is missing only if the broker answers for one that was not asked for.
                 let Some(group) = groups.get_mut(&name) else {
                     continue;
                 };
@@ -154,6 +161,8 @@ impl Mirror {
         outcomes.into_iter().collect()
     }
 
+    /// Commits a group's due offsets on the target. Partitions that are not in `ends` are not being copied, and are
+    /// left out.
     async fn apply_group(
         &self,
         name: &str,
@@ -171,6 +180,7 @@ impl Mirror {
             return Ok(());
         }
 
+        // The coordinator is put back only on success, so that it is looked up again after a failure.
         let coordinator = match group.target_coordinator.take() {
             Some(known) => known,
             None => self.target.coordinator(name).await?,
@@ -186,6 +196,8 @@ impl Mirror {
             .commit(coordinator, name, &commits.collect::<Vec<_>>())
             .await?;
 
+        // A group with members on the target refuses the commit, which is no error. Its offsets count as applied
+        // too, until they change or `OFFSETS_RECHECK` has passed.
         for (seen, (_, end)) in due {
             seen.is_fresh = false;
             seen.applied = Some((seen.offset.offset.min(*end), Instant::now()));
@@ -200,6 +212,7 @@ impl Mirror {
         source_brokers: &[i32],
         ends: &Ends,
     ) -> Result<(), Error> {
+        // Stable offsets are asked for below, group by group, so that one open transaction does not fail all.
         let mut groups = self
             .source
             .groups(source_brokers, /* require_stable */ false)
@@ -225,6 +238,7 @@ impl Mirror {
             let stable = stable
                 .remove(&group.name)
                 .ok_or_else(|| self.source.silent())?;
+            // Without stable offsets the listed ones are copied, and the error is still returned for a retry.
             let mut followed = Followed::default();
             followed.see(stable.clone().unwrap_or(group.offsets), ends);
             self.apply_group(&group.name, &mut followed, ends)
@@ -267,6 +281,7 @@ impl Mirror {
             {
                 let group = group.name;
                 let site = self.target.name();
+                // An empty commit always counts as stored, so there is a first entry.
                 let (view, end) = &beyond[0];
                 return Err(Error::new(format!(
                     "group {group} has read {} beyond offset {}; stop its members in {site}",
@@ -279,6 +294,7 @@ impl Mirror {
 }
 
 impl Followed {
+    /// Replaces the known offsets by those just read from the source, and marks the changed ones as fresh.
     fn see(&mut self, offsets: Offsets, copies: &Ends) {
         let mut before = std::mem::take(&mut self.partitions);
         for (partition, offset) in offsets {

@@ -1,4 +1,8 @@
 //! Decides what a flow does with each topic, from the roles in both clusters: sans-IO.
+//!
+//! A *flow* mirrors topics of a source cluster to *copies* in a target cluster. A topic's `MirrorState` has its
+//! *role* and names its *peer*, the topic on the other side. A *promoted* copy takes writes. A *reversed* one does
+//! too, and its former source is to become its copy. A flow that is not enabled is the way back of another.
 
 use std::collections::BTreeSet;
 
@@ -64,6 +68,7 @@ impl Surveys {
     }
 
     fn step(&self, name: &str, is_enabled: bool) -> Step<'_> {
+        // A topic's role is one of its settings, so nothing can be decided without them.
         if let Some(error) = self
             .source
             .unreadable
@@ -82,6 +87,9 @@ impl Surveys {
         // The role of each topic towards the other cluster.
         let ours = copy.and_then(|copy| towards(copy, &self.source));
         let theirs = source.and_then(|source| towards(source, &self.target));
+        // Two kinds of topics get no copy: a saved tail, which holds the records that were truncated from a copy,
+        // and a topic of Apache Kafka whose settings fence it. A topic whose peer is in the target gets one only if
+        // it takes writes, so that copies do not travel back.
         let is_wanted = source.is_some_and(|source| {
             towards(source, &self.source).is_none() && !has_fence(&source.configs)
         }) && theirs.map_or(is_enabled, |state| {
@@ -92,9 +100,11 @@ impl Surveys {
         match (source, copy) {
             (Some(source), None) if is_wanted => Step::Create(source),
             (Some(source), Some(copy)) => {
+                // A state counts only if it names this very topic, and not an earlier one of the same name.
                 let ours = ours.filter(|state| state.peer_topic_id == source.topic.id);
                 let theirs = theirs.filter(|state| state.peer_topic_id == copy.topic.id);
                 match (ours, theirs) {
+                    // The copy's source was deleted and created again.
                     (None, _) if is_copy => Step::Delete(copy),
                     (None, None) if is_wanted => Step::Refuse(
                         "the target has a topic of this name that is no copy of it; delete that topic, or add it to topics.exclude".to_owned(),

@@ -1,4 +1,8 @@
 //! The progress of each partition, and its record on the target.
+//!
+//! A *copy* is the partition in the target cluster that mirrors one of the source cluster. The record is the
+//! committed offsets of a group of the mirror's own. Each offset is a copy's end, with the metadata `TIME
+//! SOURCE_END PROBLEM`. The time is that of the source's last answer.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -111,6 +115,8 @@ impl Progress {
                         ..
                     },
                 )) => {
+                    // The known ends survive a change of leaders. They do not hold for a new topic, or after a
+                    // change of the copy's role, which raises its mirror epoch and may come with a truncation.
                     let log = |route: &Route| (route.copy.topic_id, route.copy.mirror_epoch);
                     let kept = Standing {
                         end_offset,
@@ -329,14 +335,17 @@ impl Mirror {
         }
     }
 
-    /// Records the partitions that have changed, and always the first one without a problem, whose time shows that the
-    /// mirror runs. That time holds for all partitions without a problem. Each of the others has its own.
+    /// Records the partitions that have changed, and always the first one without a problem, whose time shows that
+    /// the mirror runs. That time holds for all partitions without a problem. Each of the others has its own.
+    /// `recorded` has each partition's last entry: the copy's end, its own time, and the rest of the metadata.
+    /// `recorded_ms` is the last shared time.
     async fn record_changes(
         &self,
         recorded: &mut BTreeMap<TopicPartition, (i64, Option<i64>, String)>,
         recorded_ms: &mut i64,
     ) -> Result<(), Error> {
         let all = self.progress.all();
+        // There is nothing to record of a partition before the source has told its end.
         let Some(seen_ms) = shared_time(&all) else {
             return Ok(());
         };
@@ -355,6 +364,8 @@ impl Mirror {
                 .chars()
                 .take(PROBLEM_CHARS_MAX)
                 .collect();
+            // The entry lacks the shared time, which would make every partition differ each time. A copy that is
+            // not known to agree with its source is recorded with the end 0.
             let entry = (
                 standing.end_offset.unwrap_or(0),
                 own_ms,
@@ -374,6 +385,8 @@ impl Mirror {
         }
 
         if !commits.is_empty() {
+            // After a long pause, compacted copies may have missed tombstones. `recorded_ms` begins at 0, so this
+            // is also checked after each start.
             if seen_ms - *recorded_ms > SILENCE_MS_MAX {
                 self.warn_of_outage(seen_ms).await?;
             }

@@ -8,6 +8,9 @@
 //! 5. Give the copies the role `promoted`.
 //!
 //! A promotion that is interrupted continues when it is run again.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster. Its *role* is a topic
+//! setting that says who may write. A *survey* reads a cluster's topics and their roles.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,6 +55,7 @@ impl Mirror {
     }
 
     /// Promotes the flow's copies, and reports what they lack. It needs no running mirror.
+    // Boxing the future and not inlining the function keep the machine code small.
     #[inline(never)]
     pub fn promote(
         self: &Arc<Self>,
@@ -64,6 +68,7 @@ impl Mirror {
                 timeout,
             } = promotion;
             let roles = retry(timeout, async || self.roles().await).await?;
+            // The source may be gone, so this is tried once, and its error is kept for the later steps.
             let surveys = self.surveys().await;
             if let Ok(surveys) = &surveys
                 && reverse
@@ -71,6 +76,7 @@ impl Mirror {
                 self.check_reversible(surveys).await?;
             }
 
+            // Step 1 is skipped if an earlier run has brought all copies past it.
             let mut problems = Vec::new();
             let mut drained = None;
             if roles
@@ -89,6 +95,8 @@ impl Mirror {
                     Ok(surveys) => drained = Some(surveys),
                     Err(error) if !force => return Err(error),
                     Err(error) => {
+                        // A source that answers is still fenced, so that only one side takes writes. For one that
+                        // does not, the report has the error.
                         if let Ok(surveys) = &surveys {
                             problems.push(error.to_string());
                             if let Err(error) = self.fence_sources(surveys).await {
@@ -99,6 +107,7 @@ impl Mirror {
                 }
             }
 
+            // These are steps 2 and 3.
             retry(timeout, async || self.freeze(drained.as_ref(), force).await).await?;
             let ends = retry(timeout, async || {
                 self.ends_in_role(MirrorRole::Promoting).await
@@ -106,6 +115,7 @@ impl Mirror {
             .await?;
             problems.extend(self.settle_offsets(surveys.is_ok(), &ends, timeout).await);
 
+            // The report comes before steps 4 and 5, which abort the open transactions and move the copies' ends.
             let mut report =
                 retry(timeout, async || self.assess(surveys.as_ref().err()).await).await?;
             let role = if reverse {
@@ -114,6 +124,7 @@ impl Mirror {
                 MirrorRole::Promoted
             };
             retry(timeout, async || self.release(role).await).await?;
+            // A group whose offsets are higher on the target than on the source may skip records.
             problems.extend(report.warnings_of_groups_ahead());
             report.status.problems.extend(problems);
             Ok(report)
@@ -234,7 +245,8 @@ impl Mirror {
             .collect())
     }
 
-    /// Returns the problems. None of them is a reason to keep both clusters read-only.
+    /// Copies the group offsets a last time, and then lowers those on the target that lie beyond `ends`. Returns
+    /// the problems. None of them is a reason to keep both clusters read-only.
     async fn settle_offsets(
         &self,
         has_source: bool,
@@ -244,6 +256,7 @@ impl Mirror {
         let copy = async || {
             let surveys = self.surveys().await?;
             let mut ends = ends.clone();
+            // The source's offsets mean other records if its topic was replaced, or if the logs have diverged.
             ends.retain(|name, _| {
                 surveys
                     .target

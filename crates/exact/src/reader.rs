@@ -1,4 +1,7 @@
 //! The broker that a lane fetches from: the replica in the mirror's rack, or else the leader.
+//!
+//! A *lane* copies the partitions that have the same leaders. It works in *sessions*, each of which reads one
+//! broker.
 
 use std::future::pending;
 
@@ -40,6 +43,8 @@ impl Reader {
         (leader_id, leader): (Option<i32>, &BrokerConnection),
     ) -> (BrokerConnection, String) {
         self.follower_until = None;
+        // Once the pause after a failure is over, the leader's fetch session is forgotten, since another broker may
+        // be read next.
         if self
             .leader_until
             .take_if(|until| *until <= Instant::now())
@@ -48,6 +53,7 @@ impl Reader {
             self.session_id = 0;
         }
 
+        // A fetch without a rack keeps the leader from redirecting it to a follower.
         let Some(nearby) = self.nearby.clone().filter(|_| self.leader_until.is_none()) else {
             return (leader.clone(), String::new());
         };
@@ -57,6 +63,7 @@ impl Reader {
 
         match source.admin.dedicated_connection(nearby.broker_id).await {
             Ok(follower) => {
+                // A follower's end may be outdated. The session is limited, since each new one asks the leader.
                 self.follower_until = Some(Instant::now() + FOLLOWER_SESSION);
                 (follower, nearby.rack)
             }

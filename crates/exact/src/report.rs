@@ -1,4 +1,9 @@
 //! What a fail-over would lose at this moment, read from the clusters.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster. A `Pair` is a copy with
+//! its source, and `Surveys` are the topics of both clusters. The mirror `owns` the target's topics whose *role*, a
+//! topic setting, names its source. A role `is_mirrored` until a *promotion* has made the copy writable. A running
+//! mirror *records* the source's ends on the target, for the case that the source is lost.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -117,8 +122,9 @@ impl Mirror {
         })
     }
 
-    /// Has both controllers validate a promotion's changes on copies of the settings, and the leaders answer
-    /// its first request. Nothing changes. Returns the obstacles.
+    /// Tries a promotion without changing anything, and returns the obstacles. Both controllers validate its
+    /// changes to the settings, and the copies' leaders answer a probe, which is an empty write.
+    // Boxing the future and not inlining the function keep the machine code small.
     #[inline(never)]
     pub fn rehearse(&self) -> LocalBoxFuture<'_, Result<Vec<String>, Error>> {
         Box::pin(async move {
@@ -130,6 +136,7 @@ impl Mirror {
                 .values()
                 .filter(|copy| self.owns(copy))
             {
+                // Only a topic that is being copied is rehearsed, with the first role that a promotion gives it.
                 let Some(state) = copy
                     .state
                     .as_ref()
@@ -162,6 +169,7 @@ impl Mirror {
     /// Builds the report. With a `source_error` it does not contact the source.
     pub(super) async fn assess(&self, source_error: Option<&Error>) -> Result<Report, Error> {
         let (surveys, source_error) = self.reachable_surveys(source_error).await?;
+        // A fenced topic in the target is no copy. It is the old side of a fail-over in the other direction.
         let owned: Vec<_> = surveys
             .target
             .topics
@@ -183,6 +191,7 @@ impl Mirror {
             source_starts: self.source.bounds(&sources, Bound::LogStart).await,
             source_ends: self.source.bounds(&sources, Bound::HighWatermark).await,
             copy_ends: self.target.bounds(&copies, Bound::HighWatermark).await,
+            // If the record cannot be read, the report does without it.
             recorded: self.recorded_progress().await.unwrap_or_default(),
         };
         for view in sources
@@ -201,6 +210,7 @@ impl Mirror {
             silence_ms: readings
                 .seen_ms(source_error.is_none())
                 .map(|seen_ms| self.now_ms().saturating_sub(seen_ms).max(0)),
+            // A source that copies a third cluster, or has failed over to one, still has a writer there.
             is_source_fenced: source_error.is_none()
                 && !owned
                     .iter()
@@ -282,6 +292,7 @@ impl Mirror {
         ))
     }
 
+    /// Adds a topic's row, its missing offsets and its problems to the report. A promoted topic has no lag.
     async fn assess_topic(
         &self,
         surveys: &Surveys,
@@ -290,6 +301,7 @@ impl Mirror {
         report: &mut Report,
     ) {
         let name = copy.name();
+        // There is no pair if the source cannot be reached, or no longer has the topic.
         let pair = surveys.pair(copy);
         let state = copy
             .role()
@@ -307,11 +319,13 @@ impl Mirror {
         };
 
         if copy.role().is_some_and(MirrorRole::is_mirrored) {
+            // The source may have partitions that the copy lacks so far.
             let views: Vec<_> = pair.map_or(copy, |pair| pair.source).partitions().collect();
             let missing: Vec<_> = views
                 .iter()
                 .map(|view| readings.missing(&view.name))
                 .collect();
+            // The sum is `None` if the lag of any partition is unknown.
             row.lag_records = missing
                 .iter()
                 .map(|range| range.as_ref().map(|range| range.end - range.start))
@@ -322,12 +336,14 @@ impl Mirror {
                 .filter_map(|(view, range)| Some((view, range.filter(|range| !range.is_empty())?)));
             let behind: Vec<_> = behind.collect();
 
+            // The age takes a fetch from the source, so only the partition that is furthest behind is read.
             row.lag_ms = match behind
                 .iter()
                 .max_by_key(|(_, range)| range.end - range.start)
             {
                 _ if pair.is_none() => None,
                 Some((view, range)) => self.age_ms(view, range.start).await,
+                // No partition is known to be behind, so both lags are 0, or both are unknown.
                 None => row.lag_records,
             };
 
@@ -336,6 +352,7 @@ impl Mirror {
                     .into_iter()
                     .map(|(view, range)| (view.name.clone(), range)),
             );
+            // A compacted topic that has been behind for longer than `delete.retention.ms` may miss tombstones.
             let outage = pair
                 .zip(report.silence_ms)
                 .filter(|_| row.lag_records != Some(0));
@@ -343,6 +360,7 @@ impl Mirror {
                 report.status.problems.push(warning);
             }
 
+            // Only the first partition with a problem is named for each topic.
             let has_source = report.source_error.is_none();
             report.status.problems.extend(
                 views
@@ -388,6 +406,7 @@ impl Mirror {
         Ok(reasons)
     }
 
+    /// Adds the topics that are not copied to `status`, each with its reason.
     async fn list_skipped(&self, surveys: &Surveys, status: &mut FlowStatus) {
         let mut skip = |name: &str, reason| {
             status.skipped.push(Skipped {
@@ -401,6 +420,7 @@ impl Mirror {
             skip(name, reason.clone());
         }
 
+        // The steps are those of an enabled flow, so that a disabled one lists the topics that it would copy.
         for (name, step) in surveys.steps(/* is_enabled */ true) {
             match step {
                 Step::Refuse(reason) => skip(name, reason),
@@ -408,6 +428,7 @@ impl Mirror {
                     skip(name, format!("{}.enabled is not true", self.flow))
                 }
                 Step::Create(source) => {
+                    // A dry run tells whether the target refuses the copy, or no mirror has created it yet.
                     let refusal = self
                         .create_copy(surveys, source, /* validate_only */ true)
                         .await
@@ -424,6 +445,7 @@ impl Mirror {
             }
         }
 
+        // Records that were truncated from a copy are saved in a topic whose role names the target itself.
         let is_tail = |topic: &&TopicView| {
             topic
                 .state
@@ -468,6 +490,7 @@ impl Mirror {
         Ok(())
     }
 
+    /// Adds a row for each group that reads a copied topic.
     async fn assess_groups(
         &self,
         surveys: &Surveys,
@@ -494,6 +517,7 @@ impl Mirror {
         let copies = on_target.into_iter().filter(reads_copies);
         let mut copies: BTreeMap<_, _> = copies.map(|group| (group.name.clone(), group)).collect();
 
+        // A share group has no committed offsets, so only its gaps tell whether it reads a copied topic.
         for source in sources
             .into_iter()
             .filter(|group| group.is_share_group || reads_copies(group))
@@ -509,6 +533,7 @@ impl Mirror {
 
             let status = if source.is_share_group {
                 let end_of = |name: &TopicPartition| known(&readings.copy_ends, name);
+                // There is one gap, even of size 0, for each copied partition in which the group has a state.
                 let gaps = self.share_gaps(&source.name, &end_of).await?;
                 if gaps.is_empty() {
                     continue;
@@ -524,6 +549,7 @@ impl Mirror {
             report.status.groups.push(status);
         }
 
+        // Without the source there is nothing to compare with, so the target's groups are only listed.
         if report.source_error.is_some() {
             let rows = copies.into_keys().map(|group| GroupStatus {
                 group,
@@ -592,11 +618,13 @@ impl Readings {
             .map(|problem| format!("{name}: {problem}"))
     }
 
+    /// Returns a group's row in a report. `copy` is the group of the same name on the target.
     fn group_status(&self, source: &Group, copy: Option<&Group>) -> GroupStatus {
         let mut repeated = 0;
         let mut is_ahead = false;
         let mut lacks_offsets = false;
         for (name, committed) in &source.offsets {
+            // The partition is not copied, or its copy's end could not be read.
             let Some(end) = known(&self.copy_ends, name) else {
                 continue;
             };
@@ -604,7 +632,10 @@ impl Readings {
                 .and_then(|group| group.offsets.get(name))
                 .map(|stored| stored.offset);
             lacks_offsets |= stored.is_none();
+            // The source was read before the target, so a group that is still committing may only seem ahead.
             is_ahead |= stored > Some(committed.offset) && !source.has_members;
+            // After a fail-over the group would read these records again. Without an offset on the target they are
+            // counted from the log start.
             repeated += (committed.offset.min(end)
                 - stored.or(known(&self.source_starts, name)).unwrap_or(0))
             .max(0);

@@ -23,6 +23,8 @@ pub(super) type Each<T> = Result<Vec<Result<T, Error>>, Error>;
 /// ListOffsets' codes for the two ends of a log.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
+/// The replica id of a client that is no broker.
+const CONSUMER_REPLICA_ID: i32 = -1;
 
 /// An offset that ListOffsets looks up.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -76,7 +78,8 @@ impl Site {
             )
         });
         let request = ListOffsetsRequest {
-            replica_id: -1,
+            replica_id: CONSUMER_REPLICA_ID,
+            // Level 1 is `read_committed`, for which the latest offset is the last stable one.
             isolation_level: i8::from(bound == Bound::LastStable),
             topics: by_topic(partitions, |view, partitions| ListOffsetsTopic {
                 name: view.name.topic.to_string().into(),

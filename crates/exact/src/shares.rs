@@ -2,6 +2,9 @@
 //!
 //! The rules are those of committed offsets. No state reaches beyond the copy's end, a group with members on the target
 //! is left alone, and one that is only ahead there goes back only after a change on the source.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster. A `Carried` state is the
+//! part that is copied: it has no locks and no waits.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -142,6 +145,8 @@ impl Mirror {
         outcome
     }
 
+    /// Writes a group's states to the target where they are due. `ends` has the copied partitions with their
+    /// committed ends.
     async fn copy_share_group(
         &self,
         group: &str,
@@ -165,6 +170,7 @@ impl Mirror {
                 due.push(destination(view, state.up_to(*end_offset)));
             }
         }
+        // A group with members on the target refuses the write, which is no error here.
         self.target.write_shares(group, &due).await?;
 
         // A change stays fresh until the target has answered its write.

@@ -1,4 +1,6 @@
 //! One of a mirror's two clusters: its topics, their roles, and their leaders.
+//!
+//! A topic's *role* says whether a mirror or producers write to it. It is kept in the topic setting `MIRROR_STATE`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -114,6 +116,7 @@ impl Site {
 
         let mut wanted = BTreeMap::new();
         for topic in topics.into_iter().filter(|topic| !topic.is_internal) {
+            // Brokers flag only their own internal topics. Others are known by the prefix of their names.
             let internal = || {
                 topic
                     .name
@@ -129,6 +132,7 @@ impl Site {
 
         let names: Vec<&str> = wanted.keys().map(|name| &**name).collect();
         for (name, configs) in describe(self, broker, &names, Some(&SURVEYED)).await? {
+            // A topic is missing only if the broker answers for it twice, or without being asked.
             let Some((name, topic)) = wanted.remove_entry(name.as_str()) else {
                 continue;
             };
@@ -315,7 +319,8 @@ pub(super) fn all_of<T>(answers: Answers<T>) -> Result<BTreeMap<TopicPartition, 
         .collect()
 }
 
-/// Reads all settings of topics, or those named.
+/// Reads all settings of topics, or those named. It asks `broker`, or any broker. Settings without a value are left
+/// out.
 pub(super) async fn describe(
     site: &Site,
     broker: Option<i32>,

@@ -1,5 +1,8 @@
 //! The steps of a planned switch before its promotion. Each of them can be taken back by
 //! [`Mirror::cancel_promotion`], so both sides can be compared while neither changes and nothing is decided.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster. A *promotion* makes it
+//! writable. `Ends` has each partition of the copies with its committed end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,15 +104,18 @@ impl Mirror {
             .collect();
         let copies: Vec<_> = sources
             .iter()
-            .map(|source| ends[&source.name].0.clone())
+            .map(|source| &ends[&source.name])
+            .map(|(copy, _)| copy.clone())
             .collect();
 
+        // `all_of` fails unless every partition has an answer, so both maps can be indexed.
         let wanted = all_of(self.source.bounds(&sources, Bound::LogStart).await)?;
         let starts = all_of(self.target.bounds(&copies, Bound::LogStart).await)?;
         for copy in &copies {
             let (_, end_offset) = ends[&copy.name];
             let log_start_offset = wanted[&copy.name].min(end_offset);
             if log_start_offset > starts[&copy.name] {
+                // An append without batches only moves the log start. It is refused unless the log ends here.
                 let action = MirrorAction::Append {
                     end_offset,
                     log_start_offset,
@@ -137,6 +143,7 @@ impl Mirror {
             .groups(&surveys.target.brokers, /* require_stable */ false)
             .await?
         {
+            // The groups are sorted by name. One that only the target has, or that is not mirrored, is left alone.
             let source = sources
                 .binary_search_by(|source| source.name.cmp(&copy.name))
                 .ok()
@@ -157,10 +164,11 @@ impl Mirror {
                 continue;
             }
 
+            // The offsets are read again, since `groups` drops their leader epochs.
             let stored = self
                 .target
                 .admin
-                .list_group_offsets(&copy.name, None)
+                .list_group_offsets(&copy.name, /* partitions */ None)
                 .await
                 .context(self.target.name())?;
             let of_mirror = ahead.into_iter().filter(|(partition, _)| {
@@ -169,7 +177,10 @@ impl Mirror {
                     .is_some_and(|offset| offset.leader_epoch.is_none())
             });
             let commits: Vec<_> = of_mirror
-                .map(|(partition, wanted)| (ends[partition].0.clone(), wanted.clone()))
+                .map(|(partition, wanted)| {
+                    let (view, _) = &ends[partition];
+                    (view.clone(), wanted.clone())
+                })
                 .collect();
             self.target
                 .commit(copy.coordinator, &copy.name, &commits)

@@ -2,6 +2,10 @@
 //!
 //! The tail goes to the same partitions and offsets of the topic `NAME.diverged.EPOCH`, which keeps
 //! it until an operator deletes that topic. Each step can be repeated after a crash.
+//!
+//! The topic is a *copy*: it is in the target cluster, and its *role*, a topic setting with an epoch, lets only the
+//! mirror write to it. A `Probe` is an empty write that returns a log's offsets once all are committed. Every other
+//! write names the log's `end_offset`, and is refused if that has moved.
 
 use std::ops::Range;
 
@@ -22,17 +26,22 @@ use super::site::{PartitionView, TopicView};
 
 /// Leaves room for the suffix within the 249 characters of a topic's name.
 const NAME_CHARS_MAX: usize = 228;
+/// The log start offset of an append that deletes no records.
+const KEEP_LOG_START: i64 = -1;
 
 struct Tail {
     view: PartitionView,
     /// The offsets of the whole log.
     offsets: Range<i64>,
+    /// The offset after the last batch that both logs provably share; 0 if there is none.
     common_end: i64,
 }
 
 impl Mirror {
+    /// Saves and removes the tail of each partition, and then lets copying resume.
     pub(super) async fn truncate(&self, surveys: &Surveys, pair: Pair<'_>) -> Result<(), Error> {
         let count = pair.copy.topic.partitions.len();
+        // A partition without a source could be neither compared nor removed.
         if count > pair.source.topic.partitions.len() {
             let old = self.target.name();
             let new = self.source.name();
@@ -50,6 +59,8 @@ impl Mirror {
             );
         }
 
+        // Group offsets within a tail would skip the records that replace it. They are lowered first, since a
+        // repetition after a crash would no longer find the tail.
         let cut = tails
             .iter()
             .filter(|tail| tail.common_end < tail.offsets.end);
@@ -83,6 +94,7 @@ impl Mirror {
             offsets,
         };
 
+        // `ranges` has one answer for each partition: its offsets from the log start to the high watermark.
         let offsets = self
             .source
             .ranges(&theirs, std::slice::from_ref(&route.source))
@@ -102,7 +114,8 @@ impl Mirror {
         })
     }
 
-    /// Also truncates a log without a tail: its followers may still have one from an interrupted attempt.
+    /// Saves a tail that has records, and truncates the log. It also truncates a log without a tail: its followers
+    /// may still have one from an interrupted attempt.
     async fn remove_tail(
         &self,
         surveys: &Surveys,
@@ -171,7 +184,9 @@ impl Mirror {
             topic.name(),
             topic.epoch()
         );
-        let state = topic.as_peer(&self.target, &surveys.target, MirrorRole::Copy, 1);
+        // The new topic is a copy of `topic`, so it is read-only and takes batches with their own offsets.
+        let first_epoch = 1;
+        let state = topic.as_peer(&self.target, &surveys.target, MirrorRole::Copy, first_epoch);
         // The truncation is synced, so the saved records must be on the device before it.
         let kept = [
             ("flush.messages", "1"),
@@ -183,6 +198,7 @@ impl Mirror {
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
 
+        // A principal that either cluster forbids to read the topic must not read its tail.
         for site in [&self.source, &self.target] {
             self.copy_denials(site, topic.name(), &name).await?;
         }
@@ -197,6 +213,7 @@ impl Mirror {
         )
         .await?;
 
+        // `create` accepts an existing topic. Its state tells whether it was made for this tail.
         let (_, described) = self
             .target
             .admin
@@ -204,7 +221,9 @@ impl Mirror {
             .await
             .context(self.target.name())?
             .remove(0);
-        let mut configs = describe(&self.target, None, &[&name], Some(&[MIRROR_STATE])).await?;
+        let any_broker = None;
+        let mut configs =
+            describe(&self.target, any_broker, &[&name], Some(&[MIRROR_STATE])).await?;
         let configs = configs
             .remove(&name)
             .ok_or_else(|| self.target.silent())??;
@@ -220,6 +239,7 @@ impl Mirror {
         })
     }
 
+    /// Copies `tail` to the same offsets of `saved`. It goes on where an earlier attempt has stopped.
     async fn save(&self, tail: &RemoteLog<'_>, saved: &PartitionView) -> Result<(), Error> {
         let leader = self.target.leader_of(saved).await?;
         let mut end_offset = self
@@ -238,13 +258,16 @@ impl Mirror {
                     FETCH_BYTES_MAX,
                 )
                 .await?;
+            // The tail has more, so a read without a whole batch is an error. `after` fills a gap between
+            // `end_offset` and the first batch with empty batches.
             let batches = Run::of(&bytes)?
                 .ok_or_else(|| tail.site.silent())?
-                .after(end_offset, &[]);
+                .after(end_offset, /* transactions to abort */ &[]);
+            // The first append makes the log start where the tail does.
             let log_start_offset = if end_offset == 0 {
                 tail.offsets.start
             } else {
-                -1
+                KEEP_LOG_START
             };
             end_offset = self
                 .target
@@ -261,7 +284,8 @@ impl Mirror {
                 .end;
         }
 
-        // An open transaction would hide all later records from `read_committed` consumers.
+        // Each open transaction gets an abort marker, since it would hide all later records from `read_committed`
+        // consumers.
         let batches = resets(
             end_offset,
             &self.target.open_producers(&leader, saved).await?,
@@ -273,7 +297,7 @@ impl Mirror {
                 saved,
                 MirrorAction::Append {
                     end_offset,
-                    log_start_offset: -1,
+                    log_start_offset: KEEP_LOG_START,
                     batches,
                 },
             )

@@ -1,4 +1,8 @@
 //! Executes the plan for each topic, and keeps a lane running for each pair of leaders.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster. Its *role*, in the topic
+//! setting `MIRROR_STATE`, says who may write, and a *promotion* makes it writable. A *survey* reads a cluster's
+//! topics and roles. A *lane* is a task that copies records.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -53,6 +57,7 @@ impl Mirror {
         Ok(Surveys { source, target })
     }
 
+    /// Surveys both clusters, and takes one step for each topic. A topic's failure is noted and stops no other.
     async fn reconcile(
         self: &Arc<Self>,
         lanes: &mut Lanes,
@@ -62,6 +67,7 @@ impl Mirror {
             Ok(surveys) => surveys,
             Err(error) => return self.drop_promoted(lanes).await.and(Err(error)),
         };
+        // The ids of the source's topics are remembered, to tell a deleted topic from a lost cluster later.
         self.witnesses.note(&surveys);
 
         let steps = surveys.steps(self.flow.settings.is_enabled);
@@ -83,6 +89,7 @@ impl Mirror {
                 } else {
                     tracing::warn!("{}: topic {name}: {change}", self.flow)
                 }
+                // The change has outdated the surveys, so `follow_topics` cuts its pause short.
                 self.stale.notify_one();
             }
             self.progress.note(&subject(name), outcome.map(drop));
@@ -109,7 +116,8 @@ impl Mirror {
         Ok(())
     }
 
-    /// Executes a step. Returns a description of the change, for the log.
+    /// Executes a step. Returns a description of the change, for the log. A promotion passes `Removals::Ignored`,
+    /// so that a copy keeps the records that its source has lost.
     async fn take_step(
         &self,
         surveys: &Surveys,
@@ -133,6 +141,8 @@ impl Mirror {
                 self.fence(surveys, pair, /* validate_only */ false).await,
                 "fenced it, because its copy was promoted",
             ),
+            // The old side of a fail-over becomes a copy. This role leads to `Step::Truncate` in the next survey,
+            // which removes the records that only this side has.
             Step::Reverse(pair) => (
                 self.set_role(surveys, pair, MirrorRole::Truncating).await,
                 "reversing the direction",
@@ -153,10 +163,12 @@ impl Mirror {
                 self.set_role(surveys, pair, MirrorRole::Truncating).await,
                 "following the source's truncation",
             ),
+            // The ids match and the alias does not, so the source was renamed in the mirror's settings.
             Step::Copy(pair) if !self.owns(pair.copy) => (
                 self.set_role(surveys, pair, MirrorRole::Copy).await,
                 "noted the source's new alias",
             ),
+            // The lanes copy the records.
             Step::Copy(_) => return Ok(None),
         };
         outcome.map(|()| Some(change))
@@ -261,6 +273,7 @@ impl Mirror {
             .map_or(Ok(()), Err)
             .context(format!("{site} refuses to create {name}"))
         {
+            // The target does not know the setting `MIRROR_STATE`, as Apache Kafka does not.
             Err(error) if error.is_lack_of_exact_mirrors() => Err(Error::new(format!(
                 "{site} has no exact mirrors; the target must be Klamm"
             ))),

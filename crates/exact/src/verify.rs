@@ -5,6 +5,10 @@
 //!   alive in the copy alone, though.
 //! - The copy's retention may have deleted a batch first.
 //! - A marker that ends no transaction is skipped: a fenced topic gets some, and a promotion writes its own.
+//!
+//! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster. It is *mirrored* until a
+//! *promotion* makes it writable. In names, `their` is the source and `our` the copy. `Leftovers` follows the keys
+//! whose last value only the copy has.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,6 +74,7 @@ struct Cleaning {
 impl Mirror {
     /// Compares the source with the target, or only the `last` offsets of each partition. `progress` gets the
     /// partitions that are done and their total. It works before and after a promotion.
+    // Boxing the future and not inlining the function keep the machine code small.
     #[inline(never)]
     pub fn compare<'a>(
         &'a self,
@@ -109,6 +114,7 @@ impl Mirror {
             let sources: Vec<_> = pairs.iter().map(|(source, ..)| source.clone()).collect();
             self.compare_groups(&surveys, &sources, &ends, &mut comparison)
                 .await?;
+            // Partitions finish in any order, and the result must not depend on it.
             comparison.differences.sort();
             Ok(comparison)
         })
@@ -138,7 +144,8 @@ impl Mirror {
         })
     }
 
-    /// Returns the partitions that both sides have.
+    /// Compares the topics' partition counts and settings. Returns each partition that both sides have: in the
+    /// source, in the copy, and how it is cleaned.
     async fn compare_topics(
         &self,
         surveys: &Surveys,
@@ -154,8 +161,10 @@ impl Mirror {
         );
 
         let names: Vec<&str> = surveys.source.topics.keys().map(|name| &**name).collect();
-        let sources = describe(&self.source, None, &names, None).await?;
-        let copies = describe(&self.target, None, &names, None).await?;
+        let any_broker = None;
+        let all_settings = None;
+        let sources = describe(&self.source, any_broker, &names, all_settings).await?;
+        let copies = describe(&self.target, any_broker, &names, all_settings).await?;
         differences.extend(
             self.outdated(surveys)
                 .map(|name| format!("the copy of {name} is that of a deleted topic")),
@@ -163,6 +172,7 @@ impl Mirror {
 
         let mut pairs = Vec::new();
         for name in names {
+            // There is a pair only if the target's topic was copied from this very topic, by its id.
             let pair = surveys
                 .target
                 .topics
@@ -183,6 +193,7 @@ impl Mirror {
                     "topic {name} has {wanted} partitions, and its copy {present}"
                 ));
             }
+            // Only the settings that a mirror copies have to agree.
             for (setting, value) in self.wanted_configs(source) {
                 let copied = copy.get(&setting).map_or("nothing", |config| &config.value);
                 if copied != value {
@@ -217,6 +228,7 @@ impl Mirror {
     ) -> Result<(Comparison, i64), Error> {
         let leader = self.source.leader_of(source).await?;
         let copy_leader = self.target.leader_of(copy).await?;
+        // `ranges` has one answer for each partition: its offsets from the log start to the high watermark.
         let offsets = self
             .source
             .ranges(&leader, std::slice::from_ref(source))
@@ -230,7 +242,7 @@ impl Mirror {
                 .remove(0)
         };
         let mut copied = copy_range().await?;
-        // Under load a running mirror is always a moment behind.
+        // Under load a running mirror is always a moment behind, so this waits for as long as the copy advances.
         while cleaning.is_mirrored && (copied.end < offsets.end || copied.start < offsets.start) {
             tokio::time::sleep(CATCH_UP_LOOK).await;
             let before = std::mem::replace(&mut copied, copy_range().await?);
@@ -239,6 +251,7 @@ impl Mirror {
             }
         }
 
+        // The source has deleted these offsets, and the copy still has them.
         let erased = copied.start..offsets.start.min(copied.end);
         let mut walk = Walk::new(cleaning, copied.start);
         if cleaning.is_mirrored && !erased.is_empty() {
@@ -249,7 +262,7 @@ impl Mirror {
                 view: copy,
                 offsets: newest.clone(),
             };
-            // The source's retention may have come first.
+            // That is no difference if even the newest of them has expired: the source's retention only came first.
             let is_young = |batch: AnyBatch<'_>| batch.max_timestamp() > cleaning.expired_until_ms;
             if Reader::new(&log, newest)
                 .peek()
@@ -301,7 +314,8 @@ impl Mirror {
         }
 
         if walk.result.differences.is_empty() && cleaning.is_compacted {
-            // After a promotion the copy has records of its own where the source has only markers.
+            // The copy's batches behind the source's last record may hold leftovers too. They are not read after a
+            // promotion, since the copy then has records of its own where the source has only markers.
             let is_copied =
                 |our: &AnyBatch<'_>| cleaning.is_mirrored && our.last_offset() < offsets.end;
             while let Some(our) = ours.peek().await?.filter(is_copied) {
@@ -320,6 +334,7 @@ impl Mirror {
         Ok((walk.result, copied.end))
     }
 
+    /// Compares the groups' offsets in the partitions `sources`. `ends` has the end of the copy of each.
     async fn compare_groups(
         &self,
         surveys: &Surveys,
@@ -360,7 +375,8 @@ impl Mirror {
             }
             comparison.groups += 1;
             for (name, committed) in &group.offsets {
-                // An offset is never copied beyond the end of the copy.
+                // An offset is never copied beyond the end of the copy. A promoted copy may have grown since, so
+                // the source's end bounds it too.
                 let wanted = committed.offset.min(ends[name]).min(source_ends[name]);
                 match copies
                     .get(&group.name)
@@ -380,6 +396,7 @@ impl Mirror {
                 }
             }
         }
+        // A group was added once for each partition in which it is ahead.
         comparison.advanced_groups.dedup();
         Ok(())
     }
@@ -468,6 +485,7 @@ impl Walk {
             None
         };
         let marker = header.filter(|header| header.attributes.is_control());
+        // An empty batch, or a marker that ends no transaction, need not be in the copy.
         if records(their) == 0
             && !marker.is_some_and(|marker| self.open.contains(&marker.producer_id))
         {
@@ -475,6 +493,7 @@ impl Walk {
         }
 
         let offset = their.last_offset();
+        // Only the copy has this batch. If it has records, only the source's compaction excuses that.
         if let Some(our) = our.filter(|our| our.last_offset() < offset) {
             if self.cleaning.is_compacted {
                 self.leftovers.take(our, InSource::Nothing)?;
@@ -487,6 +506,7 @@ impl Walk {
             return Ok(Next::Copy);
         }
 
+        // The source's batch is consumed from here on, so its transaction is noted only now.
         if let Some(header) = header.filter(|header| header.attributes.is_transactional()) {
             if marker.is_some() {
                 self.open.remove(&header.producer_id);
@@ -502,17 +522,20 @@ impl Walk {
                 self.result.bytes += their.bytes().len() as u64;
                 return Ok(Next::Both);
             }
+            // Compaction may have left different records of one batch. `are_same` is `None` if they share none.
             Some(our) if self.cleaning.is_compacted && are_same(our, their)? != Some(false) => {
                 self.leftovers.take(our, InSource::Those(their))?;
                 self.result.cleaned_batches += 1;
                 return Ok(Next::Both);
             }
             Some(_) => Some(format!("the batches that end at offset {offset} differ")),
+            // The copy's retention has deleted the batch.
             None if offset < self.copy_start
                 && their.max_timestamp() <= self.cleaning.expired_until_ms =>
             {
                 None
             }
+            // The copy has later batches, so it is not behind: its compaction has removed this one.
             None if offset >= self.copy_start && our.is_some() && self.cleaning.is_compacted => {
                 None
             }

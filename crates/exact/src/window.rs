@@ -4,6 +4,8 @@
 //! trip: 100 KiB from Apache Kafka, by default. So a backlog is fetched over several connections at once.
 //! Each gets partitions of its own. If there are too few, the others read ahead in them, at offsets that
 //! are guessed from the size of the last batches. A wrong guess only wastes its fetch.
+//!
+//! A *lane* copies the partitions that have the same leaders. The *line* is its network path to the source.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -92,6 +94,7 @@ impl Window {
         backlogs: impl Iterator<Item = Backlog>,
         fetches_max: usize,
     ) -> Option<Plan> {
+        // The window is divided only into fetches of a minimum size.
         let room = (self.bytes / SPREAD_FETCH_BYTES_MIN) as usize;
         let fetches_max = fetches_max.min(room).min(SPREAD_FETCHES_MAX);
         if !self.is_flowing || fetches_max < 2 {
@@ -99,6 +102,7 @@ impl Window {
         }
 
         let backlogs: Vec<Backlog> = backlogs.collect();
+        // `guesses_max` is at least 1, so `count` is never 0.
         let count = fetches_max.min(backlogs.len() + self.guesses_max);
         let fetch_bytes = (self.bytes / count as i32).min(FETCH_BYTES_MAX);
         let mut shares = vec![Vec::new(); count.min(backlogs.len())];
@@ -109,6 +113,7 @@ impl Window {
         // Fetches are left only if each partition has one to itself, and so gets all of `fetch_bytes`.
         let left = count - shares.len();
         let mut guesses = Vec::new();
+        // Every partition gets its nearest guess before any gets a further one, so the cut drops the furthest.
         for fetches_before in 1..=left {
             let further = backlogs.iter();
             guesses

@@ -97,6 +97,7 @@ impl Copying<'_> {
         }
     }
 
+    /// Looks at the mirror's report periodically and tells the progress, until `run` has to end.
     async fn watch(
         &self,
         gives_up: bool,
@@ -109,6 +110,8 @@ impl Copying<'_> {
 
         loop {
             sleep(if has_caught_up { CALM_LOOK } else { LOOK }).await;
+            // Another process may have switched to the new cluster. If that cluster cannot be read, the report
+            // below fails too and names the problem.
             if self.both.is_finished().await.unwrap_or(false) {
                 return Ok(End::Finished);
             }
@@ -127,6 +130,7 @@ impl Copying<'_> {
                 return Ok(End::Left);
             }
 
+            // A failed report is already among the problems.
             let Ok(report) = report else { continue };
             if tell(lag(&report)).is_break() {
                 return Ok(End::Left);
@@ -138,6 +142,7 @@ impl Copying<'_> {
             if tell(Progress::Close).is_break() {
                 return Ok(End::Left);
             }
+            // The check runs only once. Renewed copies start empty, and have to catch up again.
             if std::mem::take(&mut may_be_stale) && self.renew_stale_copies().await? {
                 continue;
             }

@@ -3,6 +3,9 @@
 //! The comparison comes between the fence and the promotion. Neither side changes then, and a difference can still be
 //! answered with [`Move::cancel`]. The caller can stop after each step: [`Switch::prepare`],
 //! [`Switch::compare`] and [`Compared::finish`].
+//!
+//! A *copy* is a topic of the new cluster that mirrors one of the old. The *fence* stops the writes to the old
+//! topics, and the *promotion* makes the copies writable. A copy's *role* says how far it has come.
 
 use std::time::Duration;
 
@@ -49,10 +52,13 @@ enum Stage {
 impl<'m> Switch<'m> {
     /// Finds out how far the move is, and fails if it cannot be switched.
     pub async fn prepare(both: &'m Move, options: SwitchOptions) -> Result<Self, Error> {
+        // The outlook describes both clusters. A critical finding in it forbids the move, and so does an obstacle
+        // to copying definitions such as ACLs.
         let outlook = both.outlook().await?;
         check_movable(&outlook.report, &outlook.plan.obstacles)?;
 
         let roles = both.mirror.roles().await?;
+        // A truncating copy is dropping records that its source has lost. Its promotion has not begun either.
         let is_copy = |role: &MirrorRole| matches!(role, MirrorRole::Copy | MirrorRole::Truncating);
         let stage = if both.is_finished().await? {
             Stage::Finished
@@ -63,9 +69,11 @@ impl<'m> Switch<'m> {
         };
 
         if stage == Stage::Copying {
+            // Having no copies is fine only if there is no topic to move.
             if roles.is_empty() && outlook.old.moved_topics().next().is_some() {
                 return Err(Error::NothingCopied);
             }
+            // A copy is outdated if its topic was deleted in the old cluster.
             both.refuse_outdated_copies().await?;
 
             let active = outlook.old.active_groups();
