@@ -24,6 +24,8 @@ pub(crate) fn run<T: Send, F: Future<Output = Result<T, Error>>>(
         bootstrap_servers: Vec::new(),
         ..ClientConfig::default()
     };
+    // `own_way_in` gives a node's inter-broker address and credentials. It fails for a stopped or fenced node,
+    // which is left out. The last node's credentials are used for all.
     for (address, security) in nodes.iter().filter_map(|node| node.own_way_in().ok()) {
         client.bootstrap_servers.push(address);
         client.security = security;
@@ -71,6 +73,8 @@ pub(crate) async fn rebalance(
     Ok(described.members.len())
 }
 
+/// Makes node `to`, or any other running node, the partition's leader. Returns the leader once every running node
+/// knows it.
 pub(crate) async fn move_leader(
     admin: &Admin,
     nodes: &[Observer],
@@ -91,7 +95,10 @@ pub(crate) async fn move_leader(
         .find(|state| state.index == index)
         .ok_or_else(missing)?;
 
-    let brokers = admin.describe_cluster(false).await?.brokers;
+    let brokers = admin
+        .describe_cluster(/* include_fenced */ false)
+        .await?
+        .brokers;
     let running: Vec<_> = brokers.iter().map(|node| node.broker.id).collect();
     let leader = match to {
         Some(id) if running.contains(&id) => id,
@@ -115,6 +122,7 @@ pub(crate) async fn move_leader(
         outcome.map_err(|refusal| Error::Failed(format!("{partition} cannot move: {refusal}")))?;
     }
 
+    // A stopped node has no metadata image, and is not waited for.
     let is_known = |node: &Observer| {
         node.image().is_none_or(|image| {
             let topic = image.topics.by_name(topic);
@@ -122,6 +130,7 @@ pub(crate) async fn move_leader(
             state.is_some_and(|state| state.leader == leader)
         })
     };
+    // The election succeeds only once the new leader is in sync. The timeout in `run` bounds this loop.
     while !nodes.iter().all(is_known) {
         elect(admin, &partition).await?;
         sleep(LOOK_PAUSE).await;

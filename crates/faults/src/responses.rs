@@ -194,6 +194,7 @@ fn list_offsets(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verd
 fn metadata(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict> {
     use metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
     let asked: MetadataRequest<'_> = body(request)?;
+    // A request for all topics, or for none, has no place for the error.
     let topics = asked.topics.filter(|topics| !topics.is_empty())?;
 
     let topics = topics.into_iter().map(|topic| MetadataResponseTopic {
@@ -205,6 +206,7 @@ fn metadata(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict>
     let unfenced = request.image.cluster.brokers();
     let unfenced = unfenced.filter(|broker| !broker.fenced);
     let brokers = unfenced.filter_map(|broker| {
+        // The client cannot reach a broker that lacks its listener.
         let endpoint = broker.endpoint(request.listener)?;
         Some(MetadataResponseBroker {
             node_id: broker.id,
@@ -216,6 +218,7 @@ fn metadata(request: &ClientRequest<'_>, errors: &Errors<'_>) -> Option<Verdict>
 
     let brokers: Vec<_> = brokers.collect();
     let response = MetadataResponse {
+        // Any broker can stand for the controller, as in a real response. -1 means that there is none.
         controller_id: brokers.first().map_or(-1, |broker| broker.node_id),
         cluster_id: Some(request.cluster_id.into()),
         brokers,
