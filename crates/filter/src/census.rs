@@ -76,18 +76,22 @@ impl Census {
         }
     }
 
+    /// Returns a sentence that suggests fields in place of the unseen `path`, or an empty text.
     fn advice(&self, path: &Path) -> String {
+        // Only the fields of values are collected.
         if *path.part() != Part::Value {
             return String::new();
         }
 
+        // The best match differs only in case and punctuation. The next best has the same name in another place.
         let spelling = |path: &Path| letters(&String::from_iter(path.names()));
         let last_name = |path: &Path| path.names().last().map(letters);
         let same = self
             .seen
             .iter()
             .find(|seen| spelling(seen) == spelling(path));
-        // A change event has each column twice, and the new value is the likely one.
+        // A database's change event has each column under `before` and `after`. The new value is the likely one, so
+        // `before` ranks last.
         let namesakes = self
             .seen
             .iter()
@@ -106,6 +110,7 @@ impl Census {
             };
             Vec::from_iter(self.seen.iter().filter(is_child).map(Path::to_string))
         };
+        // `new` keeps only paths that have a name, so `names` is not empty.
         let mut members = below(&names[..names.len() - 1]);
         if members.is_empty() {
             members = below(&[]);

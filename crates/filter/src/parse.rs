@@ -103,6 +103,8 @@ impl<'t> Parser<'t> {
         Ok(Condition::Field(path, test))
     }
 
+    /// Reads the rule `test`. `part` is where its field lies, since a text that is compared with `@timestamp` is a
+    /// time.
     fn test(&mut self, part: &Part) -> Result<Test> {
         let orders = [
             ("<", Ordering::is_lt as fn(Ordering) -> bool),
@@ -115,6 +117,7 @@ impl<'t> Parser<'t> {
                 continue;
             }
             return match self.peek() {
+                // These keywords are literals that have no order.
                 Token::Fixed("null" | "true" | "false") => {
                     Err(self.expected("a number or a text in quotes"))
                 }
@@ -122,6 +125,7 @@ impl<'t> Parser<'t> {
             };
         }
 
+        // `list` consumes the `in` itself, with or without a `not` before it.
         Ok(if self.takes("=") || self.takes("==") {
             Test::IsOneOf(vec![self.literal(part)?])
         } else if self.takes("!=") || self.takes("<>") {

@@ -104,6 +104,7 @@ pub(crate) fn follow<'j, 't>(json: &'j Json<'t>, steps: &[Step], found: &mut Vec
 
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // A keyword, or a name with unusual characters, goes in backticks. A backtick in it is written twice.
         let quoted = |name: &str| {
             if is_plain_name(name) {
                 name.to_owned()
@@ -113,9 +114,11 @@ impl fmt::Display for Path {
         };
 
         let start = match (&self.part, self.steps.first()) {
+            // A member of the value needs no `@value.` before it.
             (Part::Value, Some(Step::Member(_))) => String::new(),
             (Part::Value, _) => "@value".to_owned(),
             (Part::Key, _) => "@key".to_owned(),
+            // The parser joins the pieces of a header's name with dots, so each is quoted on its own.
             (Part::Header(name), _) => {
                 format!(
                     "@header.{}",

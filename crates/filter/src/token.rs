@@ -52,15 +52,18 @@ pub(crate) fn is_plain_name(name: &str) -> bool {
 
 /// Returns the first token of a text, and its length in bytes.
 fn first(text: &str) -> Result<(Token<'_>, usize), String> {
-    let open = || "this quote is not closed".to_owned();
-    let run = |belongs: fn(char) -> bool| &text[..text.find(|c| !belongs(c)).unwrap_or(text.len())];
+    let unclosed = || "this quote is not closed".to_owned();
+    let prefix =
+        |belongs: fn(char) -> bool| &text[..text.find(|c| !belongs(c)).unwrap_or(text.len())];
     if let Some(sign) = SIGNS.into_iter().find(|sign| text.starts_with(sign)) {
         return Ok((Token::Fixed(sign), sign.len()));
     }
 
+    // The caller never passes an empty text.
     match text.chars().next().unwrap_or_default() {
         '"' => {
-            let length = string_length(text).ok_or_else(open)?;
+            // This is the length of a JSON string with both of its quotes.
+            let length = string_length(text).ok_or_else(unclosed)?;
             let escapes =
                 |_| "double quotes take JSON's escapes; in single quotes a backslash is itself";
             Ok((
@@ -70,12 +73,13 @@ fn first(text: &str) -> Result<(Token<'_>, usize), String> {
         }
         '\'' => doubling(text, '\'')
             .map(|(inner, length)| (Token::Text(inner), length))
-            .ok_or_else(open),
+            .ok_or_else(unclosed),
         '`' => doubling(text, '`')
             .map(|(inner, length)| (Token::Name(inner), length))
-            .ok_or_else(open),
+            .ok_or_else(unclosed),
         '-' | '0'..='9' => {
-            let word = run(|c| continues_name(c) || matches!(c, '.' | '+'));
+            // The whole word is taken, so that `1e+5` is one number, and `2025-01-31` or `7up` gets the advice.
+            let word = prefix(|c| continues_name(c) || matches!(c, '.' | '+'));
             let advice =
                 || format!("{word} is no number; put text in quotes and a name in backticks");
             Ok((
@@ -84,7 +88,7 @@ fn first(text: &str) -> Result<(Token<'_>, usize), String> {
             ))
         }
         c if begins_name(c) => {
-            let word = run(continues_name);
+            let word = prefix(continues_name);
             Ok((
                 keyword(word).map_or_else(|| Token::Name(word.to_owned()), Token::Fixed),
                 word.len(),
