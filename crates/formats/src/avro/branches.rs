@@ -41,6 +41,7 @@ impl Avro {
             [only] => Some(only),
             _ => None,
         });
+        // A branch's label is its full name, or its keyword if it has no name.
         let labelled = |label: &str| {
             Some(Candidate {
                 index: (0..branches.len()).find(|index| of(*index).label() == label)?,
@@ -48,6 +49,7 @@ impl Avro {
             })
         };
 
+        // This is rule 1. An unknown label leaves no candidate, so the value is refused.
         let marked = sole_member.and_then(|member| member.name.strip_prefix(BRANCH_MARK));
         if let Some(label) = marked.filter(|_| choice == Choice::Best) {
             return Vec::from_iter(labelled(label));
@@ -72,6 +74,7 @@ impl Avro {
             plain.sort_by_key(|candidate| loss(of(candidate.index), value));
         }
 
+        // The branch of rule 2 goes before those of rule 3, and that of rule 4 after them.
         plain.splice(0..0, self.namesake(branches, value));
         plain.extend(wrapped);
         plain

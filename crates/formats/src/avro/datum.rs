@@ -34,6 +34,8 @@ impl Avro {
         self.datum(self.root, input, &mut Budget::default())
     }
 
+    /// Reads a value of the type `id`. `budget` bounds the steps and the depth. A failure ends the whole read, so
+    /// it need not `leave`.
     fn datum<'d>(&'d self, id: Id, input: &mut &'d [u8], budget: &mut Budget) -> Option<Datum<'d>> {
         if !budget.enter() {
             return None;
@@ -46,6 +48,7 @@ impl Avro {
         };
         let datum = match &of.kind {
             Kind::Primitive("boolean") => {
+                // A byte other than 0 or 1 is refused.
                 Datum::Boolean(*[false, true].get(usize::from(*input.split_off_first()?))?)
             }
             Kind::Primitive("int") => Datum::Long(i32::try_from(take_long(input)?).ok()?.into()),
@@ -67,12 +70,14 @@ impl Avro {
             }
             Kind::Primitive("string") => Datum::Text(take_text(input)?),
             Kind::Primitive("bytes") => bytes(take_bytes(input)?),
+            // The remaining primitive is `null`. A parsed schema has no undefined type.
             Kind::Primitive(_) | Kind::Undefined => Datum::Null,
             Kind::Fixed(size) => bytes(input.split_off(..*size)?),
             Kind::Enum { symbols, .. } => Datum::Text(symbols.get(take_index(input)?)?),
             Kind::Union(branches) => {
                 self.datum(*branches.get(take_index(input)?)?, input, budget)?
             }
+            // Arrays and maps come in blocks, each with its count. A count of 0 ends them.
             Kind::Array(of) => {
                 let mut items = Vec::new();
                 while let count @ 1.. = take_item_count(input)? {

@@ -1,5 +1,9 @@
 //! Reads Avro's binary encoding into nodes that borrow from it, and resolves them against a reader's
 //! schema on the way. A node knows its type and its union, so nothing of its meaning is lost.
+//!
+//! A `TypeInSchema` is a schema with the id of one of its types. Its `of` returns that type, and `to` goes to
+//! another type of the same schema. The `budget` bounds the steps and the depth of a read, and the `allowance` its
+//! memory. A step that returns `None` ends the read, and `whole` finds the reason.
 
 use std::borrow::Cow;
 
@@ -29,7 +33,7 @@ pub(super) enum Origin {
     Plain,
     /// It was written as another primitive type.
     Promoted,
-    /// See [`Resolved::Foreign`].
+    /// It is a record that the reader does not know, in a place where records differ by their names.
     Foreign,
 }
 
@@ -109,7 +113,8 @@ impl<'a, 'l> Decoder<'a, 'l> {
         }
     }
 
-    /// With `is_bare`, the value is bytes without a length.
+    /// Reads a value of the type `writer`, and gives it the type `reader` if the two resolve. Otherwise it keeps
+    /// the writer's type, which is no error. With `is_bare`, the value is bytes without a length.
     fn any(
         &mut self,
         writer: TypeInSchema<'a>,
@@ -120,7 +125,8 @@ impl<'a, 'l> Decoder<'a, 'l> {
         let written = match &writer.of().kind {
             Kind::Union(branches) => {
                 let branch = *branches.get(self.count()?)?;
-                // Resolving and showing a branch look through the others. The strict form does neither.
+                // Resolving a branch and turning it into JSON each search all branches, so the budget is charged
+                // for them. The strict form needs neither search.
                 self.budget
                     .scan(if self.is_strict { 0 } else { branches.len() });
                 self.enter()?;
@@ -154,6 +160,7 @@ impl<'a, 'l> Decoder<'a, 'l> {
             _ => {}
         }
 
+        // A union has entered a second level for its branch.
         if written.id != writer.id {
             self.budget.leave();
         }
@@ -161,6 +168,8 @@ impl<'a, 'l> Decoder<'a, 'l> {
         Some(node)
     }
 
+    /// Reads the bytes of the type `written`. `read` is the reader's type for it, against which nested values are
+    /// resolved.
     fn content(
         &mut self,
         written: TypeInSchema<'a>,
@@ -184,21 +193,22 @@ impl<'a, 'l> Decoder<'a, 'l> {
             Kind::Primitive("double") => Content::Double(f64::from_le_bytes(self.array()?)),
             Kind::Primitive("string") => Content::Text(self.text()?),
             Kind::Primitive("bytes") => self.count().and_then(|size| self.bytes(size))?,
+            // Only `null` gets here: `any` has chosen a union's branch, and a parsed schema has no undefined type.
             Kind::Primitive(_) | Kind::Undefined | Kind::Union(_) => Content::Null,
             Kind::Fixed(size) => self.bytes(*size)?,
             Kind::Enum { symbols, .. } => {
                 let symbol = symbols.get(self.count()?)?;
                 Content::Text(self.counted(symbol)?)
             }
-            Kind::Array(items) => Content::Items(
-                self.blocks(|decoder| decoder.any(written.to(*items), inner, false))?,
-            ),
+            Kind::Array(items) => Content::Items(self.blocks(|decoder| {
+                decoder.any(written.to(*items), inner, /* is_bare */ false)
+            })?),
             Kind::Map(values) => Content::Entries(self.blocks(|decoder| {
                 let key = Some(decoder.text()?);
                 Some(Entry {
                     name: key,
                     written_name: key,
-                    node: decoder.any(written.to(*values), inner, false)?,
+                    node: decoder.any(written.to(*values), inner, /* is_bare */ false)?,
                 })
             })?),
             Kind::Record { .. } => {
@@ -207,8 +217,9 @@ impl<'a, 'l> Decoder<'a, 'l> {
         })
     }
 
-    /// Returns the reader's fields in their order, and then those that only the writer has. A field
-    /// with neither a value nor a default is left out.
+    /// Returns the reader's fields in their order, and then those that only the writer has. A field with neither a
+    /// value nor a default is left out. Without `is_resolved` the record has no reader's type, and `read` is
+    /// `written`.
     fn record(
         &mut self,
         written: TypeInSchema<'a>,
@@ -220,6 +231,7 @@ impl<'a, 'l> Decoder<'a, 'l> {
         let mut entries: Vec<Option<Entry<'a>>> = read_fields.iter().map(|_| None).collect();
 
         for (index, field) in written_fields.iter().enumerate() {
+            // The reader's field is found by name or by alias. If two written fields match it, the first one wins.
             let target = field_index(read_fields, written_fields, index)
                 .filter(|target| entries[*target].is_none());
             let own = target.map(|target| &read_fields[target]);
@@ -227,7 +239,7 @@ impl<'a, 'l> Decoder<'a, 'l> {
             let entry = Some(Entry {
                 name: own.map(|own| own.name.as_str()),
                 written_name: Some(self.counted(&field.name)?),
-                node: self.any(written.to(field.of), reader, false)?,
+                node: self.any(written.to(field.of), reader, /* is_bare */ false)?,
             });
             match target {
                 Some(target) => entries[target] = entry,
@@ -239,8 +251,13 @@ impl<'a, 'l> Decoder<'a, 'l> {
             if entry.is_none()
                 && let Some(default) = encoded_default(read.avro, field)
             {
+                // The default is decoded like any value, with its encoding in place of the input for a moment.
                 let rest = std::mem::replace(&mut self.rest, default);
-                let node = self.any(read.to(field.of), None, false);
+                let node = self.any(
+                    read.to(field.of),
+                    /* reader */ None,
+                    /* is_bare */ false,
+                );
                 self.rest = rest;
                 *entry = Some(Entry {
                     name: Some(self.counted(&field.name)?),
@@ -252,7 +269,8 @@ impl<'a, 'l> Decoder<'a, 'l> {
         Some(entries.into_iter().flatten().collect())
     }
 
-    /// Gives a node the reader's type `id`, a branch of `reader`, unless that would change its meaning.
+    /// Gives a node the reader's type `id`, a branch of `reader`, unless that would change its meaning. The node
+    /// then keeps the writer's type. `None` if its value cannot be converted to the reader's logical type.
     fn adopt(&mut self, node: &mut Node<'a>, reader: TypeInSchema<'a>, id: Id) -> Option<()> {
         let written = node.of();
         let read = reader.to(id).of();
@@ -260,6 +278,7 @@ impl<'a, 'l> Decoder<'a, 'l> {
             (Kind::Enum { symbols, default }, Content::Text(symbol))
                 if !symbols.iter().any(|known| known == symbol) =>
             {
+                // The reader lacks this symbol, and has to have a default to take it.
                 let Some(default) = default else {
                     return Some(());
                 };
@@ -272,6 +291,7 @@ impl<'a, 'l> Decoder<'a, 'l> {
                 };
                 node.content = Content::Text(text);
             }
+            // Likewise, a text is not the bytes of a decimal.
             (Kind::Primitive("bytes"), Content::Text(_)) if Logical::of(read).is_some() => {
                 return Some(());
             }
@@ -290,6 +310,7 @@ impl<'a, 'l> Decoder<'a, 'l> {
             }
         }
 
+        // The keywords differ after a promotion such as `int` to `long`.
         if written.keyword() != read.keyword() {
             node.origin = Origin::Promoted;
         }

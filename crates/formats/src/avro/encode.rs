@@ -2,6 +2,9 @@
 //!
 //! A value is written exactly or refused. Only a fraction is ever rounded, and only to a `float` or a
 //! `double`. `branches.rs` says which branch of a union a value takes.
+//!
+//! A `Given` is a value of serde's data model. Its `Variant` is an enum's variant with content, and its `Symbol`
+//! one without. Structs and maps have `members`, and a `Variant` counts as a map with one entry.
 
 use serde_json::{Map, Value};
 
@@ -75,6 +78,7 @@ impl<'a> Encoder<'a> {
         }
     }
 
+    /// Writes a value as the type `id`. The budget bounds the steps and the depth.
     fn any(&mut self, id: Id, value: &Given<'_>) -> Result<(), ValueError> {
         let of = &self.avro.types[id];
         if self.is_trial {
@@ -88,12 +92,14 @@ impl<'a> Encoder<'a> {
 
         let result = match (&of.kind, value, value.members()) {
             (Kind::Union(branches), ..) => self.union(branches, value),
+            // A variant with the record's name wraps the record, unless a field has that name too.
             (Kind::Record { fields, .. }, Given::Variant(variant), _)
                 if is_named(of, &variant.name)
                     && fields.iter().all(|field| field.name != variant.name) =>
             {
                 self.any(id, &variant.value)
             }
+            // A variant without content stands for the empty record of its name, which takes no bytes.
             (Kind::Record { fields, .. }, Given::Symbol(name), _)
                 if fields.is_empty() && is_named(of, name) =>
             {
@@ -122,6 +128,7 @@ impl<'a> Encoder<'a> {
             .ok_or_else(|| value.mismatch(of.label()))
     }
 
+    /// Writes a value that has no parts; `None` if the type cannot hold it.
     fn scalar(&mut self, kind: &Kind, value: &Given<'_>) -> Option<()> {
         match (kind, value) {
             (Kind::Primitive("null"), Given::Null) => {}
@@ -129,6 +136,7 @@ impl<'a> Encoder<'a> {
             (Kind::Primitive("int"), _) => self.out.put_long(value.integer::<i32>()?.into()),
             (Kind::Primitive("long"), _) => self.out.put_long(value.integer()?),
             (Kind::Primitive("float"), _) => {
+                // A number that is too large for a `float` is refused, since it would become infinite.
                 let number = fraction(value)
                     .filter(|wide| wide.is_finite() == (*wide as f32).is_finite())?;
                 self.keeps_integer(value, (number as f32).into())?;
@@ -197,9 +205,11 @@ impl<'a> Encoder<'a> {
         Ok(())
     }
 
-    /// An unknown field is refused, since dropping it would lose data to a typing error.
+    /// Writes a record's fields in the schema's order. An unknown field is refused, since dropping it would lose
+    /// data to a typing error.
     fn record(&mut self, fields: &[Field], given: &[Member<'_>]) -> Result<(), ValueError> {
         let names = given.iter().map(|member| &*member.name);
+        // Members that are exactly the schema's fields, in order, need no search.
         let is_in_order = names.clone().eq(fields.iter().map(|field| &*field.name));
         let is_unknown = |name: &&str| fields.iter().all(|field| field.name != *name);
         if !is_in_order && let Some(unknown) = names.clone().find(is_unknown) {
@@ -213,12 +223,14 @@ impl<'a> Encoder<'a> {
             let member = if is_in_order {
                 given.get(index)
             } else {
+                // If a name is given twice, its last value counts.
                 given.iter().rfind(|member| member.name == *name)
             };
 
             let written = match (member, &field.default) {
                 (Some(member), _) => self.any(field.of, &member.value),
                 (None, Some(default)) => {
+                    // A default has its own rules for unions and logical types, so it gets its own encoder.
                     Encoder::new(self.avro, self.out, self.budget, Choice::Default)
                         .any(field.of, &default.clone().into())
                 }

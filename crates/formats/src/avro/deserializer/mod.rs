@@ -34,8 +34,10 @@ impl Avro {
         input: &[u8],
         reading: Reading<'_>,
     ) -> Result<T, ValueError> {
+        // The shower turns nodes into JSON. Its allowance bounds the memory of that and of the decoding.
         let mut shower = Shower::new(reading.bytes_max);
-        let node = Decoder::new(input, false, &mut shower.allowance).whole(self, reading.reader)?;
+        let node = Decoder::new(input, /* is_strict */ false, &mut shower.allowance)
+            .whole(self, reading.reader)?;
         let mut attempt = Attempt {
             form: reading.form,
             open_form: OpenForm::Json,
@@ -46,7 +48,7 @@ impl Avro {
 
         let mut first_error = None;
         loop {
-            let spent = attempt.shower.get_mut().allowance.clone();
+            let allowance_before = attempt.shower.get_mut().allowance.clone();
             let source = Source {
                 node: &node,
                 attempt: &attempt,
@@ -57,11 +59,14 @@ impl Avro {
                 Err(error) => error,
             };
 
-            // A value that is too large is not tried again.
+            // A value that is too large is not tried again. Otherwise the failed attempt's memory is given back.
             let allowance = &mut attempt.shower.get_mut().allowance;
             allowance.check().map_err(ValueError::new)?;
-            *allowance = spent;
+            *allowance = allowance_before;
 
+            // A struct gets a field twice if it takes a writer's field by an alias, and the reader's default too.
+            // The next attempt leaves that default out. Any other error leads to the next open form, and the first
+            // such error is returned if all fail.
             let repeated = error.repeated_field();
             match repeated.filter(|field| !attempt.aliased_fields.contains(field)) {
                 Some(field) => attempt.aliased_fields.push(field),
@@ -358,7 +363,9 @@ impl<'de> Deserializer<'de> for Source<'_> {
             return self.fields(visitor);
         };
 
-        // A withdrawal must not pass for a deposit because it has the same fields.
+        // A foreign record is one that the reader's schema does not know. It is refused if the struct is named
+        // after another record of the union: a withdrawal must not pass for a deposit because it has the same
+        // fields.
         let meant = declared.avro.branch_named(declared.branches(), name);
         let meant = meant.map(|index| declared.to(declared.branches()[index]));
         if *origin == Origin::Foreign
@@ -370,6 +377,8 @@ impl<'de> Deserializer<'de> for Source<'_> {
             )));
         }
 
+        // The struct's field names choose between the reader's and the writer's name of a field. A map's keys have
+        // only one name.
         let fields = Some(fields).filter(|_| self.node.of().is_record());
         visitor.visit_map(Entries::new(self, entries, fields))
     }

@@ -17,12 +17,14 @@ pub(super) struct Variant<'s> {
     content: Option<Source<'s>>,
 }
 
+/// Returns the variant that a value stands for. `variants` are the names that the Rust enum has.
 pub(super) fn of<'s>(
     source: Source<'s>,
     variants: &'static [&'static str],
 ) -> Result<Variant<'s>, ValueError> {
     let node = source.node;
     let avro = node.declared.avro;
+    // A type that is no union counts as its own only branch. `node.id` is the branch that the value has.
     let branches = node.declared.branches();
     let branch_of = |variant: &str| Some(branches[avro.branch_named(branches, variant)?]);
     let by_branch = variants
@@ -39,6 +41,7 @@ pub(super) fn of<'s>(
             content: None,
         }),
         Content::Entries(entries) => {
+            // A field that only the writer's schema has is without a name, and does not count.
             let mut read = entries.iter().filter_map(|entry| {
                 Some(Variant {
                     name: entry.name?,
@@ -54,6 +57,7 @@ pub(super) fn of<'s>(
     // no other branch beside it always decides, which leaves room for `#[serde(other)]`.
     let choices = branches.iter().filter(|id| !avro.types[**id].is_null());
     let has_choice = choices.count() > 1;
+    // The enum mirrors the union if each of its variants names a branch.
     let is_mirror = has_choice && variants.iter().all(|variant| branch_of(variant).is_some());
     let decides = |variant: &Variant<'_>| {
         !is_mirror && variants.contains(&variant.name) || !has_choice && variant.content.is_none()
@@ -63,10 +67,13 @@ pub(super) fn of<'s>(
         (Some(variant), _) if decides(&variant) => Ok(variant),
         (_, Some(variant)) => Ok(variant),
         // The enum itself refuses a name that it does not know.
-        _ if has_choice && node.of().is_record() => Ok(Variant {
-            name: split(&node.of().name).1,
-            content: None,
-        }),
+        _ if has_choice && node.of().is_record() => {
+            let (_namespace, name) = split(&node.of().name);
+            Ok(Variant {
+                name,
+                content: None,
+            })
+        }
         (Some(variant), None) => Ok(variant),
         (None, None) => Err(ValueError::new(format!(
             "the enum has no variant for {}",
