@@ -1,5 +1,8 @@
 //! Applies the topic's records. Like Confluent's registry it skips a damaged record, and stops at one of an
 //! unknown kind.
+//!
+//! A record is *late* if its id already belongs to another schema, as when a deposed leader wrote it. It is skipped,
+//! and noted in `late` until another record with its key follows.
 
 use std::sync::Arc;
 
@@ -49,6 +52,7 @@ impl Store {
         value: Option<Value>,
         timestamp_ms: i64,
     ) -> Result<Result<(), &'static str>, UnknownRecord> {
+        // This gives the subject its canonical name, in which the default context is not written out.
         let subject = &subject::beside("", key["subject"].as_str().unwrap_or_default());
         let Some(keytype) = key["keytype"].as_str() else {
             return Ok(Err("it has no keytype"));
@@ -65,9 +69,10 @@ impl Store {
             ("ASSOC", value) => self.associate(key, value, timestamp_ms),
             ("DELETE_SUBJECT", Some(value)) => {
                 let up_to = integer(&value["version"]).unwrap_or_default();
+                // The loop reads a clone while it changes the store. Clones share their data, so that is cheap.
                 for version in self
                     .clone()
-                    .versions(subject, false)
+                    .versions(subject, /* with_deleted */ false)
                     .filter(|version| version.number <= up_to)
                 {
                     self.insert(Version {
@@ -77,6 +82,7 @@ impl Store {
                 }
             }
             ("CLEAR_SUBJECT", Some(_)) => {
+                // This removes the soft-deleted versions of a subject, of a context, or of the whole registry.
                 let is_cleared = |version: &&Version| {
                     version.is_deleted && subject::is_within(&version.subject, subject)
                 };
@@ -103,6 +109,7 @@ impl Store {
         }
 
         let late_key = (subject.to_owned(), number);
+        // The check avoids `make_mut`, which copies a map that a clone of the store shares.
         if self.late.contains_key(&late_key) {
             Arc::make_mut(&mut self.late).remove(&late_key);
         }
