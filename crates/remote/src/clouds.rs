@@ -1,4 +1,6 @@
 //! Clients of the three cloud stores. The environment and the machine's identity are used only on request.
+//!
+//! `further` holds options under the names that `object_store` has for them, such as `aws_session_token`.
 
 use std::path::Path;
 use std::str::FromStr;
@@ -288,6 +290,7 @@ fn options<'c, K: FromStr>(
             } else if is_default_profile && !line.is_empty() && !line.starts_with(['#', ';']) {
                 let malformed = || failed(path, format!("line {number} is not name=value"));
                 let (name, value) = line.split_once('=').ok_or_else(malformed)?;
+                // `aws_security_token` is AWS's older name of the session token.
                 let name = name
                     .trim()
                     .to_lowercase()

@@ -35,6 +35,7 @@ pub(crate) struct AssumedRole {
     /// The whole request, which has its parameters in the query.
     url: Url,
     region: String,
+    /// The credentials that may assume the role. They sign the request to the token service.
     first: AwsCredentialProvider,
     client: HttpClient,
     /// The lock lets only one caller ask the service.
@@ -100,7 +101,8 @@ impl AssumedRole {
         let mut request = HttpRequest::new(Vec::<u8>::new().into());
         *request.uri_mut() = self.url.as_str().parse()?;
         let first = self.first.get_credential().await?;
-        AwsAuthorizer::new(&first, "sts", &self.region).try_authorize(&mut request, None)?;
+        AwsAuthorizer::new(&first, "sts", &self.region)
+            .try_authorize(&mut request, /* pre_calculated_digest */ None)?;
 
         let response = self.client.execute(request).await?;
         let status = response.status();

@@ -87,6 +87,7 @@ impl Store {
         })
     }
 
+    /// Starts a request at once, on the threads in turn, and returns the future of its result.
     fn run<T, F>(
         &self,
         verb: &'static str,
@@ -108,12 +109,14 @@ impl Store {
         let (thread, _) =
             &self.threads[self.turn.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
         let running = thread.spawn(async move { tokio::time::timeout(patience, request).await });
-        // An upload that was given up would take the line from the others, outside of their limit.
+        // A write always ends when its reply is dropped. It would otherwise use bandwidth, although it no longer counts
+        // against the broker's limit on uploads.
         let ends_with_reply = self.urgency == Urgency::Prompt || verb == "write";
         let abort = ends_with_reply.then(|| Abort(running.abort_handle()));
 
         Box::pin(async move {
             let _abort = abort;
+            // From the outside in, the results are those of the task, the time-out and the request.
             let reason = match running.await {
                 Ok(Ok(Ok(answer))) => return Ok(answer),
                 Ok(Ok(Err(object_store::Error::NotFound { .. }))) if verb == "read" => {
