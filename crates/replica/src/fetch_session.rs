@@ -394,6 +394,7 @@ impl FetchSessions {
 
         let partitions = session.wanted();
         let session_len = session.len();
+        // A session ends with its last partition.
         if session_len == 0 {
             self.sessions.remove(&session_id);
             return Ok(FetchPlan {

@@ -250,12 +250,15 @@ impl Fetcher {
     /// Returns the next request; `None` if there is nothing to fetch now.
     pub fn next_request(&mut self, now_ms: i64) -> Option<FetcherRequest> {
         self.find_changes(now_ms);
+        // Every partition is delayed, or none is followed.
         if self.delayed.len() == self.partitions.len() {
             return None;
         }
 
         let session_id = self.session_id;
         let session_epoch = self.session_epoch;
+        // The epoch advances with the request, since several may be in flight. The initial epoch stays until the leader
+        // has granted a session.
         if session_epoch != INITIAL_EPOCH {
             self.session_epoch = session_epoch.checked_add(1).unwrap_or(1);
         }
@@ -272,11 +275,13 @@ impl Fetcher {
                 .get(&key)
                 .filter(|followed| followed.not_before_ms <= now_ms);
             let Some(&Followed { progress, .. }) = due else {
+                // The partition is delayed or no longer followed, so it leaves the session.
                 if self.sent.remove(&key).is_some() {
                     request.forgotten.push(key);
                 }
                 continue;
             };
+            // A new run is named even at an unchanged position.
             if self.sent.insert(key, progress) != Some(progress) {
                 request.partitions.push((key, progress.position));
             }

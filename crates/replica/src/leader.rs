@@ -12,6 +12,8 @@
 //! - A proposal adds only replicas that have everything below the high watermark and below the start of this
 //!   leader's epoch, whose broker is neither fenced nor shutting down, and which fetched as the incarnation
 //!   that is registered (KIP-903).
+//!
+//! Each step takes a `moment`: the time, the offsets of the leader's own log, and the current settings.
 
 use std::collections::BTreeMap;
 
@@ -219,8 +221,8 @@ impl Leader {
         }
 
         self.partition_epoch = partition.partition_epoch;
-        // A follower that has stepped down was caught up a moment ago. It must not count as about
-        // to join, or the high watermark would wait for it.
+        // A follower that has left the ISR may have been caught up a moment ago. Its fetch times are reset, or it would
+        // count as about to join, and the high watermark would wait for it.
         for id in self.isr.iter().filter(|id| !partition.isr.contains(id)) {
             if let Some(state) = self.followers.get_mut(id) {
                 state.start_epoch(/* is_in_sync */ false, moment);
@@ -235,6 +237,7 @@ impl Leader {
             self.start_epoch(partition.leader_epoch, moment);
         }
 
+        // The followers that were just added have no broker epoch yet.
         self.note_brokers(broker_epoch);
         self.advance(moment)
     }

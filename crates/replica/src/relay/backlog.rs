@@ -3,6 +3,9 @@
 //! Such a producer queues its records, so they are old when they arrive. A mirror's records are old too, so age is only
 //! a suspicion. A probe decides: all records go directly for a moment. A throttled producer then sends its queue, and
 //! its partitions grow much faster than before. Others keep their rate.
+//!
+//! The relay replicates through an object store. At each *beat* the leader puts its new records into one object, and
+//! *withholds* them from fetches until the followers have read it. Records that go *directly* are fetched as usual.
 
 use std::collections::BTreeMap;
 
@@ -102,6 +105,7 @@ impl Backlog {
                 *way
             }
             ProbePhase::Holding { .. } => self.enter(ProbePhase::Watching, now_ms),
+            // The window starts again, since it must measure only records that waited for the store.
             ProbePhase::Watching if !was_withheld => self.enter(ProbePhase::Watching, now_ms),
             ProbePhase::Watching if is_window_over => self.look_for_suspects(now_ms),
             ProbePhase::Watching => Way::Store,

@@ -4,6 +4,9 @@
 //! - Followers learn of beats in order, and of a beat only after its object is stored or given up.
 //! - A record is withheld for a bounded time: a beat that is older than [`Beats::new`] allows goes directly, and so
 //!   does everything while no beat is made.
+//!
+//! A *beat* puts the leader's new records into one object of the store, where followers in other racks read them. Until
+//! then the records are *withheld* from their fetches. Records that go *directly* are fetched as usual.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -75,7 +78,7 @@ struct Progress {
     leader_epoch: i32,
     /// The next beat takes the records from here on.
     end_offset: i64,
-    /// The first offset in each recent beat that has records of the partition.
+    /// The number of each recent beat that has records of the partition, and the first offset in it.
     starts: VecDeque<(i64, i64)>,
 }
 
@@ -144,10 +147,12 @@ impl Beats {
                 starts: VecDeque::new(),
             };
             let progress = self.partitions.entry(key).or_insert_with(joining);
+            // The offsets of a beat count only in their leader epoch.
             if progress.leader_epoch != leader_epoch {
                 *progress = joining();
             }
 
+            // Beats that go directly withhold nothing, so their offsets are no longer needed.
             progress
                 .starts
                 .retain(|(beat, _)| *beat > self.direct_through_beat);

@@ -3,6 +3,9 @@
 //! A beat that is too small goes directly, so its records have waited for nothing. That wait can even be the cause: a
 //! producer with few small batches in flight slows down until it fills no beat. So the gate closes after a few small
 //! beats, and opens again once the direct traffic would fill them. If that fails at once, it stays closed for a while.
+//!
+//! A *beat* puts the leader's new records into one object of the store, for followers in other racks. While the gate is
+//! closed, they fetch all records *directly* from the leader.
 
 /// The gate closes after this many small beats in a row, and opens by the mean of as many.
 const BEATS: u64 = 5;
@@ -68,6 +71,7 @@ impl Gate {
                 }
             }
             GatePosition::Closed { until_ms, .. } if now_ms < *until_ms => {}
+            // After the hold, the traffic is summed over windows of `BEATS` beats.
             GatePosition::Closed { beats, bytes, .. } => {
                 *beats += 1;
                 *bytes += produced_bytes;

@@ -1,4 +1,7 @@
 //! Acknowledging and releasing records.
+//!
+//! Records in flight are kept as *runs*: consecutive offsets with one state. `isolate` splits the runs at the bounds of
+//! a range, and returns those inside. A *provisional* change is undone if the share coordinator does not store it.
 
 use super::aborted::LogBatch;
 use super::acquire::AcquiredRecords;
@@ -76,11 +79,13 @@ impl SharePartition {
         batches: &[Acknowledgement<'_>],
         now_ms: i64,
     ) -> Result<Option<StateWrite>, AcknowledgeError> {
+        // Records below the start offset are finished or deleted, so their acknowledgements are ignored.
         let mut last_offset = i64::MIN;
         for batch in batches
             .iter()
             .filter(|batch| batch.last_offset >= self.start_offset)
         {
+            // An overlap would acknowledge a record twice.
             if batch.first_offset <= last_offset {
                 return Err(AcknowledgeError::NotAcquired(batch.first_offset));
             }
@@ -101,6 +106,7 @@ impl SharePartition {
                 );
             }
         }
+        // Released records begin their back-off, if the group has one.
         self.begin_waits(&changes.batches, now_ms);
         Ok(self.write(changes, /* is_provisional */ true))
     }
@@ -122,7 +128,9 @@ impl SharePartition {
                 range.first_offset <= batch.last_offset && batch.base_offset <= range.last_offset
             })
         };
-        if !self.counts_unfinished()
+        // Klamm's settings are back-off and lossless dead letters.
+        let has_klamm_settings = self.counts_unfinished();
+        if !has_klamm_settings
             || !batches
                 .iter()
                 .filter(is_acquired)
@@ -199,6 +207,7 @@ impl SharePartition {
     }
 
     fn apply(&mut self, first: i64, last: i64, kind: i8, now_ms: i64, changes: &mut Changes) {
+        // The whole range lies below the start offset.
         if first > last {
             return;
         }
@@ -213,6 +222,8 @@ impl SharePartition {
             return;
         }
 
+        // A released record becomes available, or is given up at the delivery limit. A record that is given up goes to
+        // the dead-letter topic if there is one, and only then is `cause` used.
         let released = self.released_state();
         let given_up = self.given_up_state();
         let is_rejected = !matches!(kind, GAP | ACCEPT | RELEASE);

@@ -1,4 +1,7 @@
 //! Acquires records for a member, among the batches that were read from the log.
+//!
+//! Records in flight are kept as *runs*: consecutive offsets with one state. `isolate` splits the runs at the bounds of
+//! a range, and returns those inside.
 
 use std::sync::Arc;
 
@@ -103,8 +106,10 @@ impl SharePartition {
             self.take_new(&mut taking);
         }
 
+        // The timer must fire when the new locks expire.
         self.schedule(Some(lock_deadline_ms).filter(|_| !taking.acquired.is_empty()));
         let acquired = self.finish_aborted(taking.acquired, fetched.batches);
+        // The start offset can pass the compacted and aborted records that were just archived.
         self.advance_start();
         acquired
     }
@@ -164,6 +169,7 @@ impl SharePartition {
             } else if count == limit - 1 {
                 1
             } else {
+                // `acquired_with` is the number of records that were acquired together at first.
                 (acquired_with >> (count - careful + 1)).max(1)
             };
 

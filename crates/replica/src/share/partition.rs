@@ -1,5 +1,8 @@
 //! A partition as one share group sees it: the machine on the partition's leader.
 //!
+//! Records in flight are kept as *runs*: consecutive offsets with one state. A member's change of a run is
+//! *provisional* until its write is stored. The run keeps its holder until then, so that the change can be undone.
+//!
 //! # How it is driven
 //! The caller serialises all inputs. It loads the state from the share coordinator, then:
 //! 1. reads the log from [`SharePartition::next_fetch_offset`] on and lets a member acquire what was
@@ -102,9 +105,11 @@ impl SharePartition {
             expired_count: 0,
         };
 
+        // This only collects the batches in the state `Archiving` as dead letters. Nothing is written.
         let mut changes = Changes::default();
         for batch in batches {
             partition.load_batch(batch)?;
+            // The cause is not stored. Below the delivery limit, only a rejection gives a record up.
             let is_rejected = batch.delivery_count < partition.settings.delivery_count_limit;
             let cause = if is_rejected {
                 DeadLetterCause::Rejected
@@ -125,6 +130,7 @@ impl SharePartition {
             state,
             delivery_count,
         } = *batch;
+        // Batches must ascend without overlap, and the offset after the last one must not overflow.
         if first_offset < self.next_offset || last_offset < first_offset || last_offset == i64::MAX
         {
             return Err(CorruptState {
@@ -137,10 +143,16 @@ impl SharePartition {
             // These records were acquired when the earlier leader was lost, so they have no stored
             // state.
             let last = first_offset - 1;
-            let run = Run::free(self.next_offset, last, RecordState::Available, 0);
+            let run = Run::free(
+                self.next_offset,
+                last,
+                RecordState::Available,
+                /* delivery_count */ 0,
+            );
             self.in_flight.insert(self.next_offset, run);
         }
 
+        // Locks are not stored, so no member holds a loaded record.
         let state = if state == RecordState::Acquired {
             RecordState::Available
         } else {
@@ -287,7 +299,9 @@ impl SharePartition {
         self.delivery_complete_count += completed as i32;
         self.may_have_available = true;
         self.timer_ms = next_ms;
+        // An expired lock counts as a failure, so its records begin their back-off.
         self.begin_waits(&changes.batches, now_ms);
+        // The records have no holder to return to, so the change stands even if the write fails.
         self.write(changes, /* is_provisional */ false)
     }
 

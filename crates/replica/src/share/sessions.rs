@@ -84,6 +84,7 @@ impl ShareSessions {
         connection_id: u64,
     ) -> Result<Vec<SessionPartition>, ErrorCode> {
         match epoch {
+            // The session stays until the caller calls `close`.
             FINAL_EPOCH if self.sessions.contains_key(key) => Ok(Vec::new()),
             INITIAL_EPOCH if has_acknowledgements => Err(ErrorCode::INVALID_REQUEST),
             INITIAL_EPOCH => {
@@ -93,6 +94,7 @@ impl ShareSessions {
                 }
 
                 let mut session = Session::new(connection_id);
+                // The first response names all partitions anyway.
                 session.add(partitions, /* is_due */ false);
                 let all = session.all();
                 self.sessions.insert(key.clone(), session);

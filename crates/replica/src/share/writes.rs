@@ -179,6 +179,8 @@ impl SharePartition {
             leader_epoch: self.leader_epoch,
             start_offset: self.start_offset,
             delivery_complete_count: self.delivery_complete_count,
+            // With back-off or lossless dead letters, finished records get one state and delivery count, so that the
+            // share coordinator can merge them. Other batches stay as they are.
             batches: changes
                 .batches
                 .into_iter()

@@ -1,4 +1,6 @@
 //! The replay of `__remote_log_metadata`: the remote segments of all partitions.
+//!
+//! A partition's *home* is the partition of that topic which has its records.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -116,6 +118,7 @@ impl Catalog {
         if offset < self.position(home) {
             return Ok(());
         }
+        // The position advances first, so that a malformed record is skipped.
         self.skip_to(home, offset + 1);
 
         let key = |topic_id, partition| TopicIdPartition {
@@ -128,6 +131,8 @@ impl Catalog {
             }
             RemoteLogRecord::RemoteLogSegmentMetadataUpdate(record) => {
                 let of = &record.remote_log_segment_id.topic_id_partition;
+                // An update is ignored if the partition is unknown, or if its state is none that follows an
+                // announcement.
                 if let Some((log, change)) = self
                     .logs
                     .get_mut(&key(of.id, of.partition))
@@ -154,6 +159,7 @@ impl Catalog {
         Ok(())
     }
 
+    /// Adds a segment whose upload has begun. `at` is the record's offset in the metadata topic.
     fn announce(
         &mut self,
         home: i32,
@@ -188,6 +194,7 @@ impl Catalog {
                 partition: of.partition,
             })
             .or_default();
+        // This is the partition's first segment.
         if log.topic.is_empty() {
             log.topic = of.name.to_string();
             log.home = home;
@@ -205,6 +212,7 @@ impl Catalog {
                 },
                 at,
             ),
+            // A segment without Klamm's stamp was stored by a plug-in of Apache Kafka, and cannot be read.
             None => log.foreign_end = log.foreign_end.max(offsets.end),
         }
         Ok(())

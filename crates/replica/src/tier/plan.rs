@@ -1,4 +1,8 @@
 //! Decides a replica's next step: retention, eviction from the local disk, copying and removal.
+//!
+//! A log's *history*, or lineage, is its leader epochs with their offsets. A remote segment counts only as far as its
+//! epochs agree with that history, and this part is its *span*. `spans` lists them from an offset up to the first gap.
+//! `spans_beyond` lists all by their segments' ends, so they may overlap or leave gaps.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -173,6 +177,7 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
     let mut plan = Plan::default();
     if !policy.is_tiered {
         if leads {
+            // Every segment lies below this log start, and none is kept.
             plan_removals(&mut plan, remote, i64::MAX, |_| false);
         }
         return plan;
@@ -193,6 +198,7 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
         local.high_watermark,
     );
     let passed = passed.max(local.log_start_offset);
+    // `end_of` returns 0 if no segment can go.
     plan.evict_below =
         Some(end_of(local.closed(), passed.min(copied_to))).filter(|offset| *offset > 0);
     let is_evicted = |span: &Span| {
@@ -213,6 +219,7 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
     if !leads {
         return plan;
     }
+    // The remote metadata may show that an earlier leader has moved the log start further than this log knows.
     let start = remote.known_start(local.log_start_offset..local.local_start(), local.lineage());
     let start = retained_from(
         remote,
@@ -237,6 +244,7 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
         .filter(|segment| segment.offsets.end > copied_to);
     plan.copied_to = Some(copied_to);
     let due = policy.copy_lag.passed(&local.segments, |segment| {
+        // `passed` wants an age above the limit. The added millisecond makes a lag of 0 due at once.
         age_ms(segment).max(0).saturating_add(1)
     });
     let due = end_of(due, local.last_stable_offset);
@@ -249,6 +257,7 @@ pub fn plan(remote: &RemoteLog, local: &LocalLog, policy: &Policy, now_ms: i64) 
         .filter(|next| next.offsets.end <= due && unfinished < UNFINISHED_MAX)
         .cloned();
 
+    // The first segment of the retained log follows none.
     if plan.copy.is_some() && copied_to > start {
         plan.copy_follows = remote
             .spans(copied_to - 1, local.lineage())
@@ -296,7 +305,7 @@ fn unlisted(remote: &RemoteLog, local: &LocalLog, offsets: &Range<i64>) -> Optio
     (reached < offsets.end.min(local.local_start())).then_some(reached)
 }
 
-/// Applies total retention to both tiers as one log. Records that are in both count once.
+/// Returns the log start after total retention, applied to both tiers as one log. Records in both count once.
 fn retained_from(
     remote: &RemoteLog,
     local: &LocalLog,
@@ -304,6 +313,7 @@ fn retained_from(
     retention: Limit,
     now_ms: i64,
 ) -> i64 {
+    // The size of a part of a segment is estimated from its share of the offsets.
     let part = |offsets: Range<i64>, of: &Range<i64>, bytes: u64, max_timestamp| {
         let share = (offsets.end - offsets.start) as f64 / (of.end - of.start).max(1) as f64;
         LocalSegment {
@@ -351,6 +361,7 @@ fn retained_from(
 /// Returns the epochs of remote records that the log has lost, found from segment to segment backwards.
 /// Without them those segments would count as another history's, and be deleted.
 fn earlier_epochs(remote: &RemoteLog, local: &LocalLog) -> Epochs {
+    // The search begins at the oldest known epoch. If the log knows none, any epoch may precede it.
     let (mut epoch, mut start) = local
         .epochs
         .first()
@@ -358,7 +369,9 @@ fn earlier_epochs(remote: &RemoteLog, local: &LocalLog) -> Epochs {
         .unwrap_or((i32::MAX, local.local_start()));
 
     let mut found = Epochs::new();
+    // The record before `start` must be in the log, and no longer on the local disk.
     while start > local.log_start_offset && start <= local.local_start() {
+        // The candidates hold that record in an epoch that is not newer. Only the nearest segments are examined.
         let before = remote
             .copied_beyond(start - 1)
             .take(CHANGES_MAX)
@@ -382,6 +395,7 @@ fn earlier_epochs(remote: &RemoteLog, local: &LocalLog) -> Epochs {
             .into_iter()
             .rev()
         {
+            // An epoch that spans several segments keeps only its earliest start.
             found.pop_if(|later| later.0 == entry.0);
             found.push(entry);
             (epoch, start) = entry;

@@ -1,4 +1,7 @@
 //! The records of `__remote_log_metadata`, in Kafka's format and in the partitions that Kafka chooses.
+//!
+//! A *stamp* is Klamm's custom metadata of a segment. It holds the sizes of its files and objects, and the uploading
+//! broker's metadata offset and log start.
 
 use klamm_metadata::TopicIdPartition;
 use klamm_protocol::messages::{
@@ -68,7 +71,7 @@ pub struct Author<'a> {
 }
 
 impl<'a> Author<'a> {
-    /// Returns the record that announces a copy.
+    /// Returns the record that announces the upload of a segment.
     pub fn announce(&self, segment: &RemoteSegment) -> RemoteLogRecord<'a> {
         let TopicIdPartition {
             topic_id: id,
