@@ -3,6 +3,9 @@
 //! A tick proves only that its own partition has been read. After an outage or in a burst, a timely cancellation may
 //! lie unread in another one. So this loop finds a recent moment up to which all partitions have been read and
 //! committed, and a tick's time stays within two seconds of it. Partitions without ids need none of this.
+//!
+//! The *inbox* is the topic of the scheduled records, and the scheduler's group has its name. A *tick* is a record that
+//! the scheduler writes there. Reading it back lets a partition deliver the records that are due by the tick's time.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -65,8 +68,10 @@ async fn wait_until_read(
     backlogs: &mut BTreeMap<i32, Backlog>,
 ) {
     loop {
-        let asked = admin.list_group_offsets(board.config.inbox.name(), None);
+        let all_partitions = None;
+        let asked = admin.list_group_offsets(board.config.inbox.name(), all_partitions);
         let committed = timeout(BARRIER_PATIENCE, asked).await;
+        // A failed request counts as no progress, so an outage also ends the wait after `BARRIER_PATIENCE`.
         let committed = committed.ok().and_then(Result::ok).unwrap_or_default();
 
         let now = Instant::now();

@@ -102,9 +102,11 @@ impl Config {
     }
 
     pub(crate) fn streams(&self) -> Result<StreamsConfig, TopologyError> {
+        // The application's id is the inbox's name. The bootstrap servers follow with the user's settings.
         let mut streams = StreamsConfig::new(self.inbox.name(), "");
         streams.processing_guarantee = ProcessingGuarantee::ExactlyOnce;
 
+        // The producer and the changelogs must take the largest record that can be scheduled.
         let large = MESSAGE_BYTES_MAX.to_string();
         let buffer = (2 * MESSAGE_BYTES_MAX).to_string();
         let sizes = [
@@ -129,6 +131,7 @@ impl Config {
                 .setting("linger.ms")
                 .and_then(|linger| linger.trim().parse().ok());
             let request_ms = transaction_ms.saturating_add(WRITE_MARGIN_MS);
+            // A producer needs a delivery timeout of at least its request timeout plus its linger.
             let delivery_ms = request_ms
                 .saturating_add(WRITE_MARGIN_MS)
                 .saturating_add(linger_ms.unwrap_or(0));

@@ -1,4 +1,6 @@
 //! Reads what a record of the inbox asks for.
+//!
+//! The *inbox* is the topic of the scheduled records. `append_ms` is the time at which its broker appended a record.
 
 use jiff::Timestamp;
 use jiff::fmt::temporal::Pieces;
@@ -22,6 +24,7 @@ pub(crate) enum Instruction<'r> {
     Cancel {
         id: &'r [u8],
     },
+    /// Cancels a pending record by its key in the store, so that it needs no id.
     CancelEntry(EntryKey),
     /// A scheduler wrote the record when its clock showed this time.
     Tick {
@@ -61,6 +64,7 @@ pub(crate) fn read<'r>(
             .collect();
         format!("{} is {quoted:?}, which {reason}", header.name)
     };
+    // An id may be any bytes. The other headers must be text.
     if header.name == CANCEL {
         return cancelled_id(headers, bytes)
             .map(|id| Instruction::Cancel { id })
@@ -85,6 +89,7 @@ pub(crate) fn read<'r>(
         }
         DELAY_MS => append_ms
             .saturating_add(delay_ms(text).ok_or_else(|| wrong("is no number of milliseconds"))?),
+        // Only `DELIVER_AT` is left.
         _ => parse_due_time(text).map_err(wrong)?,
     };
 

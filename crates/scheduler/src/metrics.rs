@@ -58,6 +58,8 @@ pub async fn serve_metrics(
 
 impl Site {
     async fn answer(&self, request: &Parts) -> Response {
+        // The guard refuses requests that may come from a web page of another site, such as those under an unknown host
+        // name.
         if let Err(foreign) = self.guard.check_head(request) {
             return (
                 StatusCode::FORBIDDEN,

@@ -1,4 +1,7 @@
 //! Looks up the inbox and the changelogs: how many partitions they have, and which of those take writes.
+//!
+//! The *inbox* is the topic of the scheduled records. The *board* is the state that the Streams tasks share with the
+//! loops that run beside them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +32,7 @@ pub(crate) async fn look_up(board: &Board, admin: &Admin) -> Result<(), AdminErr
 
     let resources: Vec<_> = names.iter().map(ConfigResource::topic).collect();
     let minimums: BTreeMap<_, _> = admin
-        .describe_configs(&resources, false)
+        .describe_configs(&resources, /* include_documentation */ false)
         .await?
         .into_iter()
         .filter_map(|(resource, settings)| Some((resource.name, min_isr(&settings.ok()?))))
@@ -41,7 +44,9 @@ pub(crate) async fn look_up(board: &Board, admin: &Admin) -> Result<(), AdminErr
             what: format!("topic {name}"),
             refusal,
         })?;
+        // A topic whose settings cannot be seen counts as having a `min.insync.replicas` of 1.
         let partitions = Partitions::of(&topic, minimums.get(&name).copied().unwrap_or(1));
+        // The changelogs grow before the inbox, so the counts can differ.
         found.task_count = found.task_count.max(partitions.count());
 
         // The group's coordinator creates a deleted changelog again at once, so only its id shows the deletion.
@@ -61,9 +66,11 @@ pub(crate) async fn look_up(board: &Board, admin: &Admin) -> Result<(), AdminErr
     board.set_problem(Cause::OwnTopics, problem);
 
     let mut notes = board.notes();
+    // The modulus covers all sizes that the inbox has had. It tells which partitions may have a key's earlier record.
     for count in [found.inbox.count(), found.task_count] {
         notes.key_modulus = common_modulus(notes.key_modulus, count);
     }
+    // Other tasks may hold cancellations for such a partition, so its deliveries wait a while after it recovers.
     for partition in (0..found.task_count).filter(|partition| !found.takes_writes(*partition)) {
         notes.barrier.note_unwritable(partition, Instant::now());
     }

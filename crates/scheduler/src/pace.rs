@@ -94,6 +94,7 @@ impl Pace {
         rate_max: Option<u32>,
         now: Instant,
     ) -> Option<Turn> {
+        // No task delivers during a trial, or a refusal could not be traced to the trial's records.
         let is_busy = |search: &Search| search.trial.is_some_and(|trial| !trial.is_abandoned);
         if self.paused_until.is_some_and(|until| now < until)
             || self.search.as_ref().is_some_and(is_busy)
@@ -101,7 +102,7 @@ impl Pace {
             return None;
         }
 
-        // The refused record may have been cancelled, or its task moved.
+        // A search without a recent refusal ends, since the refused record may have been cancelled, or its task moved.
         self.search
             .take_if(|search| now - search.refused_at > PROBLEM_LIFE);
 

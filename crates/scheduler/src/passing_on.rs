@@ -7,6 +7,9 @@
 //! perhaps behind a later one with the same id. It therefore says when it was accepted, and removes only a record from
 //! before. That also makes its order and its repeats harmless, so one for a partition that takes no writes can wait
 //! in the store.
+//!
+//! Such a removal is *owed*. It is a row in the store `ledger.ids`, whose key begins with the partition.
+//! `ledger.totals.owed` lists the partitions with such rows, and `ledger.save` stores that list.
 
 use klamm_client::schedule::{CANCEL, DELAY_MS, SCHEDULE_ID};
 use klamm_operations::schedules::format::{ACCEPTED_AT, ACCEPTED_BEFORE, Entry, Owed, RECEIPT};
@@ -249,6 +252,7 @@ impl Outbox {
             if !removal.send(board, context, partition)? {
                 return Ok(false);
             }
+            // The row is deleted in the transaction that sends it.
             ledger.ids.put(&row, None)?;
             self.sent_until = Some(row);
         }

@@ -2,6 +2,9 @@
 //!
 //! The totals say what has been read, since they are committed with the pending records. The group's offsets are a
 //! copy, which an operator can reset and a mirror can carry ahead.
+//!
+//! The *inbox* is the topic of the scheduled records, and the group has its name. The *totals* are the summary that
+//! each of its partitions keeps in a state store.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,10 @@ use crate::own_topics::common_modulus;
 pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error> {
     let inbox = &board.config.inbox;
     // The offsets come before the totals, so that a running scheduler cannot put them ahead.
-    let committed = admin.list_group_offsets(inbox.name(), None).await?;
+    let all_partitions = None;
+    let committed = admin
+        .list_group_offsets(inbox.name(), all_partitions)
+        .await?;
     let totals = schedules::totals(admin, inbox).await?;
 
     let target = &board.config.target;
@@ -27,7 +33,8 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
         )]));
     }
 
-    // An earlier release stored no modulus, but totals for each partition that the inbox had then.
+    // The key modulus is the greatest common divisor of all partition counts that the inbox has had. An earlier release
+    // stored none, but totals for each partition that the inbox had then.
     let count = totals.keys().next_back().map_or(0, |last| last + 1);
     for stored in totals.values() {
         let mut notes = board.notes();
@@ -50,6 +57,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
     for (partition, start_offset) in starts {
         let read_offset = totals[&partition.partition].read_offset;
         if read_offset < start_offset {
+            // Unread records were deleted. The task counts them as lost when it reads its next record.
             board
                 .notes()
                 .overtaken_to
@@ -58,6 +66,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
             .get(&partition)
             .is_some_and(|committed| committed.offset > read_offset)
         {
+            // Streams would skip unread records. An offset that is behind can stay, since tasks ignore repeats.
             rewound.insert(partition, GroupOffset::new(read_offset));
         }
     }

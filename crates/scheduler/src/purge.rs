@@ -1,5 +1,8 @@
 //! Deletes the records of the inbox that are committed and old enough. The inbox has no retention of its own,
 //! which would not know what has been read.
+//!
+//! The *inbox* is the topic of the scheduled records, and the scheduler's group has its name. Each partition's *totals*
+//! are in a state store, and say how far it has been read.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -35,6 +38,7 @@ pub(crate) async fn run(board: &Board, admin: &Admin) -> Infallible {
 
 async fn purge(board: &Board, admin: &Admin) -> Result<(), Error> {
     let inbox = &board.config.inbox;
+    // `clocks` has an entry for each partition whose task runs in this instance.
     let own: Vec<_> = board
         .notes()
         .clocks
@@ -54,11 +58,13 @@ async fn purge(board: &Board, admin: &Admin) -> Result<(), Error> {
             .saturating_sub(milliseconds(board.config.inbox_retention))
             .max(0),
     );
+    // A partition without a recent record is left out, so the retention sets it no bound.
     let recent = look_up(admin, &own, kept_since, IsolationLevel::ReadUncommitted).await?;
 
     let mut before = BTreeMap::new();
     for (partition, committed) in committed {
-        // A topic that was created again has no committed offset, and a group that was reset has no such totals.
+        // Both offsets must have passed a record. The totals outlive an inbox that was created again, and the group's
+        // offset can be reset to beyond unread records.
         let read_offset = totals
             .get(&partition.partition)
             .map_or(0, |totals| totals.read_offset);

@@ -1,4 +1,7 @@
 //! Runs Streams with the loops beside it, and starts it again when it fails.
+//!
+//! The *inbox* is the topic of the scheduled records, which go to the *target* when they are due. The *board* is the
+//! state that the Streams tasks share with the loops.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -89,6 +92,7 @@ async fn keep_running(
     config: &StreamsConfig,
     mut stop: Pin<&mut (dyn Future<Output = ()> + '_)>,
 ) -> Result<(), Error> {
+    // Wrong topics end the first start at once. Later they are checked again, since they may just be growing.
     let mut checks_left = 0;
     loop {
         let prepared = tokio::select! {
@@ -156,6 +160,7 @@ async fn run_streams(
     mut config: StreamsConfig,
     stop: Pin<&mut (dyn Future<Output = ()> + '_)>,
 ) -> Result<Ending, Error> {
+    // Deliveries use the codec of the inbox's producers, once `compression::discover` has found one.
     let codec = board.notes().codec.name.clone();
     board.notes().is_compressing = codec.is_some() || board.config.compresses();
     if let Some(codec) = codec {
@@ -165,8 +170,10 @@ async fn run_streams(
     let watched = board.clone();
     config.set_retry_handler(move |error| target::on_failure(&watched, error));
     let watched = board.clone();
+    // A task pauses while it could not write its changelogs.
     config.set_task_hold(move |task| watched.notes().own_topics.holds_task(task.partition));
 
+    // In a simulation the stream thread is a future, which is polled below.
     let (streams, thread) = match &board.config.environment {
         Some(environment) => {
             let (streams, thread) =
@@ -184,6 +191,7 @@ async fn run_streams(
     let ended = async {
         let ending = tokio::select! {
             biased;
+            // Nobody has asked Streams to end. Without an error of its own, `Fenced` makes the caller start it again.
             ended = streams.wait() => return ended.and(Err(StreamsError::Fenced)),
             never = board.config.readiness.follow(&streams) => match never {},
             () = stop => {
@@ -225,6 +233,7 @@ fn topology(board: &Arc<Board>) -> Result<Topology, TopologyError> {
         .offset_reset(OffsetReset::Earliest);
 
     let for_tasks = board.clone();
+    // A task notes the partition on the board before it forwards a record. `None` leaves the choice to the producer.
     let as_chosen = || {
         let board = board.clone();
         Produced::<Bytes, Bytes>::new().partitioner(Arc::new(move |_, count| {

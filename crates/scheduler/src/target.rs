@@ -1,4 +1,6 @@
 //! Watches whether the target and the dead-letter topic can be written, and what the target would refuse.
+//!
+//! The *target* is the topic that gets the scheduled records when they are due.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -68,13 +70,18 @@ async fn look_up(board: &Board, admin: &Admin) -> Result<Result<Target, Obstacle
                 return Ok(Err(Obstacle::NoTopic(name.to_string())));
             }
             Ok(topic) => _ = topics.insert(name, topic),
+            // Any other refusal leaves the topic's partitions unknown, which holds no delivery back.
             Err(_) => {}
         }
     }
 
     // Without the right to see the settings, the broker's refusals say the same more slowly.
+    let include_documentation = false;
     let described = admin
-        .describe_configs(&[ConfigResource::topic(&config.target)], false)
+        .describe_configs(
+            &[ConfigResource::topic(&config.target)],
+            include_documentation,
+        )
         .await?;
     let settings: Vec<_> = described
         .into_iter()
@@ -115,6 +122,8 @@ pub(crate) fn on_failure(board: &Board, error: &StreamsError) -> bool {
         StreamsError::Delivery(refusal @ DeliveryError::Refused { topic, code, .. })
             if **topic == *board.config.target && OF_A_RECORD.contains(code) =>
         {
+            // A refusal does not name its record. The tasks search for it with ever smaller transactions, and then send
+            // it to the dead letters.
             let searched_for = board.notes().pace.record_refused(
                 format!("the target refuses the record: {refusal}"),
                 Instant::now(),

@@ -2,6 +2,16 @@
 //!
 //! Reading writes only to the stores and the inbox, also for a bad record. Deliveries leave in *turns*, which are punctuations.
 //! So a target that refuses or is missing holds up deliveries, and never the reading of cancellations.
+//!
+//! - The *inbox* is the topic of the scheduled records, which go to the *target* when they are due.
+//! - The *ledger* is the task's stores: the pending records, called *entries*, their index by id, and the *totals*. The
+//!   totals hold the counters, the read position and the key of the next entry.
+//! - A *tick* is a record that the scheduler writes to the inbox. A task that reads it has seen all earlier
+//!   cancellations, and may deliver up to the tick's time.
+//! - The *board* is the state that the tasks share with the loops beside Streams, such as the writer of the ticks.
+//! - A *trial* is a small transaction after a refusal. Trials shrink until they find the refused record, the *culprit*.
+//! - A *removal* asks other partitions to drop their earlier entry with the same key and id. It is *owed* while its
+//!   partition takes no writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,6 +87,7 @@ impl Processor<Bytes, Bytes> for Task {
             self.is_unsaved = true;
         }
 
+        // The totals keep the codec that was taken over from the inbox's producers, for the next start.
         let codec = self.board.notes().codec.name.clone();
         if codec.is_some() && ledger.totals.compression != codec {
             ledger.totals.compression = codec;
@@ -114,6 +125,7 @@ impl Processor<Bytes, Bytes> for Task {
         let had_ids = self.totals.has_ids;
         let read = instruction::read(record.headers, append_ms, &self.board.config);
         let mut ledger = Ledger::open(context, &mut self.totals)?;
+        // The scheduler found at its start that unread records were deleted up to this offset.
         if let Some(start_offset) = self.board.notes().overtaken_to.remove(&self.partition) {
             let skipped = start_offset.min(offset) - ledger.totals.read_offset;
             ledger.note_loss(skipped.max(0) as u64, context.wall_clock_time());
@@ -121,6 +133,7 @@ impl Processor<Bytes, Bytes> for Task {
         ledger.totals.read_offset = offset + 1;
         ledger.totals.read_ms = ledger.totals.read_ms.max(append_ms);
 
+        // Streams shows no batches. Another loop fetches that of the largest sample, to learn the producers' codec.
         if matches!(read, Ok(Instruction::Deliver { .. })) && self.board.is_looking_for_codec() {
             let bytes = payload_size(
                 record.key.map(Vec::as_slice),
@@ -213,7 +226,8 @@ impl Task {
         }
     }
 
-    /// Keeps the modulus in the totals, since a later scheduler cannot see how many partitions the inbox had before.
+    /// Keeps the modulus in the totals: the greatest common divisor of all partition counts that the inbox has had. A
+    /// later scheduler cannot see the earlier counts.
     fn note_key_modulus(&mut self) {
         let key_modulus = Some(self.board.notes().key_modulus);
         self.is_unsaved |= self.totals.key_modulus != key_modulus;
@@ -240,11 +254,13 @@ impl Task {
     fn take_turn(&mut self, now_ms: i64, context: &Context<'_>) -> ProcessResult<Option<Duration>> {
         let board = self.board.clone();
         let partition = self.partition;
+        // This task's trial has been committed. It skips a turn, so that the other tasks get trials too.
         if board.notes().pace.confirm(partition) {
             board.set_problem(Cause::Refusal, None);
             return Ok(Some(TURN_INTERVAL));
         }
 
+        // The clock may have been set back since the tick.
         self.horizon_ms = self.horizon_ms.min(now_ms);
         let horizon_ms = self.horizon_ms;
         let is_due = self.has_due_entry();
@@ -252,6 +268,7 @@ impl Task {
         let turn = notes
             .pace
             .turn(partition, board.config.rate_max, Instant::now());
+        // Nothing is allowed while the target is unusable, or while the rate, a pause or a trial holds deliveries back.
         let allowed = notes.target.clone().zip(turn);
         let inbox_partitions = notes.own_topics.inbox.count();
         let is_compressing = notes.is_compressing;
@@ -271,6 +288,7 @@ impl Task {
         let mut unwritable = None;
 
         let mut ledger = Ledger::open(context, &mut self.totals)?;
+        // The ledger offers its entries in order and removes each, until the closure returns false.
         ledger.take_first(now_ms, &mut |key, entry| {
             let Some((target, turn)) = &allowed else {
                 return Ok(false);
@@ -283,6 +301,7 @@ impl Task {
             }
 
             let size = payload_size(entry.key, entry.value);
+            // An oversized record may fit once it is compressed, so it waits while the producers' codec is looked up.
             if !is_compressing
                 && target.is_exceeded_by(entry)
                 && board.notes().codec.is_open_for(size)
@@ -302,6 +321,8 @@ impl Task {
                 .or(refusal)
                 .or_else(|| target.objection(entry, is_compressing));
 
+            // A record keeps its partition number if both topics have equally many. `choose` fails if the record's
+            // partition takes no writes. The sink's partitioner reads the choice from the board.
             let own = target.partitions.counterpart(partition, inbox_partitions);
             let chosen = match fault {
                 Some(_) => target.dead_letters.choose(entry.key, None),
@@ -344,6 +365,7 @@ impl Task {
             ledger.save()?;
         }
 
+        // The problem is renewed while it lasts, and cleared once when it ends.
         if std::mem::replace(&mut self.was_held, unwritable.is_some()) || self.was_held {
             board.set_problem(Cause::Unwritable(partition), unwritable);
         }
@@ -407,6 +429,7 @@ impl Task {
         Ledger::open(context, &mut self.totals)?.save()
     }
 
+    /// Tells the writer of the ticks when this partition needs its next one.
     fn publish(&self) {
         let clock = Clock {
             next_due_ms: self.totals.next.map(|next| next.time()),
@@ -437,6 +460,8 @@ fn carry_out(
     arrival: Arrival,
 ) -> ProcessResult<bool> {
     let key = record.key.map(Vec::as_slice);
+    // A removal from another partition may arrive after a newer record with its id, which must stay. In any
+    // cancellation, a key and id that are too long for the index cannot have an entry.
     if let Ok(Instruction::Cancel { id }) = read
         && let Some(before) = Accepted::passed_on(record.headers)
     {
@@ -461,6 +486,7 @@ fn carry_out(
 
     let totals = &mut *ledger.totals;
     totals.cancelled += u64::from(has_found);
+    // With this header the sender asks for the outcome, which it reads from the totals.
     if record.headers.last(RECEIPT).is_some() {
         totals.receipts.push(Receipt {
             offset: arrival.offset,
@@ -485,6 +511,7 @@ fn store(
     arrival: Arrival,
 ) -> ProcessResult<bool> {
     let offset = arrival.offset;
+    // The text is declared before the entry, which borrows it.
     let append_ms;
     let headers = record.headers.iter().map(|header| Header {
         key: header.name.as_bytes(),
@@ -522,7 +549,8 @@ fn store(
             Some("the record's key and klamm-schedule-id are longer than 60,000 bytes together");
     }
 
-    // No key lies before the arrival, so the turns never go back over the tombstones of delivered records.
+    // This time orders the store. It is never before the arrival, so the turns never go back over the tombstones of
+    // delivered records.
     let time_ms = if entry.fault.is_some() {
         arrival.time_ms
     } else {

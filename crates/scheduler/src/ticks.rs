@@ -1,6 +1,9 @@
 //! Writes a tick to each partition of the inbox that has a due record.
 //!
 //! Ticks are outside of the transactions, which would hold them back for a commit interval.
+//!
+//! The *inbox* is the topic of the scheduled records. A *tick* is a record with a time. The task that reads it moves
+//! its *horizon* to that time, and delivers what is due by then. Its `Clock` shows its horizon and its next due time.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -30,6 +33,7 @@ pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
         }
         let (clocks, may_deliver) = {
             let notes = board.notes();
+            // There is no target while the topics for deliveries cannot be written.
             (notes.clocks.clone(), notes.target.is_some())
         };
 
@@ -42,6 +46,7 @@ pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
             match time_until_tick(clock, last_ticks.get(&partition), now_ms) {
                 Some(Duration::ZERO) => {
                     let delivery = send(board, producer, partition, tick_ms).await;
+                    // `time_until_tick` has found a due time, so the fallback is never used.
                     let due_ms = clock.next_due_ms.unwrap_or(now_ms);
                     last_ticks.insert(
                         partition,
