@@ -192,6 +192,7 @@ impl Authorizer {
         host: IpAddr,
         question: &Question<'_>,
     ) -> Decision<'_> {
+        // `include` takes `Group:*` for any group, which must not make all members of groups super users.
         let has_super_group = || {
             self.super_users
                 .iter()
@@ -275,6 +276,7 @@ impl Authorizer {
         let Some(entries) = self.entries.get(&kind) else {
             return false;
         };
+        // Only the operation itself and ALL count here, and no operation that implies it.
         let names = |from: &HashMap<Box<str>, Vec<Acl>>, permission| -> BTreeSet<Box<str>> {
             let concerned = |acl: &Acl| {
                 acl.permission == permission

@@ -37,7 +37,7 @@ enum Material {
         modulus: Vec<u8>,
         exponent: Vec<u8>,
     },
-    /// A curve's name, and the point or key on it.
+    /// The name of the signature algorithm that uses the curve, and the point or key on it.
     Curve(&'static str, Vec<u8>),
     P521(Es512, Vec<u8>),
 }
@@ -107,7 +107,7 @@ impl Key {
             let bytes = bytes(name)?;
             Some([vec![0; size.checked_sub(bytes.len())?], bytes].concat())
         };
-        // The first byte 4 marks an uncompressed point.
+        // The first byte 4 marks an uncompressed point. `size` is the length of a coordinate in bytes.
         let point = |size| Some([vec![4], coordinate("x", size)?, coordinate("y", size)?].concat());
 
         let material = match (text("kty")?, text("crv")) {

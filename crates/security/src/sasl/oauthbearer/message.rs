@@ -1,4 +1,6 @@
 //! The messages of OAUTHBEARER, and both sides of the exchange.
+//!
+//! The client sees the text of a `Refusal::Told`. That of a `Refusal::Untold` is only for the log.
 
 use crate::sasl::ClientError;
 use crate::sasl::scram::unescape_name;
@@ -78,6 +80,7 @@ impl Server {
         let accepted = match credentials.bearer_token(token, now_ms) {
             Ok(accepted) => accepted,
             Err(refusal) => {
+                // RFC 7628 sends the error as a challenge, which the client confirms before the login fails.
                 let json = refusal.to_json();
                 self.refusal = Some(json.clone());
                 return Ok(Step::Challenge(json.into_bytes()));

@@ -83,6 +83,7 @@ impl SignedPolicy {
             expires_ms: to_ms(expires),
             issued_ms: issued.map(to_ms),
             scope,
+            // The caller reads the groups once the token is accepted.
             groups: Groups::default(),
         })
     }

@@ -40,6 +40,7 @@ impl UnsecuredPolicy {
         };
 
         let skew = option("AllowableClockSkewMs").unwrap_or("0");
+        // The option has the range of Java's `int`.
         let clock_skew_ms = skew
             .parse::<u32>()
             .ok()
@@ -104,6 +105,7 @@ impl UnsecuredPolicy {
             expires_ms: to_ms(expires),
             issued_ms: issued.map(to_ms),
             scope,
+            // The caller reads the groups once the token is accepted.
             groups: Groups::default(),
         })
     }

@@ -76,6 +76,8 @@ impl Client {
         }
     }
 
+    /// Returns the client's final message with the proof of RFC 5802, and keeps the signature that the server must
+    /// send. `text` is the server's first message, and `bare` the client's without its header.
     fn prove(
         &mut self,
         text: &str,
@@ -85,6 +87,7 @@ impl Client {
     ) -> Result<Vec<u8>, ClientError> {
         let first =
             ServerFirst::parse(text).ok_or(ClientError::Invalid("salt or nonce is missing"))?;
+        // The server must append a part of its own to the client's nonce.
         if !first.nonce.starts_with(nonce) || first.nonce.len() == nonce.len() {
             return Err(ClientError::Invalid("the nonce is not the client's"));
         }
@@ -94,6 +97,7 @@ impl Client {
             ));
         }
 
+        // The check above has excluded zero.
         let iterations = NonZeroU32::new(first.iterations).unwrap_or(NonZeroU32::MIN);
         let salted = salted_password(self.hash, password, &first.salt, iterations)?;
         // `biws` is the header `n,,` in base64: no channel binding and no authorization id.

@@ -1,4 +1,6 @@
 //! The broker's side of SCRAM.
+//!
+//! The client sees the text of a `Refusal::Told`. That of a `Refusal::Untold` is only for the log.
 
 use std::sync::Arc;
 
@@ -82,6 +84,7 @@ impl Server {
 
         let nonce = format!("{}{server_nonce}", first.nonce);
         let answer = ServerFirst::write(&nonce, &credential.salt, credential.iterations);
+        // `bare` is the client's message without its GS2 header.
         let messages = format!("{},{answer}", first.bare);
         let client_nonce = first.nonce.to_owned();
         self.state = ServerStage::Challenged(Challenged {
