@@ -60,6 +60,7 @@ impl Rules {
             id,
             names: subjects_of(client, id).await?,
         };
+        // This strategy needs no record name, so the schema is fetched only to check the content.
         if self.strategy == SubjectStrategy::TopicName {
             let admitted = subjects.admit(None);
             if admitted.is_err() || !self.checks_content {
@@ -68,7 +69,9 @@ impl Rules {
         }
 
         let schema = client.schema(id).await?;
-        let parsed = client.parse("", &schema).await?;
+        // A subject would only give the context in which references are looked up.
+        let no_subject = "";
+        let parsed = client.parse(no_subject, &schema).await?;
         let admitted = match &parsed {
             Parsed::Protobuf(file) => {
                 return Ok(Ok(Some(
@@ -79,6 +82,7 @@ impl Rules {
         };
 
         let check = move |header: Option<&[u8]>, mut bytes: &[u8]| {
+            // Without a header the bytes begin with the schema's id, which is skipped.
             if header.is_none() {
                 SchemaId::take(&mut bytes);
             }

@@ -40,6 +40,7 @@ pub struct Client {
     preference: Preference,
     /// The `Authorization` of the settings. The login in a node's URL overrides it.
     login: Option<HeaderValue>,
+    /// A function that answers the requests in this process, in place of HTTP.
     local: Option<local::Local>,
     /// The `Authorization` of the user for whom a server calls.
     caller: Option<HeaderValue>,
@@ -209,7 +210,8 @@ impl Client {
         let mut imports = Vec::new();
         let mut seen = HashSet::new();
         // A stack of the schemas whose references are being fetched. Each becomes an import after
-        // all that it refers to.
+        // all that it refers to. An entry has the subject, the remaining references and the import, which the root
+        // lacks.
         let mut open = vec![(
             subject.to_owned(),
             schema.references.clone().into_iter(),
@@ -230,6 +232,7 @@ impl Client {
                 )));
             }
 
+            // A subject that names no context is in that of its parent.
             let Registered {
                 subject, schema, ..
             } = self
@@ -310,6 +313,7 @@ impl Client {
         if !body.is_null() {
             request.body = body.to_string().into_bytes();
         }
+        // If the registry asks for a login, this repeats the request with that of `caller`.
         self.send_for_caller(request).await
     }
 

@@ -31,6 +31,7 @@ impl Preference {
         let first = self.0.load(Ordering::Relaxed);
         let mut turns = 0..count;
         let mut asked = FuturesUnordered::new();
+        // This error is returned only if there is no node.
         let mut failure = Failure::Other(Error::Address);
 
         loop {
@@ -47,6 +48,7 @@ impl Preference {
                 asked.next().await
             };
             match ended {
+                // All nodes have failed.
                 None => return Err(failure),
                 Some((_, Err(error))) if is_nodes_fault(&error) => failure = error,
                 Some((node, result)) => {

@@ -29,6 +29,7 @@ impl Client {
                 Ok(())
             };
 
+            // The logins count with or without the prefix. Without it, `ssl.*` belongs to the Kafka client.
             match own.unwrap_or(name) {
                 "url" if own.is_some() => urls = value,
                 "basic.auth.user.info" => {

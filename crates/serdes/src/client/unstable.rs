@@ -46,7 +46,7 @@ impl Client {
                     json!(schema),
                 )
                 .await?;
-            // Older registries answer with the id alone.
+            // Older registries answer with the id alone, so the look-up below has to find the version.
             if !answer["version"].is_null() {
                 answer["subject"] = subject.into();
                 return registered(&answer);
@@ -104,7 +104,7 @@ impl Client {
                 .flatten()
                 .map(|association| read(&association["subject"]))
                 .collect(),
-            // Registries without associations.
+            // A registry without associations answers 404 or 405. Its error code may have two more digits.
             Err(
                 Failure::Other(Error::Refused {
                     code: 404 | 405 | 40400..40600,

@@ -268,6 +268,7 @@ impl Deserializer {
             Codec::Json(writer) => {
                 // Unlike a tree, the text has all digits.
                 let text = json_text(id, payload, bytes_max)?;
+                // This is the text with the reader's defaults added; `None` if it needs none.
                 let filled = match reader {
                     Some(Codec::Json(reader)) => reader.with_defaults(writer, text),
                     _ => Ok(None),
@@ -281,12 +282,14 @@ impl Deserializer {
             }
             Codec::Protobuf(file) => {
                 let message = protobuf_message(id, file, payload, bytes_max)?;
+                // The reader's message of the same name, in any package, gives new field names and defaults.
                 let reader = match reader {
                     Some(Codec::Protobuf(file)) => counterpart(file, &message.descriptor()),
                     _ => None,
                 };
 
                 let json = to_json(&message, reader.as_ref());
+                // JSON has `NaN` and the infinities only as strings. The second attempt gives those to floats.
                 T::deserialize(&json)
                     .or_else(|_| T::deserialize(Words::new(&json)))
                     .map_err(|error| unfit(id, error))

@@ -34,15 +34,20 @@ impl EarlierKeys {
         let mut rest = earlier;
         let id = SchemaId::take(&mut rest).ok_or(Error::NoSchemaId)?;
         let old = client.schema(id).await?;
-        let difference = match (&serializer.codec, Codec::load(client, "", &old).await?) {
+        // A subject would only give the context in which references are looked up.
+        let no_subject = "";
+        let difference = match (
+            &serializer.codec,
+            Codec::load(client, no_subject, &old).await?,
+        ) {
             (Codec::Avro(new), Codec::Avro(old)) => new.difference_from(&old),
             (Codec::Protobuf(new), Codec::Protobuf(file)) => {
                 let old = take_message(&file, &mut rest).ok_or(Error::NoSchemaId)?;
                 protobuf::difference(new, &old)
             }
             (Codec::Json(_), Codec::Json(_)) => {
-                let new_imports = client.imports("", own).await?;
-                let old_imports = client.imports("", &old).await?;
+                let new_imports = client.imports(no_subject, own).await?;
+                let old_imports = client.imports(no_subject, &old).await?;
                 json::difference(
                     &json::documents(&own.text, &new_imports),
                     &json::documents(&old.text, &old_imports),
@@ -55,6 +60,7 @@ impl EarlierKeys {
         };
 
         Ok(Self {
+            // The id and any message indexes have been taken off `rest`.
             prefix: earlier[..earlier.len() - rest.len()].to_vec(),
             difference,
         })

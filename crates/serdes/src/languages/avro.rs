@@ -1,4 +1,6 @@
 //! Avro's schema resolution, decided on the schemas alone, with the messages of Confluent's registry.
+//!
+//! An `Id` is an index into a schema's `types`, and a field's `of` is its type.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -36,6 +38,7 @@ struct Resolution<'a> {
     budget: &'a mut Budget,
     /// A pair that is still being compared has no faults, which ends the recursion.
     known: HashMap<(Id, Id), Vec<Fault>>,
+    /// The first field that matches several of the writer's through its aliases. It is reported in place of all faults.
     ambiguity: Option<String>,
 }
 
@@ -66,6 +69,7 @@ impl Resolution<'_> {
                     .flat_map(|(i, branch)| self.pair(reader_id, *branch, &format!("{path}/{i}")))
                     .collect()
             }
+            // One branch must read the writer's type. The branches' faults are not reported, so they get no path.
             (Kind::Union(read), _)
                 if read
                     .iter()
@@ -83,6 +87,7 @@ impl Resolution<'_> {
             (Kind::Map(read), Kind::Map(written)) => {
                 self.pair(*read, *written, &format!("{path}/values"))
             }
+            // Both are records, enums, fixed types or the same primitive. Only records have fields.
             _ if reader.keyword() == writer.keyword() => {
                 let mut faults = own_faults(reader, writer, path);
                 for (index, field) in reader.fields().iter().enumerate() {
@@ -107,6 +112,7 @@ impl Resolution<'_> {
         }
     }
 
+    /// Compares the reader's field at `index` with its source in the writer's `record`.
     fn field(&mut self, field: &Field, index: usize, record: Id, path: &str) -> Vec<Fault> {
         let is_source = |written: &&Field| {
             written.name == field.name || field.notes.aliases.contains(&written.name)
@@ -148,9 +154,10 @@ impl Resolution<'_> {
 /// Compares the names, sizes and symbols of two types of one kind.
 fn own_faults(reader: &Type, writer: &Type, path: &str) -> Vec<Fault> {
     let mut faults = Vec::new();
-    if split(&reader.name).1 != split(&writer.name).1
-        && !reader.notes.aliases.contains(&writer.name)
-    {
+    // Avro compares names without their namespaces.
+    let (_, read_name) = split(&reader.name);
+    let (_, written_name) = split(&writer.name);
+    if read_name != written_name && !reader.notes.aliases.contains(&writer.name) {
         faults.push(Rule::Name.broken(
             &format!("{path}/name"),
             format!("expected: {}", writer.name),
@@ -220,6 +227,7 @@ struct Fault {
 }
 
 impl Fault {
+    /// `reader` and `writer` are the words `new` and `old`, by the direction of the check.
     fn message(&self, Check { reader, writer, .. }: Check) -> String {
         let Self { rule, path, detail } = self;
         let differs = format!("in the {reader} schema does not match with the {writer} schema");

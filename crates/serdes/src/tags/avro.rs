@@ -8,6 +8,7 @@ pub(super) fn types(schema: &Avro) -> Vec<Type> {
     schema.types.iter().map(convert).collect()
 }
 
+/// Returns a type's node, with the tags from the attribute `confluent:tags`.
 fn convert(of: &avro::Type) -> Type {
     let field = |field: &avro::Field| {
         (
@@ -27,6 +28,7 @@ fn convert(of: &avro::Type) -> Type {
         full_name: of.name.clone(),
         tags: listed(of.notes.properties.get(ATTRIBUTE)),
         fields: of.fields().iter().map(field).collect(),
+        // These are the types that the value or its items may also have.
         alike: match &of.kind {
             Kind::Array(items) => vec![*items],
             Kind::Union(branches) => branches.clone(),
@@ -37,6 +39,7 @@ fn convert(of: &avro::Type) -> Type {
         } else {
             Vec::new()
         },
+        // This marks bytes whose meaning the schema does not give, so decimals do not count.
         is_bytes: matches!(of.kind, Kind::Primitive("bytes"))
             && !matches!(logical_type, Some("decimal" | "big-decimal")),
         is_unknown: false,

@@ -1,4 +1,7 @@
 //! The graph of a JSON Schema. It is read from the documents, since validation keeps no annotations.
+//!
+//! Each type has the tags of the attribute `confluent:tags`. Its `alike` lists the types that the value or its items
+//! may also have, and `values` those of members whose names are data, as in a map. An unknown type may have any tag.
 
 use std::collections::HashMap;
 

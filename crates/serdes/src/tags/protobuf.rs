@@ -11,6 +11,7 @@ use crate::languages::protobuf::Protobuf;
 const SCALAR: Id = 0;
 const BYTES: Id = 1;
 
+/// Returns the types, whose ids are their indexes. Each record names its own message, so the root lists all of them.
 pub(super) fn types(schema: &Protobuf) -> Result<(Vec<Type>, Root), String> {
     let file = schema.link()?;
     let tags = schema.tags();
@@ -50,7 +51,7 @@ pub(super) fn types(schema: &Protobuf) -> Result<(Vec<Type>, Root), String> {
             of.values
                 .push(id_of(message.map_entry_value_field().kind()));
         } else if name.starts_with("google.protobuf.") || name == "confluent.type.Decimal" {
-            // These stand for one value each. Their own field `value` says nothing about others of that name.
+            // These stand for one value each, so their own fields, such as `value`, are not listed.
             of.is_bytes = name == "google.protobuf.BytesValue";
         } else {
             name.clone_into(&mut of.full_name);
@@ -59,6 +60,7 @@ pub(super) fn types(schema: &Protobuf) -> Result<(Vec<Type>, Root), String> {
                     .fields()
                     .map(|own| (own.name().to_owned(), field(own.full_name(), own.kind()))),
             );
+            // The JSON of a message names an extension in brackets.
             for extension in message.extensions() {
                 let name = extension.full_name();
                 of.fields

@@ -3,6 +3,9 @@
 //! A pair of nodes is assumed to be compatible while it is compared, which ends recursion. The assumption
 //! stays if it holds, so a definition that is used many times is compared once. If it fails, all that was
 //! assumed since is dropped with it.
+//!
+//! `Others` is a *content model*: the rule for properties or items that a schema does not list. Names are visited in
+//! `hash_order`, that of Java's `HashSet`, so that the faults come in Confluent's order.
 
 use std::collections::HashSet;
 use std::mem::{discriminant, swap};
@@ -62,6 +65,7 @@ pub(crate) fn compare(
         .collect()
 }
 
+/// The addresses of a reader's node and a writer's. Ids would be ambiguous, since the graphs swap under `not`.
 type Pair = (*const Node, *const Node);
 
 struct Comparison<'a> {
@@ -96,6 +100,7 @@ impl Comparison<'_> {
                 writer
             },
         );
+        // The budget bounds the depth and the steps. Once it is spent, the caller refuses the schemas as too complex.
         if self.faults.len() > FAULTS_MAX || self.assumed.contains(&pair) || !self.budget.enter() {
             return true;
         }
@@ -259,6 +264,7 @@ impl Comparison<'_> {
                         (true, true) => "REQUIRED_PROPERTY_WITH_DEFAULT",
                         (false, _) => "OPTIONAL_PROPERTY",
                     };
+                    // Confluent's names tell required from optional only where the writer's model is open.
                     let added = if model == Others::Open {
                         what
                     } else {
@@ -381,6 +387,8 @@ impl Comparison<'_> {
         path: &str,
     ) {
         use Combinator::{All, Any, One};
+        // The combinator may change to `anyOf`, from a single branch to `oneOf` or a single branch, and from `allOf` to
+        // a single branch.
         let is_wider = matches!(
             ((read_by, read.len()), (written_by, written.len())),
             ((Any, _), _) | ((One, _) | (_, 1), (_, 1)) | ((_, 1), (All, _))

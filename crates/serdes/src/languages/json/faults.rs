@@ -16,7 +16,7 @@ pub(super) const LENIENTLY_ALLOWED: [&str; 9] = [
 ];
 
 /// Returns the message for a fault. The end of its name decides the sentence; the unmatched quote is
-/// Confluent's.
+/// Confluent's. `reader` and `writer` are the words `new` and `old`, by the direction of the check.
 pub(super) fn message(name: &str, path: &str, Check { reader, writer, .. }: Check) -> String {
     let at = format!("at path '#{}'", if path.is_empty() { "/" } else { path });
     let ours = format!("the {reader} schema");

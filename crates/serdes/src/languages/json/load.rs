@@ -67,6 +67,7 @@ pub(super) fn graph(root: &Value, imports: &[Import]) -> Result<Graph, String> {
         documents.push((name.as_str(), document));
     }
 
+    // The modern drafts are 2019-09 and 2020-12. Older ones have addresses such as `/draft-07/`.
     let is_modern = root["$schema"]
         .as_str()
         .is_some_and(|draft| draft.contains("/draft/20"));
@@ -92,6 +93,7 @@ pub(super) fn graph(root: &Value, imports: &[Import]) -> Result<Graph, String> {
 }
 
 struct Loader<'a> {
+    /// Finds the target of a `$ref` in the schema and its imports.
     addresses: Addresses<'a>,
     is_modern: bool,
     nodes: Vec<Node>,
@@ -100,6 +102,7 @@ struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
+    /// Returns the id of a subschema. A new one gets an empty node, and is queued to be loaded.
     fn id(&mut self, json: &'a Value) -> Id {
         *self.ids.entry(json).or_insert_with(|| {
             self.queue.push((self.nodes.len(), json));
@@ -141,6 +144,7 @@ impl<'a> Loader<'a> {
         })
     }
 
+    /// Returns a node for each constraint of a schema. A value must match all of them.
     fn parts(&mut self, json: &'a Value) -> Result<Vec<Node>, String> {
         let mut parts = Vec::new();
         if json.get("$ref").is_some() {
@@ -149,6 +153,7 @@ impl<'a> Loader<'a> {
             parts.push(plain(Shape::Ref(
                 self.id(self.addresses.target(json).ok_or(unknown)?),
             )));
+            // Up to draft 7, the keywords beside `$ref` are ignored.
             if !self.is_modern {
                 return Ok(parts);
             }
@@ -235,6 +240,7 @@ impl<'a> Loader<'a> {
                 Shape::Text(text.transpose()?.map(pattern).transpose()?)
             }
             "number" | "integer" => {
+                // In draft 4 these keywords are flags on a bound. Later they are numbers, which `bounds` reads.
                 let flags = [
                     ("maximum", "exclusiveMaximum"),
                     ("minimum", "exclusiveMinimum"),
@@ -255,6 +261,7 @@ impl<'a> Loader<'a> {
         };
 
         let mut bounds = bounds(json, family(name))?;
+        // The default is written out, so that it compares equal to an explicit 1.
         if self.is_modern && name == "array" && json.get("contains").is_some() {
             bounds.entry("minContains").or_insert(1.0);
         }

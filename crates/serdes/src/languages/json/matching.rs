@@ -68,6 +68,7 @@ impl Matcher<'_> {
 
     fn node(&mut self, node: &Node, value: &Value) -> Result<(), String> {
         match (&node.shape, value) {
+            // `then` and `else` have no effect without `if`.
             (Shape::Anything | Shape::Conditional([None, ..]), _) => Ok(()),
             (Shape::Nothing, _) => Err("the schema does not allow it".to_owned()),
             (Shape::Ref(id), _) => self.any(*id, value),
@@ -111,6 +112,7 @@ impl Matcher<'_> {
                     .as_ref()
                     .map_or(Ok(None), |pattern| pattern.matches(text));
                 let matches = matches.map_err(|error| self.give_up(error))?;
+                // `None` means that there is no pattern, or that it cannot be compiled.
                 ensure(matches != Some(false), "it does not match the pattern")?;
                 within_bounds(node, text.chars().count() as f64, &[])
             }
@@ -130,6 +132,8 @@ impl Matcher<'_> {
                 self.object(object, members, value)
             }
             (Shape::Array(array), Value::Array(items)) => self.array(node, array, items),
+            // The value has another type. It passes if only a keyword such as `minLength` implies the shape, and not
+            // `type`.
             (Shape::Text(_), _) => ensure(!node.is_typed, "expected a string"),
             (Shape::Number { .. }, _) => ensure(!node.is_typed, "expected a number"),
             (Shape::Object(_), _) => ensure(!node.is_typed, "expected an object"),
@@ -158,6 +162,8 @@ impl Matcher<'_> {
 
         for (name, member) in members {
             self.optional(object.dependent_schemas.get(name).copied(), whole)?;
+            // A member must match its schemas in `patternProperties` and `properties`, or else `additionalProperties`.
+            // Its name must match `propertyNames`.
             let mut listed = object
                 .patterns_of(name)
                 .map_err(|error| self.give_up(error))?;
@@ -173,6 +179,7 @@ impl Matcher<'_> {
     fn array(&mut self, node: &Node, array: &Array, items: &[Value]) -> Result<(), String> {
         within_bounds(node, items.len() as f64, &[])?;
 
+        // `additionalItems` applies only after a list of schemas for the first items.
         let others = if array.tuple.is_empty() {
             Others::Open
         } else {

@@ -1,5 +1,7 @@
 //! Decides by Confluent's rules whether one `.proto` file reads the messages of another. Messages pair by
 //! name, fields by number.
+//!
+//! A `Block` is a file's top level, a message or a oneof. The `fields` of a message leave out those of its oneofs.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -74,6 +76,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn message(&mut self, reader: &'a Block, writer: &'a Block, location: &Location) {
+        // The budget bounds the depth and the steps. Once it is spent, the caller refuses the schemas as too complex.
         if self.faults.len() > FAULTS_MAX || !self.budget.enter() {
             return;
         }
@@ -118,6 +121,7 @@ impl<'a> Comparison<'a> {
                 None if written.map_entry().is_none() => {
                     self.fault(Fault::MessageRemoved, location)
                 }
+                // The entry type of a map is compared through its field, and may disappear with it.
                 None => {}
             }
         }
@@ -144,6 +148,7 @@ impl<'a> Comparison<'a> {
                     moved += 1;
                 }
             }
+            // A oneof keeps one value, so it must not join fields that the writer could set together.
             match moved {
                 1 if has_old_fields => {
                     self.fault(Fault::MovedToExisting, &location.at(&oneof.name))
@@ -154,6 +159,7 @@ impl<'a> Comparison<'a> {
         }
 
         for (read, oneof) in paired(&reader.oneofs, &writer.oneofs) {
+            // Oneofs pair by name, and one that the reader lacks is no fault.
             let Some(read) = read.map(by_number) else {
                 continue;
             };
@@ -295,6 +301,7 @@ enum Fault {
 }
 
 impl Fault {
+    /// Returns Confluent's text. `reader` and `writer` are the words `new` and `old`, by the direction of the check.
     fn message(self, path: &str, Check { reader, writer, .. }: Check) -> String {
         let at = format!("at path '{path}' in the {reader} schema");
         let lacks = |what| format!("The {reader} schema is missing a {what} '{path}' in");

@@ -45,15 +45,19 @@ struct Scope {
 }
 
 impl Cost {
+    /// Adds a file's top level or a declaration in braces, with all that is nested in it.
     fn add_block(&mut self, block: &Block, outer: Scope) {
         let scope = Scope {
             bytes: outer.bytes + block.name.len() + 1,
             parts: outer.parts + block.name.split('.').count(),
         };
+        // The names are the block's own, one for each field, and the request and response of each method.
         self.add_names(1 + block.fields.len() + 2 * block.methods.len(), scope);
+        // Merging the `extend` blocks compares the full name of each with the earlier ones.
         self.add_steps(block.extends.len(), block.extends.len() * scope.bytes);
         self.fields += block.fields.len();
 
+        // `map_entry` searches the options, and the fields too if it finds its option.
         let mut entry_steps = block.options.len();
         if let Some((key, value)) = block.map_entry() {
             self.entry_bytes_max = self.entry_bytes_max.max(key.len() + value.len());

@@ -79,6 +79,7 @@ impl Walk {
         }
 
         self.allowance.spend(MESSAGE_BYTES)?;
+        // A field without presence appears in the JSON with its default, even if the bytes lack it.
         for field in of
             .iter()
             .flat_map(|of| of.fields())
@@ -101,6 +102,7 @@ impl Walk {
                 break;
             }
 
+            // An unknown field has no type and no name, and counts as repeated.
             let (kind, name_bytes, is_repeated) = of
                 .and_then(|of| field(of, number))
                 .unwrap_or((None, 0, true));

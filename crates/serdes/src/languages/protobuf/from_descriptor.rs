@@ -73,9 +73,10 @@ pub(super) fn file(descriptor: &DynamicMessage) -> Option<File> {
     Some(file)
 }
 
+/// Converts the descriptor of a file, message, enum, oneof or service. The lists that its kind lacks stay empty.
 fn block(json: &Value, is_proto3: bool) -> Block {
     let nested = |name| each(json, name).map(|nested| block(nested, is_proto3));
-    // The ranges of an enum include their end, those of a message do not.
+    // The ranges of an enum include their end, those of a message do not. Only an enum has `value`.
     let past_end = i32::from(json.get("value").is_none());
     let numbers = |name| each(json, name).map(|range| ranges(range, past_end));
     let names = each(json, "reserved_name").map(|name| Ranges {
@@ -103,6 +104,7 @@ fn block(json: &Value, is_proto3: bool) -> Block {
     {
         add_field(&mut block, given, field(given, is_proto3));
     }
+    // The synthetic oneof of a proto3 `optional` field has stayed empty.
     block.oneofs.retain(|oneof| !oneof.fields.is_empty());
     block
 }
@@ -133,6 +135,7 @@ fn add_field(block: &mut Block, json: &Value, field: Field) {
     }
 }
 
+/// Converts a field or a value of an enum. `of` is the type's name, which is empty for the latter.
 fn field(json: &Value, is_proto3: bool) -> Field {
     let of = json.get("type_name").map_or_else(
         || text(&json["type"]).replace("TYPE_", "").to_lowercase(),
@@ -160,6 +163,7 @@ fn field(json: &Value, is_proto3: bool) -> Field {
 
     Field {
         label,
+        // A map stays a repeated field of its entry type, so it has no key type here.
         key: None,
         of,
         name: text(&json["name"]),

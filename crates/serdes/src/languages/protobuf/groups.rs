@@ -37,12 +37,14 @@ fn rewrite(of: &MessageDescriptor, rest: &mut &[u8], depth: usize) -> Option<Vec
                 rewrite(&nested, &mut rest.split_off(..length)?, depth + 1)?
             }
             _ => {
+                // Scalars and unknown fields are copied unchanged.
                 skip_field(wire_type, number, rest, DecodeContext::default()).ok()?;
                 out.extend(&start[..start.len() - rest.len()]);
                 continue;
             }
         };
 
+        // A nested message gets the encoding that the schema declares, whichever it came in.
         if field.is_some_and(|field| field.is_group()) {
             encode_key(number, WireType::StartGroup, &mut out);
             out.extend(content);

@@ -28,7 +28,9 @@ impl Protobuf {
 }
 
 impl Names<'_> {
+    /// Normalizes a file's top level or a declaration in braces. `scope` is its full name, with a leading dot.
     fn normalize(&self, block: &mut Block, scope: &str) -> Result<(), String> {
+        // The entry types of maps are dropped, since `normalize_field` turns their fields into `map<K, V>`.
         block
             .messages
             .retain(|message| message.map_entry().is_none());
@@ -41,6 +43,7 @@ impl Names<'_> {
         {
             self.normalize(nested, &format!("{scope}.{}", nested.name))?;
         }
+        // These blocks declare no types, so they open no scope.
         for nested in [
             &mut block.enums,
             &mut block.oneofs,
@@ -115,10 +118,12 @@ impl Names<'_> {
     pub(super) fn normalized_options(&self, given: &[Setting], scope: &str) -> Vec<Setting> {
         let mut options: Vec<Setting> = Vec::new();
         for mut option in given.iter().cloned() {
+            // A custom option is `(name).path = value`. It stays as it is if its path names a further extension.
             let is_joinable = option.is_custom && !option.path.contains('(');
             if let Some((full, field)) = self.find_extension(scope, &option.name)
                 && is_joinable
             {
+                // The full name loses its leading dot, and `(a).b.c = 1` becomes `(a) = { b: { c: 1 } }`.
                 option.name = full[1..].to_owned();
                 for part in take(&mut option.path)
                     .rsplitn(NESTING_MAX, '.')
@@ -130,6 +135,7 @@ impl Names<'_> {
                 let earlier = options
                     .iter_mut()
                     .find(|earlier| earlier.is_custom && earlier.name == option.name);
+                // Each occurrence of a repeated option is an element of its own.
                 if let Some(earlier) = earlier.filter(|_| field.label != Some("repeated")) {
                     merge(&mut earlier.value, option.value);
                     continue;

@@ -67,6 +67,7 @@ fn collect_tags(block: &Block, scope: &str, found: &mut HashMap<String, BTreeSet
     }
 }
 
+/// Returns the tags in the option `name`, which are written as `(name) = { tags: [..] }` or as `(name).tags = ..`.
 fn tags(options: &[Setting], name: &str) -> BTreeSet<String> {
     let mut lists = Vec::new();
     for option in options

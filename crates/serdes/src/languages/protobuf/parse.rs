@@ -1,4 +1,7 @@
 //! The grammar of proto2 and proto3. Comments are dropped.
+//!
+//! The scanner's `eat` and `eat_word` take a token if it is next, and return whether it was. A *word* includes its
+//! dots.
 
 use std::collections::HashMap;
 
@@ -30,10 +33,12 @@ pub(super) fn file(text: &str) -> Result<File> {
 
     while parser.input.peek().is_some() {
         let input = &mut parser.input;
+        // The top block is named by the package. A second `package` fails as an unexpected word.
         if file.top.name.is_empty() && input.eat_word("package") {
             file.top.name = input.word()?.to_owned();
             input.expect(';')?;
         } else if input.eat_word("import") {
+            // A weak import counts as a plain one.
             input.eat_word("weak");
             let list = if input.eat_word("public") {
                 &mut file.public_imports
@@ -117,6 +122,7 @@ impl Parser<'_> {
                 return start.fail(&format!("unexpected word {word:.40}"));
             }
             _ => {
+                // The word begins a field or a value of an enum, so the scanner goes back to it.
                 self.input = start;
                 return self.field(within, block);
             }
@@ -253,6 +259,7 @@ impl Parser<'_> {
         Ok(items)
     }
 
+    /// Reads `name = value`, or a custom option with an optional path, such as `(name).a.(b) = value`.
     fn option(&mut self) -> Result<Setting> {
         let input = &mut self.input;
         let is_custom = input.eat('(');

@@ -69,6 +69,7 @@ fn fields(message: &DynamicMessage, reader: Option<&MessageDescriptor>) -> Map<S
     let of = message.descriptor();
     let mut members = Map::new();
     for field in of.fields() {
+        // A field without presence is always shown, since its default cannot be told from an unset value.
         if !field.supports_presence() || message.has_field(&field) {
             let read = reader.and_then(|reader| same_field(reader, &field));
             let read_kind = read.as_ref().map(|read| read.kind());
@@ -136,6 +137,7 @@ fn value(kind: &Kind, read: Option<&Kind>, given: &Proto) -> Value {
         Proto::Message(message) => to_json(message, read.and_then(Kind::as_message)),
         Proto::List(items) => items.iter().map(|item| value(kind, read, item)).collect(),
         Proto::Map(map) => {
+            // The type of a map is always its entry message, so the fallback is never used.
             let of = kind
                 .as_message()
                 .map_or(Kind::Bytes, |entry| entry.map_entry_value_field().kind());
@@ -150,6 +152,7 @@ fn value(kind: &Kind, read: Option<&Kind>, given: &Proto) -> Value {
                 )
             };
             let mut pairs: Vec<_> = map.iter().collect();
+            // The decoded map is a hash map, whose order would differ from run to run.
             pairs.sort_by_key(|(key, _)| *key);
             pairs
                 .into_iter()

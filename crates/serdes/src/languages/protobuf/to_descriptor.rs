@@ -1,5 +1,8 @@
 //! From a syntax tree to a file descriptor, built in its JSON form. Of custom options only Confluent's are
 //! kept.
+//!
+//! A `Block` is a file's top level or a declaration in braces. A field's `of` is the name of its type. The values of an
+//! enum are fields too, and their `of` is empty.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost_reflect::prost::Message;
@@ -82,6 +85,7 @@ fn keep_encoding_options(block: &mut Block) {
         {
             match &mut default.value {
                 Constant::Text(text) if field.of == "bytes" => *text = escaped(text),
+                // Octal and hexadecimal integers become decimal.
                 Constant::Word(word) => {
                     *word = octal(word)
                         .or(integer(word))
@@ -114,6 +118,8 @@ fn escaped(text: &str) -> String {
 }
 
 impl Names<'_> {
+    /// Returns the descriptor of a file. `as_type` is `FileDescriptorProto`, and its pool decides which options are
+    /// known.
     fn describe(
         &self,
         name: &str,
@@ -140,10 +146,12 @@ impl Names<'_> {
             .chain(&file.public_imports)
             .cloned()
             .collect();
+        // These are indexes into `dependency`, where the public imports come last.
         json["public_dependency"] = (file.imports.len()..)
             .take(file.public_imports.len())
             .collect();
 
+        // This skips unknown options, and the lists that `block` writes although a kind of descriptor lacks them.
         let form = DeserializeOptions::new().deny_unknown_fields(false);
         DynamicMessage::deserialize_with_options(as_type, &json, &form)
             .map_err(|error| format!("an option: {error}"))
@@ -157,7 +165,7 @@ struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// Describes what files, messages and services have in common.
+    /// Describes what files, messages and services have in common. `messages` names the descriptor's list of messages.
     fn block(&self, block: &Block, messages: &str) -> Value {
         let mut json = self.named(&block.name, &block.options);
         json[messages] = block
@@ -251,6 +259,7 @@ impl Scope<'_> {
     }
 
     fn field(&self, field: &Field) -> Value {
+        // These two are written as options, but a descriptor has fields for them.
         let is_attribute = |option: &Setting| {
             !option.is_custom && matches!(&*option.name, "default" | "json_name")
         };

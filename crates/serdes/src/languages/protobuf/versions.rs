@@ -70,6 +70,7 @@ pub(crate) fn difference(own: &MessageDescriptor, earlier: &MessageDescriptor) -
     let mut seen = HashSet::new();
     let mut open = vec![[own.clone(), earlier.clone()]];
     while let Some([own, earlier]) = open.pop() {
+        // Messages can be recursive, so each pair is compared once.
         if !seen.insert([own.full_name().to_owned(), earlier.full_name().to_owned()]) {
             continue;
         }
@@ -148,6 +149,7 @@ fn outline(field: &FieldDescriptor) -> String {
         .flat_map(|oneof| oneof.fields())
         .map(|member| member.number());
     let numbers: BTreeSet<u32> = numbers.collect();
+    // A oneof with a single field, as proto3's `optional` makes one, moves nothing.
     if numbers.len() > 1 {
         words.push(format!("in a oneof of {numbers:?}"));
     }
