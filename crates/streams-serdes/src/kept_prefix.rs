@@ -41,6 +41,8 @@ impl KeptPrefix {
         own: &Schema,
         earlier: &[u8],
     ) -> Result<(), SerdeError> {
+        // `wait_out` retries while the registry is unavailable. An error that the stored key itself causes is passed
+        // through as the inner result.
         let compared = calls::wait_out(async || {
             match EarlierKeys::compare(client, serializer, own, earlier).await {
                 Err(error) if !is_records_fault(&error) => Err(calls::outage(

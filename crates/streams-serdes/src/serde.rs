@@ -26,7 +26,9 @@ pub(crate) struct RegistrySerde<F> {
 /// The serde's schema as one subject has it.
 struct Writer {
     serializer: Serializer,
+    /// The bytes that name the schema before a key or value.
     own_prefix: Vec<u8>,
+    /// The prefix of an earlier schema, if stored keys have one. All serdes of this schema share it.
     kept_prefix: Arc<KeptPrefix>,
     subject: String,
     /// Whether the kept prefix names a version of the subject. It is asked at the first key.
@@ -117,11 +119,13 @@ impl<F> RegistrySerde<F> {
     where
         F: Format<T>,
     {
+        // The application may have chosen one subject for all topics and stores.
         let subject = self.access.subject.as_deref().unwrap_or(subject);
         if let Some(writer) = self.writers.read().get(subject) {
             return Ok(Arc::clone(writer));
         }
 
+        // `wait_out` retries while the registry is unavailable. `adapt` prepares the serializer for the type `T`.
         let serializer = calls::wait_out(async || {
             let writer = self
                 .resolve(subject)
