@@ -332,6 +332,7 @@ impl StreamsConfig {
             "task.timeout.ms" => self.task_timeout = duration(name, value)?,
             "state.cleanup.delay.ms" => self.cleanup_delay = duration(name, value)?,
             "state.cleanup.dir.max.age.ms" => {
+                // A negative value means no limit.
                 self.folder_age_max = u64::try_from(parse::<i64>(name, value)?)
                     .ok()
                     .map(Duration::from_millis)
@@ -344,6 +345,7 @@ impl StreamsConfig {
                 self.dsl_stores_in_memory =
                     value == "in_memory" || value.ends_with("InMemoryDslStoreSuppliers")
             }
+            // Only the streams group protocol is supported.
             "group.protocol" if value.eq_ignore_ascii_case("streams") => {}
             "group.protocol" => return Err(invalid(name, value)),
             _ => {

@@ -1,4 +1,6 @@
 //! Splitting a stream.
+//!
+//! A stream's `place` is its operator in the DSL's graph, and `process` adds a processor below it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -44,7 +46,9 @@ impl<K: 'static, V: 'static> BranchedStream<K, V> {
             names: Vec::new(),
         }));
 
+        // This is the name that the user has chosen, or else the prefix with a number.
         let name = source.place.next("KSTREAM-BRANCH-");
+        // The branches are added after this operator, so each task copies them only when it is created.
         let supplier: Supplier = {
             let split: Arc<RwLock<Split<K, V>>> = split.clone();
             Arc::new(move || {
@@ -113,6 +117,7 @@ impl<K: 'static, V: 'static> BranchedStream<K, V> {
         self.branches
     }
 
+    /// Adds the processor of a branch. Branches are numbered from 1, and the default branch has 0.
     fn add(
         mut self,
         name: Option<&str>,
@@ -126,6 +131,7 @@ impl<K: 'static, V: 'static> BranchedStream<K, V> {
             split.names.push(name.clone());
         }
 
+        // This only uses up a number, so that later generated names match those of Kafka Streams.
         self.source.place.graph().generate(&name);
         let supplier = stateless(|context, flow| context.forward(flow));
         let place = self

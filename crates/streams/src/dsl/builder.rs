@@ -1,4 +1,7 @@
 //! The builder with which a topology of streams and tables begins.
+//!
+//! Generated names are numbered in the order of the calls, as in Kafka Streams. A `GraphPlace` is an operator in the
+//! graph, with the source nodes of its sub-topology. A `Switch` is a shared flag that later operators can turn on.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -140,6 +143,8 @@ impl StreamsBuilder {
         let source = graph.suffixed(name.as_deref(), "-source", "KSTREAM-SOURCE-");
         let name = graph.name_or_generate(name.as_deref(), "KTABLE-SOURCE-");
 
+        // An unnamed store is created only if a later operator needs it. Such operators read the table through its
+        // view, where they also ask for old values.
         let is_stored = if is_named {
             Switch::on()
         } else {
@@ -207,9 +212,11 @@ impl StreamsBuilder {
 
         let mut graph = self.graph.borrow_mut();
         let serdes = (key.clone(), value.clone());
+        // The topic itself restores a global store.
         let materialized = materialized.into().without_changelog();
         let (store, _) = table_store(&mut graph, materialized, &format!("{topic}-"), serdes);
         if store.is_versioned() {
+            // `build` returns this error.
             graph.fail(TopologyError::InvalidArgument(
                 "global tables cannot be versioned".to_owned(),
             ));

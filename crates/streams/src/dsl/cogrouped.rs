@@ -1,4 +1,8 @@
 //! One aggregate of several grouped streams.
+//!
+//! A `GraphPlace` is an operator in the DSL's graph, and its `fail` keeps an error for `build`. There is always a first
+//! stream, whose place gives access to the graph. Later operators read the result through its *view*, and turn on
+//! `sends_old` if they need old values.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -280,6 +284,7 @@ impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
             Kind::Processor(spec),
             Traits::default(),
         );
+        // The result names the merge as its only source, so a later join does not co-partition with the inputs' topics.
         first.at(id, name.clone()).with_sources([name])
     }
 }
@@ -358,6 +363,7 @@ impl<K: Clone + 'static, A: HasSerde + Clone> SessionCogroupedKStream<K, A> {
             .graph()
             .store_name(materialized.name.as_deref(), AGGREGATE);
 
+        // A session can change for this long after its end. `time_store` gives an error if the retention is shorter.
         let needed_ms = self.windows.gap_ms.saturating_add(self.windows.grace_ms);
         let kind = |retention_ms| StoreKind::Session { retention_ms };
         let serdes = (key.clone(), value.clone());

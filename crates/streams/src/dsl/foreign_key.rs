@@ -1,4 +1,7 @@
 //! Joins of tables by a foreign key.
+//!
+//! A `GraphPlace` is an operator in the DSL's graph, with the source nodes of its sub-topology. A table's *view* is how
+//! later operators read it. A `Switch` is a shared flag that can be turned on until the topology is built.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -93,6 +96,7 @@ fn add_topic<K: 'static, V: 'static>(
     };
     let sink = graph.add(parents, sink, kind, Traits::default());
 
+    // `Flow::of` forwards each record as it is, without an old value.
     let reader = Arc::new(TypedReader::internal(key, value, Flow::of));
     let kind = Kind::Source(SourceSpec {
         topics: topic.into(),
@@ -100,6 +104,7 @@ fn add_topic<K: 'static, V: 'static>(
         reset: None,
     });
     let id = graph.add(&[sink], source, kind, Traits::default());
+    // A new sub-topology begins behind the topic.
     drop(graph);
     place
         .at(id, source.to_owned())
@@ -168,6 +173,8 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         V2: HasSerde + Clone,
         R: HasSerde,
     {
+        // Both tables must send old values, and get a store for that if they have none. A row's old value names the
+        // foreign key that it unsubscribes from.
         other.view.send_old_values(/* force */ true);
         self.view.send_old_values(/* force */ true);
 
@@ -192,6 +199,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
             &*names.registration_source,
         );
         let serdes = (foreign_serde.clone(), subscriptions.clone());
+        // If the other table has a partitioner of its own, subscriptions must follow it to reach their rows.
         let to_owner =
             other
                 .partitioner
@@ -276,6 +284,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         )
     }
 
+    /// Turns the joined records into a table, with the processor that also makes a table of a topic.
     fn result<R: HasSerde>(
         &self,
         place: &GraphPlace,
@@ -288,6 +297,7 @@ impl<K: HasSerde + Clone, V: HasSerde> KTable<K, V> {
         let (store, is_named) =
             table_store(&mut place.graph(), stored, "KTABLE-FK-JOIN-OUTPUT-", serdes);
 
+        // An unnamed store is created only if a later operator needs it.
         let is_stored = if is_named {
             Switch::on()
         } else {

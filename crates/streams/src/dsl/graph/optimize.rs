@@ -143,19 +143,25 @@ impl Graph {
             .is_some()
     }
 
+    /// Replaces the `repartitions` by one right below `changer`, the operator that changes the key. The new one has the
+    /// topic of `first`.
     fn share_topic(&mut self, changer: GraphId, first: GraphId, repartitions: &[GraphId]) {
         let Some((shared_name, shared)) = self.shared(first) else {
             return;
         };
+        // The node gets its parent last, or the search below would take it for one of the changer's branches.
         let shared = self.add(
             &[],
             &shared_name,
             Kind::Repartition(shared),
             super::Traits::default(),
         );
+        // The priority is a node's place in the order in which the topology is written.
         self.nodes[shared].priority = self.nodes[changer].priority;
 
         for &replaced in repartitions {
+            // The changer's branch that leads to this repartition moves below the shared one. If it has moved already
+            // for an earlier repartition, this one stays in the graph.
             let below = |node: GraphId| self.nodes[node].parents.contains(&changer);
             let Some(child) = self.find_above(replaced, &below) else {
                 continue;
@@ -163,6 +169,7 @@ impl Graph {
             self.link(shared, child);
             self.unlink(changer, child);
 
+            // The replaced node is cut out, and its children go to its parents.
             let parents = self.nodes[replaced].parents.clone();
             for child in self.nodes[replaced].children.clone() {
                 for &parent in &parents {

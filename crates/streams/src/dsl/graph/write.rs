@@ -1,4 +1,6 @@
 //! Turning the graph into a topology.
+//!
+//! Sources and processors are inserted without `gives`, the types that they forward. The DSL has checked those already.
 
 use super::{
     Graph, GraphId, Kind, ProcessorSpec, ROOT, Repartition, StreamJoin, TableJoin, TableSource,
@@ -104,7 +106,13 @@ impl Graph {
             Kind::Source(source) => {
                 let topics = source.topics.clone();
                 let reader = source.reader.clone();
-                topology.insert_source(&node.name, topics, reader, source.reset, None)
+                topology.insert_source(
+                    &node.name,
+                    topics,
+                    reader,
+                    source.reset,
+                    /* gives */ None,
+                )
             }
             Kind::Table(table) => write_table(table, config, topology),
             Kind::Global(global) => {
@@ -176,7 +184,7 @@ fn write_table(
         spec.topics.clone(),
         spec.reader.clone(),
         spec.reset,
-        None,
+        /* gives */ None,
     )?;
     write_processor(processor, vec![source.clone()], topology)?;
     topology
@@ -184,6 +192,7 @@ fn write_table(
         .insert(processor.name.clone(), topic.clone());
 
     if config.optimization.reuse_source_topics {
+        // A table has its store only if that is named, or if another operator needs it.
         for connection in processor
             .stores
             .iter()
@@ -214,17 +223,24 @@ fn write_repartition(
 
     let mut parents = parents;
     if let Some(filter) = filter {
+        // An explicit repartition and some joins take records without a key. The filter's node then passes everything.
         let supplier = if repartition.keeps_null_keys {
             stateless(|context, flow| context.forward(flow))
         } else {
             stateless(drop_null_keys)
         };
-        topology.insert_processor(filter, supplier, parents, None)?;
+        topology.insert_processor(filter, supplier, parents, /* gives */ None)?;
         parents = vec![filter.clone()];
     }
 
     topology.insert_sink(sink, Some(topic.clone()), sink_supplier.clone(), parents)?;
-    topology.insert_source(source, topic.as_str().into(), reader.clone(), None, None)
+    topology.insert_source(
+        source,
+        topic.as_str().into(),
+        reader.clone(),
+        /* reset */ None,
+        /* gives */ None,
+    )
 }
 
 fn write_stream_join(join: &StreamJoin, topology: &mut Topology) -> Result<(), TopologyError> {
