@@ -66,7 +66,7 @@ impl Default for Config {
         };
         Self {
             listeners: vec![(
-                false,
+                /* has_tls */ false,
                 HostPort {
                     host: "127.0.0.1".to_owned(),
                     port: 8082,
@@ -172,6 +172,7 @@ impl Config {
                         .into(),
                 );
             }
+            // The TLS settings take the choice under the broker's name for it.
             ("ssl.client.authentication", choice @ ("none" | "requested" | "required")) => {
                 self.tls.set("ssl.client.auth", choice)
             }
@@ -189,6 +190,7 @@ impl Config {
             ("consumer.request.timeout.ms", _) => self.read_timeout = time()?,
             ("consumer.instance.timeout.ms", _) => self.instance_timeout = time()?,
             ("bootstrap.servers", _) => {
+                // A prefix such as `PLAINTEXT://` is dropped.
                 let servers: Vec<_> = items()
                     .map(|server| server.split_once("://").map_or(server, |(_, rest)| rest))
                     .collect();
@@ -204,7 +206,10 @@ impl Config {
         Ok(true)
     }
 
+    /// Returns whether the name is known. Producers and consumers are made for each caller, so their settings are only
+    /// checked here, on a default configuration, and kept as text.
     fn try_set_client(&mut self, name: &str, value: &str) -> Result<bool, String> {
+        // All clients take their servers and their security from `client.*`.
         let is_shared = |own: &str| {
             ["sasl.", "ssl.", "security.", "bootstrap."]
                 .iter()
@@ -213,6 +218,7 @@ impl Config {
         let shown = |error: klamm_client::ConfigError| error.to_string();
 
         match name.split_once('.').unwrap_or_default() {
+            // Without a client's prefix, these are for the proxy's own HTTPS listeners.
             ("ssl", _) if AdminConfig::names().contains(&name) => self.tls.set(name, value),
             ("client", own) if AdminConfig::names().contains(&own) => {
                 self.client.set(own, value).map_err(shown)?

@@ -1,4 +1,7 @@
 //! The routes of version 2's consumers.
+//!
+//! The parameters of a path are the group and the name of the *instance*, which is one consumer. Its *source* is its
+//! subscription or assignment. Error codes are those of Confluent's proxy: an HTTP status, or one with two more digits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -109,6 +112,7 @@ pub(crate) async fn create(call: Call, body: Body) -> Result<Response> {
     };
 
     config.set("group.id", group)?;
+    // The consumer outlives the caller's OAuth token. It gets a holder of its own, which each later request renews.
     let token = config
         .client
         .security
@@ -285,6 +289,7 @@ pub(crate) async fn commit(call: Call, body: Body) -> Result<Response> {
         } => {
             let mut offsets = BTreeMap::new();
             for place in places {
+                // An offset of -1 means that no record is done, and commits 0.
                 let next = GroupOffset::new(place.offset(-1)?.saturating_add(1));
                 offsets.insert(
                     place.partition()?,
@@ -301,6 +306,7 @@ pub(crate) async fn commit(call: Call, body: Body) -> Result<Response> {
             partitions: None,
             timestamps: None,
         } => {
+            // Without offsets, all records that reads have returned count as done.
             instance.acknowledge();
             instance.consumer.commit().await?;
         }

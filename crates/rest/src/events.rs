@@ -34,10 +34,13 @@ struct Events {
     /// Of keys and of values.
     formats: [Format; 2],
     topic_id: String,
+    /// The one partition to read; `None` for all.
     only: Option<i32>,
     /// The next offset of each partition.
     offsets: BTreeMap<i32, i64>,
+    /// When the login and the topic are checked next.
     tick: Instant,
+    /// Counts the stream against `klamm.streams.max` until it is dropped.
     _share: Share,
 }
 
@@ -54,6 +57,7 @@ pub(crate) async fn stream(call: Call, _: Body) -> Result<Response> {
 
     let name = &call.parameters[0];
     let topic = call.topic(name).await?;
+    // The right is checked now, while a refusal can still be the response's status.
     if !call
         .admin()
         .authorized_topic_operations(name)
@@ -75,6 +79,7 @@ pub(crate) async fn stream(call: Call, _: Body) -> Result<Response> {
     }
 
     let mut config = call.proxy.config.consumer(&call.user.caller.client)?;
+    // A reset would hide a gap.
     config.auto_offset_reset = AutoOffsetReset::None;
     config.allow_auto_create_topics = false;
     let isolation = config.isolation_level;
@@ -146,18 +151,20 @@ impl Events {
 
         let ends = self.list(topic, OffsetSpec::Latest, isolation).await?;
         let starts = self.list(topic, spec, isolation).await?;
-        let firsts = self.offsets.clone();
+        let resumed = self.offsets.clone();
         for (index, end) in ends {
+            // A time after the last record has no offset, so that partition starts at its end.
             let start = starts.get(&index).copied().flatten().or(end);
             self.offsets
                 .entry(index)
                 .or_insert(start.ok_or_else(|| Problem::new(RETRIABLE, "A partition has no end"))?);
         }
 
-        if firsts.keys().any(|index| !starts.contains_key(index)) {
+        // `resumed` is empty unless an id was given, and `starts` then has the log start offsets.
+        if resumed.keys().any(|index| !starts.contains_key(index)) {
             return Err(no_partition());
         }
-        match firsts
+        match resumed
             .iter()
             .find(|(index, offset)| starts[index].is_some_and(|start| **offset < start))
         {
@@ -246,6 +253,7 @@ impl Events {
             if chunk.len() + event.len() < EVENTS_CHUNK_BYTES {
                 next = futures_util::FutureExt::now_or_never(self.consumer.recv());
             }
+            // With many partitions the id is long, so only the last event of a chunk has it.
             if next.is_none() || self.offsets.len() <= EVENT_ID_PARTITIONS_MAX {
                 let _ = writeln!(chunk, "id: {}", self.id());
             }
@@ -281,6 +289,7 @@ impl Events {
         self.assign()
     }
 
+    /// Returns a record's event. A record that cannot be decoded is sent in base64, unless a retry may succeed.
     async fn event(&mut self, record: &ConsumerRecord) -> Result<String> {
         let whole = record.as_record();
         let headers = whole
@@ -300,6 +309,7 @@ impl Events {
 
         match (key, value) {
             (Ok(key), Ok(value)) => {
+                // Key and value are JSON text already, so they are spliced in before the closing brace.
                 let members = json.to_string();
                 Ok(format!(
                     "data: {},\"key\":{key},\"value\":{value}}}\n\n",

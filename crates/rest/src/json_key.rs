@@ -145,6 +145,7 @@ fn literal(word: &str) -> Option<String> {
 
 /// Prints as Java 19 and later do: as few digits as give the same double, but at least two.
 fn double(number: f64) -> String {
+    // A number beyond the range of a double is infinite, which Jackson writes as a string.
     if number.is_infinite() {
         return if number < 0.0 {
             "\"-Infinity\""
@@ -154,6 +155,7 @@ fn double(number: f64) -> String {
         .to_owned();
     }
 
+    // Java's `Double.toString` uses an exponent outside of this range.
     let is_plain = number == 0.0 || (1e-3..1e7).contains(&number.abs());
     let shortest = if is_plain {
         format!("{number:?}")
@@ -166,7 +168,8 @@ fn double(number: f64) -> String {
         .filter(|_| shortest.contains('.'));
     let places = fraction.map_or(1, str::len);
 
-    // Between two such numbers Java takes the nearer one, and at a tie the even one. Rust's shortest form rounds up.
+    // Of two texts with that many digits Java takes the nearer one, and at a tie the even one. Rust's shortest form
+    // rounds up, so the number is printed again with a fixed precision.
     let nearest = if is_plain {
         format!("{number:.places$}")
     } else {

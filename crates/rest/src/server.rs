@@ -59,7 +59,9 @@ impl Server {
     /// # Errors
     /// If a port cannot be opened, or a setting cannot be used.
     pub async fn start(config: Config) -> std::result::Result<Self, ServerError> {
+        // Producers are made on demand, so their settings are validated now.
         config.producer(&config.client.client)?;
+        // The guard refuses requests under unknown host names, and from web pages that are not listed.
         let hosts = config
             .listeners
             .iter()
@@ -99,6 +101,7 @@ impl Server {
             let handler: Handler =
                 Arc::new(move |request| Box::pin(proxy.clone().serve(scheme, request)));
             let serving = klamm_http::server::serve(socket, tls.as_ref(), handler);
+            // Serving never ends, so its result has no value to match.
             tasks.spawn(async move { match serving.await {} });
         }
 
@@ -133,6 +136,7 @@ impl Server {
 }
 
 impl Proxy {
+    /// Answers a request, and adds the common headers. Only a listed origin gets those of CORS.
     async fn serve(self: Arc<Self>, scheme: &'static str, request: Request) -> Response {
         let origin = request.headers().get(header::ORIGIN).cloned();
         let origin = origin.filter(|origin| {
@@ -140,6 +144,7 @@ impl Proxy {
                 .to_str()
                 .is_ok_and(|text| self.guard.allows_origin(text))
         });
+        // A refused token gets a Bearer challenge, and any other login a Basic one.
         let challenge = challenge(
             request
                 .headers()
@@ -175,6 +180,7 @@ impl Proxy {
         response
     }
 
+    /// `is_listed` says whether the request's origin is in `klamm.allowed.origins`.
     async fn answer(
         self: Arc<Self>,
         scheme: &'static str,
@@ -185,6 +191,7 @@ impl Proxy {
         let advice = "see klamm.allowed.origins and klamm.allowed.hosts";
         self.check_page(&head, is_listed)
             .map_err(|foreign| Problem::new(403, format!("{foreign}; {advice}")))?;
+        // A browser's CORS preflight has no credentials, so it is answered before the login.
         if head.method == Method::OPTIONS && is_listed {
             return Ok(Response::new(Body::empty()));
         }
@@ -194,6 +201,7 @@ impl Proxy {
             .get(header::AUTHORIZATION)
             .and_then(|header| header.to_str().ok());
         let user = self.users.identify(authorization, host_of(&head)).await?;
+        // Where callers log in, each has a limit on its requests in flight.
         if matches!(self.users, Users::Callers(_)) {
             user.caller
                 .charge(&head)

@@ -40,6 +40,8 @@ pub(crate) struct User {
 }
 
 impl Users {
+    /// Follows `klamm.authentication`. Without it, callers log in if the client uses SASL. A client with credentials of
+    /// its own needs the setting, so that nobody gets their rights by accident.
     pub(crate) fn new(config: &Config) -> std::result::Result<Self, SettingError> {
         let client = &config.client.client;
         let security = &config.client.client.security;
@@ -67,7 +69,8 @@ impl Users {
                 ))
             }
             (has_logins, _) if has_logins.unwrap_or(has_sasl) => {
-                let callers = Callers::new(client.clone(), &config.name_claim, "rest");
+                let port_in_audit_log = "rest";
+                let callers = Callers::new(client.clone(), &config.name_claim, port_in_audit_log);
                 let needs =
                     |error: SettingError| format!("{}; set client.{}", error.reason, error.name);
                 Ok(Self::Callers(Box::new(callers.map_err(|error| {

@@ -198,6 +198,8 @@ impl Instance {
             .retain(|partition, _| !partition.as_ref().is_some_and(is_stale));
     }
 
+    /// Decodes records into `ready` until a limit or the deadline. Once it has `bytes_min`, it waits only briefly for
+    /// each further record.
     async fn fill(&mut self, deadline: Instant, bytes_max: usize) -> Result<()> {
         if let Some(problem) = self.failures.values().next() {
             return Err(problem.clone());
@@ -222,6 +224,8 @@ impl Instance {
                 }
             }
 
+            // There is no record after an error that `note` lets pass. A record stays in `taken` while it is decoded,
+            // so that a failure or a cancellation does not lose it.
             let Some(record) = &self.taken else { continue };
             let json = to_json(record, self.format, &mut self.schemas).await?;
             bytes += size(record);
@@ -270,6 +274,7 @@ async fn to_json(
         } else {
             "; seek behind it to go on"
         };
+        // `UNFIT_VALUE` has the status 422, which would blame the request for a stored record.
         let code = if problem.code == UNFIT_VALUE {
             KAFKA_ERROR
         } else {

@@ -14,7 +14,12 @@ use crate::limits::{SERIALIZER_AGE_MAX, SERIALIZERS_MAX};
 use crate::problem::{FORBIDDEN, INVALID_SCHEMA, Problem, Result};
 use crate::serializers::{Found, Named, Wanted};
 
+/// Error codes of the schema registry.
+const SUBJECT_NOT_FOUND: u32 = 40401;
+const SCHEMA_NOT_FOUND: u32 = 40403;
+
 impl Wanted {
+    /// Returns the schema with its serializer. Each caller has a small cache of them, which is emptied when it is full.
     pub(super) async fn find(self, call: &Call) -> Result<Arc<Found>> {
         let kept = &call.user.caller.state.serializers.0;
         if let Some((found, _)) = kept
@@ -29,6 +34,7 @@ impl Wanted {
         refuse_foreign_default(call, &registry).await?;
         let asked = Instant::now();
         let version = self.version(call, &registry).await?;
+        // As in Confluent's proxy, Avro's values come in Avro's own JSON encoding.
         let serializer = Serializer::new(&registry, &version)
             .await?
             .with_standard_json();
@@ -67,6 +73,7 @@ impl Wanted {
             }
             Named::Version(number) => {
                 let subject = self.subject(registry, None).await?;
+                // `version` alone would also return a soft-deleted version.
                 if registry.versions(&subject).await?.contains(number) {
                     registry.version(&subject, *number).await?
                 } else {
@@ -79,6 +86,8 @@ impl Wanted {
             Named::Id(id) => {
                 let schema = registry.schema(SchemaId::Id(*id)).await?;
                 let subject = self.subject(registry, Some(&schema)).await?;
+                // The look-up proves that the subject has the schema. The records still carry the id that was asked
+                // for.
                 Registered {
                     id: *id,
                     ..registry.look_up(&subject, &schema).await?
@@ -90,7 +99,7 @@ impl Wanted {
                 // A caller that may not register can still use a schema that is there.
                 match registry.look_up(&subject, &schema).await {
                     Err(Error::Refused {
-                        code: 40401 | 40403,
+                        code: SUBJECT_NOT_FOUND | SCHEMA_NOT_FOUND,
                         ..
                     }) => {
                         self.require_write(call).await?;

@@ -1,6 +1,8 @@
 //! Version 2: a list of records in the format that the media type names.
 //!
 //! All records are encoded before the first is sent, so a request with a bad one sends none.
+//!
+//! The parameters of the path are the topic and, optionally, the partition for records that name none.
 
 use std::sync::Arc;
 
@@ -56,6 +58,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
         .map(|index| index.parse::<i32>().map_err(|_| no_partition()))
         .transpose()?;
 
+    // Large bodies take turns, which bounds their memory. This one keeps its turn until the request is answered.
     let (bytes, _turn) = call
         .bytes(body, call.proxy.config.request_bytes_max)
         .await?;
@@ -70,7 +73,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
     let keys = schema(
         &call,
         format,
-        true,
+        /* is_key */ true,
         request.key_schema_id,
         request.key_schema,
     )
@@ -78,7 +81,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
     let values = schema(
         &call,
         format,
-        false,
+        /* is_key */ false,
         request.value_schema_id,
         request.value_schema,
     )
@@ -92,6 +95,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
                 format!("{} (record {index})", problem.message),
             )
         };
+        // A JSON key may be rewritten to the bytes that Confluent's proxy gives it, since they decide its partition.
         let respelled = respelled(&call, format, record.key).map_err(placed)?;
         let key = encode(
             format,
@@ -107,9 +111,12 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
             value,
             ..Outgoing::default()
         });
+        // Encoding never waits, so a long list would otherwise keep other tasks from running.
         tokio::task::consume_budget().await;
     }
 
+    // An unknown topic or partition fails the whole request. `reach` checks that a partition exists and that the
+    // producer knows it. Partitions have no gaps, so the lowest and the highest suffice.
     let topic = &call.parameters[0];
     call.user.producer(&call.proxy.config)?.topic(topic).await?;
     let indexes = || encoded.iter().filter_map(|record| record.partition);
@@ -117,6 +124,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
         reach(&call, topic, index).await?;
     }
 
+    // Each record has its own result. Only a refused login or a missing right changes the response's status.
     let mut offsets = Vec::with_capacity(encoded.len());
     let mut status = StatusCode::OK;
     for result in waves::write(&call, topic, &encoded).await {
@@ -138,6 +146,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
     Ok(reply(status, V2, answer.to_string()))
 }
 
+/// Returns the schema of the keys or the values; `None` if the request names none. An id overrides a text.
 async fn schema(
     call: &Call,
     format: Format,

@@ -2,6 +2,8 @@
 //!
 //! As in Confluent's proxy the status is 200, and each result has its own `error_code`. A record that fails does
 //! not end the stream; a body that cannot be cut into records does.
+//!
+//! The parameters of the path are the cluster's id and the topic.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -78,6 +80,7 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
     }
     call.check_cluster().await?;
 
+    // Only a body that is large or of unknown length counts against `klamm.streams.max`.
     let is_small = body
         .size_hint()
         .upper()
@@ -98,12 +101,15 @@ pub(crate) async fn produce(call: Call, body: Body) -> Result<Response> {
     let (sender, receiver) = mpsc::channel(STREAMED_RECORDS_MAX);
     tokio::spawn(async move {
         let _share = share;
+        // `room` bounds the bytes between the reader and the writer, and the channel bounds the records.
         let room = Semaphore::new(STREAMED_BYTES_MAX);
         let (queue, waiting) = mpsc::channel(STREAMED_RECORDS_MAX);
         let reading = async {
+            // The block owns the sender, so the writer sees the end of the queue when reading ends.
             let queue = queue;
             let problem = tokio::select! {
                 read = read_all(&call, stream::iter([first]).chain(body), &queue, &room) => read.err(),
+                // The client has hung up.
                 () = sender.closed() => None,
             };
             if let Some(problem) = problem {
@@ -133,11 +139,13 @@ async fn read_all<'r>(
         .map_err(|_| StatusCode::REQUEST_TIMEOUT)?
     {
         let piece = piece.map_err(|_| Problem::new(400, "The body has broken off"))?;
+        // A stream ends once the cluster no longer accepts its credentials.
         call.proxy.users.confirm(&call.user).await?;
 
         let mut input = &piece[..];
         while let Some(object) = objects.take(&mut input, STREAMED_RECORD_BYTES_MAX)? {
             let encoded = read(call, &object).await;
+            // A record that asked for more than the whole room would wait for ever.
             let bytes = encoded
                 .as_ref()
                 .map_or(0, |(record, _)| record.bytes().min(STREAMED_BYTES_MAX));
@@ -215,6 +223,7 @@ async fn read(call: &Call, object: &[u8]) -> Encoded {
     let record: Record<'_> = serde_json::from_slice(object)
         .map_err(|error| bad(format!("Error processing JSON: {error}")))?;
     if let Some(index) = record.partition_id {
+        // This fails for an unknown partition, and replaces a producer whose metadata lacks a new one.
         reach(call, &call.parameters[1], index).await?;
     }
 
@@ -242,7 +251,8 @@ async fn read(call: &Call, object: &[u8]) -> Encoded {
     ))
 }
 
-/// Returns the bytes of a key or value, and what the result says of them.
+/// Returns the bytes of a key or value, and what the result says of them. A JSON key may be *respelled* first, to the
+/// bytes that Confluent's proxy gives it, since they decide its partition.
 async fn encode(
     call: &Call,
     data: Option<Data<'_>>,

@@ -74,7 +74,8 @@ pub(super) async fn write(
     results
 }
 
-/// After a record that found no broker or no room, each further one would wait as long, and might pass it.
+/// Returns the problem of a *jam*: the record found no broker or no room. Further records then fail without an attempt,
+/// since each would wait as long, and might pass it.
 fn jam_of<T>(result: &Result<T>) -> Option<&Problem> {
     result
         .as_ref()
@@ -113,11 +114,13 @@ async fn write_wave(
         .iter()
         .map(|record| (record, record.partition))
         .collect();
-    let (outcomes, has_failed) = attempt(producer, topic, &records, false).await;
+    let (outcomes, has_failed) = attempt(producer, topic, &records, /* flushes */ false).await;
     if has_failed {
+        // The next wave gets a new producer.
         call.user.drop_producer();
     }
 
+    // A record is passed if a later one of its lane was written. Sending it again would reorder them.
     let mut last_written = HashMap::new();
     for (index, (record, outcome)) in wave.iter().zip(&outcomes).enumerate() {
         if matches!(outcome, Outcome::Settled(Ok(_)))
@@ -145,6 +148,7 @@ async fn write_wave(
         });
     }
 
+    // The other suspects are sent again, in order, to the partition that refused them. That replaces their results.
     suspects.sort_unstable();
     for of_partition in suspects.chunk_by(|(left, _), (right, _)| left == right) {
         let records: Vec<_> = of_partition
@@ -195,6 +199,7 @@ async fn send_again(
         } else {
             part.len() * 2
         };
+        // A record that is refused alone is the bad one, and keeps its error.
         if is_refused && part.len() > 1 {
             continue;
         }
