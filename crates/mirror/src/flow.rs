@@ -227,6 +227,7 @@ impl Flow {
             )));
         }
 
+        // The id is `A->B|CONNECTOR|source-consumer`, after the user's own id if there is one.
         let mut id = Vec::from_iter(settings.remove("client.id"));
         id.extend([
             self.to_string(),

@@ -97,6 +97,7 @@ impl Sensor {
         // Recording nothing advances the windows to the present.
         self.record(Summary::default(), now_ms);
         let recent = self.previous.and(self.present);
+        // `recent` covers the whole previous window and the elapsed part of the present one.
         let seconds = (WINDOW_MS + now_ms % WINDOW_MS) as f64 / 1000.0;
 
         let meter = |name, help, total, recent: f64| {
@@ -106,6 +107,7 @@ impl Sensor {
             ]
         };
 
+        // Without a recent value the extremes are NaN, and so is the average, as 0 / 0.
         let known = |value: i64| {
             if recent.count == 0 {
                 f64::NAN
@@ -134,6 +136,7 @@ impl Sensor {
             Metric::CheckpointLatency => {
                 times("checkpoint_latency", "The time to write a checkpoint.")
             }
+            // Each copied record has one latency, so this sensor also counts the records.
             Metric::ReplicationLatency => [
                 meter(
                     "record",
@@ -175,6 +178,7 @@ impl TaskMetrics {
         )
     }
 
+    /// Returns a task's metrics, without sensors yet. `class` is the name of the connector's class.
     pub(crate) fn of_task(
         flow: &Flow,
         class: &str,
@@ -194,6 +198,7 @@ impl TaskMetrics {
                 "kafka_connect_plugins".to_owned(),
                 [task.clone(), clusters.clone()].concat(),
             ),
+            // The only other valid format is `legacy`.
             _ => (
                 format!("kafka_connect_mirror_{}", class.to_lowercase()),
                 clusters.to_vec(),

@@ -1,4 +1,6 @@
 //! One process of a mirror. Nodes with the same file share the work, with each other and with MirrorMaker.
+//!
+//! Public functions return boxed futures and are never inlined, so that their machine code exists only once.
 
 use std::sync::Arc;
 
@@ -37,6 +39,7 @@ impl Node {
         Box::pin(async move {
             let mut flows = Vec::new();
             for (source, target) in file.pairs(targets) {
+                // A flow that is not enabled still has a worker if it writes heartbeats.
                 if file.has_worker(source, target)? {
                     flows.push(file.flow(source, target)?);
                 }
@@ -50,13 +53,14 @@ impl Node {
                 check(file, flow)?;
             }
 
-            let mut node = Self::over(
+            let mut node = Self::with_workers(
                 file,
                 flows.iter().map(|flow| worker(file, flow)).collect(),
                 listen,
             )
             .await?;
 
+            // Observers only feed `/metrics`, so a node without a listener needs none.
             if node.url().is_some() {
                 for flow in flows.iter().filter(|flow| flow.is_on("enabled")) {
                     let observing = observe(Observer::new(flow)?, Arc::clone(&node.statuses));
@@ -73,7 +77,7 @@ impl Node {
         file: &'a MirrorFile,
         listen: &'a str,
     ) -> BoxFuture<'a, Result<Self, Error>> {
-        Box::pin(async move { Self::over(file, Vec::new(), Some(listen)).await })
+        Box::pin(async move { Self::with_workers(file, Vec::new(), Some(listen)).await })
     }
 
     /// Shows a flow's status in `/metrics`.
@@ -103,7 +107,9 @@ impl Node {
         })
     }
 
-    async fn over(
+    /// Starts the workers. The node gets an HTTP listener if `listen` asks for metrics, or if other nodes send it
+    /// requests (KIP-710). `listen` overrides the file's `listeners`.
+    async fn with_workers(
         file: &MirrorFile,
         workers: Vec<DedicatedWorker>,
         listen: Option<&str>,
@@ -180,8 +186,10 @@ fn check(file: &MirrorFile, flow: &Flow) -> Result<(), Error> {
     }
 
     let back = file.flow(target, source)?;
+    // Only a policy that adds no prefix leaves the empty name empty.
     let keeps_names = |flow: &Flow| flow.is_on("enabled") && flow.remote_topic("").is_empty();
     let is_same = |name: &&str| config.get::<Vec<String>>(name) == back.config.get(name);
+    // A transform may rename topics or drop records, so a flow with one is not refused.
     let is_plain = !config.settings().contains_key("transforms");
     if keeps_names(flow)
         && keeps_names(&back)

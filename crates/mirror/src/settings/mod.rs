@@ -140,6 +140,7 @@ pub(crate) fn heartbeat() -> ConfigDef {
     ])
 }
 
+/// Returns a connector's definition: Connect's settings, those that all three connectors share, and its `own`.
 fn connector(own: &[&[Setting]]) -> ConfigDef {
     let general = [
         minor(
@@ -210,6 +211,8 @@ fn patterns(name: &str, default: &str, subject: &str) -> Setting {
         .doc(format!("Names or patterns of {subject}."))
 }
 
+/// Returns `NAME.enabled` and `NAME.interval.seconds`, with `is_on` and `seconds` as their defaults. The two
+/// `refresh.*` intervals show Kafka's default, but run at a shorter one unless the user sets them.
 fn periodic(name: &str, is_on: &str, seconds: &str, work: &str) -> [Setting; 2] {
     [
         minor(

@@ -33,8 +33,10 @@ pub(crate) struct CopyTask {
     consumer: Consumer,
     partitions: BTreeMap<TopicPartition, Partition>,
     syncs: Option<SyncWriter>,
+    /// Checks whether offsets that the consumer passed over were deleted before they were copied.
     gaps: Gaps,
     bandwidth: Bandwidth,
+    /// A poll takes no further batch once it has this many bytes.
     poll_bytes: usize,
     metrics: Arc<TaskMetrics>,
     /// Partitions that wait for `retry_at`.
@@ -44,15 +46,18 @@ pub(crate) struct CopyTask {
 
 struct Partition {
     remote: TopicPartition,
+    /// The key under which Connect stores the partition's offset.
     source_partition: Map,
     /// The position after the records that were polled.
     start: StartAt,
+    /// Decides which copied records get an offset sync.
     schedule: SyncSchedule,
 }
 
 impl SourceTask for CopyTask {
     async fn start(config: Config, context: SourceTaskContext) -> Result<Self, Error> {
         let flow = Flow::new(config.settings())?;
+        // The connector gives each task a share of the flow's bandwidth.
         let bandwidth = config
             .get::<Option<u64>>(TASK_BANDWIDTH)?
             .map_or(flow.bandwidth()?, Bandwidth::new);
@@ -91,13 +96,16 @@ impl SourceTask for CopyTask {
     }
 
     async fn poll(&mut self) -> Result<Vec<SourceRecord>, Error> {
+        // The poll waits until the limit on bandwidth allows more bytes.
         self.bandwidth.ready().await;
+        // A due retry goes first, so that busy partitions cannot starve the stalled ones.
         let mut next = tokio::select! {
             biased;
             () = sleep_until(self.retry_at), if !self.stalled.is_empty() => return self.retry().map(|()| Vec::new()),
             event = self.consumer.next() => Some(event),
         };
 
+        // Only the first event is waited for. The poll then takes the events that are ready.
         let mut batches = Vec::new();
         let mut bytes = 0;
         while let Some(event) = next {
@@ -128,6 +136,8 @@ impl SourceTask for CopyTask {
         Ok(batches)
     }
 
+    /// Takes the records of the source partition `from` that the target has acknowledged. Measures their latency, and
+    /// queues the offset syncs that are due.
     fn commit_copies(&mut self, from: &TopicPartition, copies: &[Copied]) {
         let Some(partition) = self.partitions.get_mut(from) else {
             return;
@@ -141,6 +151,7 @@ impl SourceTask for CopyTask {
         } in copies
         {
             latencies = latencies.and(Summary::of(now.saturating_sub(copy.timestamp_ms)));
+            // The offset on the target may be unknown, as with `acks=0`. Such a record gets no sync.
             let offsets = copy.offset.map(|downstream| OffsetPair {
                 upstream,
                 downstream,
@@ -152,10 +163,11 @@ impl SourceTask for CopyTask {
             }
         }
 
+        let group = None;
         self.metrics.record(
             Metric::ReplicationLatency,
             &partition.remote,
-            None,
+            group,
             latencies,
         );
     }
@@ -184,6 +196,7 @@ impl SourceTask for CopyTask {
 }
 
 impl CopyTask {
+    /// Moves a partition's position past a fetched batch, and notes the offsets that were passed over before it.
     fn advance(&mut self, records: &Records) {
         let Some(partition) = self.partitions.get_mut(records.partition()) else {
             return;
@@ -221,6 +234,7 @@ impl CopyTask {
         records.size().max(value_bytes + other_bytes)
     }
 
+    /// Schedules the retry of a partition that cannot be read. Any other error fails the task.
     fn stall(&mut self, error: ConsumeError) -> Result<(), Error> {
         let (ConsumeError::Partition { partition, .. } | ConsumeError::Corrupt { partition, .. }) =
             &error
@@ -263,6 +277,7 @@ async fn load(
         .into_iter()
         .map(parse)
         .collect::<Result<Vec<_>, _>>()?;
+    // A key is MirrorMaker's map of `cluster`, `topic` and `partition`.
     let keys: Vec<_> = names
         .iter()
         .map(|name| source_partition("cluster", &flow.source, name))
@@ -278,6 +293,7 @@ async fn load(
         ) {
             // The stored offset is that of the last copied record.
             (Some(last @ 0..), _) => StartAt::Offset(last.saturating_add(1)),
+            // Without a stored offset, or with a negative one, `auto.offset.reset` decides.
             (_, AutoOffsetReset::Latest) => StartAt::Latest,
             (_, AutoOffsetReset::ByDuration { ms }) => StartAt::Timestamp((now_ms() - ms).max(0)),
             (_, AutoOffsetReset::Earliest | AutoOffsetReset::None) => StartAt::Earliest,

@@ -87,6 +87,8 @@ impl Topics {
         Ok(refusals)
     }
 
+    /// Creates the remote topic with the source topic's settings. Returns the reason if a cluster refuses, so that the
+    /// other topics can go on. A topic that was created meanwhile is no refusal.
     async fn create_topic(
         &self,
         topic: &str,
@@ -172,6 +174,7 @@ impl Topics {
     }
 
     /// Alters the settings of remote topics that differ from the source's.
+    /// A refused topic does not stop the others. The error at the end names the first problem.
     pub(super) async fn sync_configs(&self) -> Result<(), Error> {
         let (wanted, present) = self.both().await?;
         let topics: Vec<_> = wanted
@@ -207,9 +210,10 @@ impl Topics {
             }
 
             if !changes.is_empty() {
+                let validate_only = false;
                 for (topic, outcome) in self
                     .target
-                    .alter_configs(&changes, false)
+                    .alter_configs(&changes, validate_only)
                     .await
                     .context(&failed)?
                 {
@@ -222,7 +226,8 @@ impl Topics {
         first_of(&problems)
     }
 
-    /// Creates the remote ACLs that the target lacks.
+    /// Creates the remote ACLs that the target lacks. It does nothing unless both clusters have an authorizer. A
+    /// refused ACL does not stop the others.
     pub(super) async fn sync_acls(&self) -> Result<(), Error> {
         let Some(acls) = self.acls(Side::Source).await? else {
             return Ok(());
@@ -231,6 +236,7 @@ impl Topics {
             return Ok(());
         };
 
+        // All these ACLs are literal ones on topics, so the remaining fields tell them apart.
         let identity = |acl: &Acl| {
             (
                 acl.resource_name.clone(),

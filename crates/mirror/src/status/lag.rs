@@ -44,7 +44,8 @@ pub(super) fn position_after(sync: OffsetPair, target_end: i64, lag_max: i64) ->
     (copied > 0).then(|| sync.upstream.saturating_add(copied))
 }
 
-/// Fetches the first missing record of each partition that lags. Returns the partitions' errors.
+/// Sets each `lag_ms` to the age of the partition's first missing record, which it fetches. Returns the partitions'
+/// errors. The age stays unknown after an error or a timeout, and for a record without a timestamp.
 ///
 /// A partition that lacks only transaction markers and aborted records turns out to be caught up.
 pub(super) async fn date(
@@ -55,6 +56,7 @@ pub(super) async fn date(
         progress.lag_ms = (progress.lag() == 0).then_some(0);
     }
 
+    // These partitions lag, and their first missing record has not arrived yet.
     let mut open = BTreeMap::new();
     open.extend(all.iter_mut().filter(|(_, progress)| progress.lag() > 0));
     let starts: Vec<_> = open
@@ -69,6 +71,7 @@ pub(super) async fn date(
     {
         let (partition, first) = match event {
             Ok(Event::Records(records)) => {
+                // Without a readable first record, the partition waits for its next event.
                 let Some(Ok(record)) = records.iter().next() else {
                     continue;
                 };
@@ -99,7 +102,8 @@ pub(super) async fn date(
             progress.lag_ms = (timestamp_ms >= 0).then(|| (now_ms() - timestamp_ms).max(0));
         }
 
-        // The seek drops the rest of the fetch. Both fail only for a partition that is not assigned.
+        // One record is enough. The seek only drops the rest of the fetch, so its offset does not matter. Both calls
+        // fail only for a partition that is not assigned.
         let _ = consumer
             .pause(std::slice::from_ref(&partition))
             .and_then(|()| consumer.seek(&partition, StartAt::Offset(0)));

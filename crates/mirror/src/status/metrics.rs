@@ -24,6 +24,7 @@ impl MetricSource for StatusMetrics {
     }
 }
 
+/// Adds the samples of one flow, whose name is `SOURCE->TARGET`. An unknown value gets no sample.
 fn collect(status: &FlowStatus, samples: &mut Samples) {
     let (source, target) = status.flow.split_once("->").unwrap_or_default();
     let mut add = |name: &str, help, labels: &[(&str, &str)], value: Option<f64>| {

@@ -29,6 +29,7 @@ type Partitions = BTreeMap<TopicPartition, Progress>;
 /// topics.
 pub struct Observer {
     topics: Topics,
+    /// The content of the flow's internal topics: the last copied offsets, offset syncs, checkpoints and failures.
     stored: Stored,
     consumer: Consumer,
     isolation: IsolationLevel,
@@ -120,6 +121,8 @@ impl Observer {
         Ok(())
     }
 
+    /// Adds the source's topics and groups to `status`, each with its state on the target or the reason why it is
+    /// skipped. `present` has the target's topics.
     async fn compare(
         &mut self,
         present: &PartitionCounts,
@@ -135,7 +138,8 @@ impl Observer {
         }
 
         // The topics are only validated, to learn what the target would refuse.
-        let refusals = self.topics.create(&wanted, present, true).await?;
+        let validate_only = true;
+        let refusals = self.topics.create(&wanted, present, validate_only).await?;
         status.problems.extend(
             refusals
                 .iter()
@@ -161,6 +165,7 @@ impl Observer {
 
         let mut on_target = committed_offsets(&self.topics.target, &groups).await;
         for (group, committed) in committed_offsets(&self.topics.source, &groups).await {
+            // A group whose offsets on the target cannot be read counts as having none there.
             let synced = on_target
                 .remove(&group)
                 .and_then(Result::ok)
@@ -196,10 +201,13 @@ impl Observer {
                 .is_some_and(|count| (copy.partition as usize) < *count)
         });
 
+        // Only an offset that was stored before the source is asked can prove a truncation. A later one may belong to a
+        // record that was written meanwhile.
         let earlier = self.stored.offsets.clone();
         let sources = ranges(&self.topics.source, &names, self.isolation).await?;
         self.stored.read_offsets().await?;
-        // With exactly-once, stored offsets are always current.
+        // Stored offsets are only as new as the last flush, and syncs may be newer. With exactly-once, stored offsets
+        // are always current.
         if self.flow().is_on("emit.offset-syncs.enabled")
             && !self.flow().is_exactly_once()
             && let Err(error) = self.stored.read_syncs().await
@@ -210,7 +218,7 @@ impl Observer {
         let mut targets =
             ranges(&self.topics.target, &copies, IsolationLevel::ReadCommitted).await?;
         if self.flow().is_exactly_once() {
-            // The last offset of a copy is a transaction marker.
+            // The last offset of a remote partition is a transaction marker.
             for range in targets.values_mut() {
                 range.end = range.start.max(range.end - 1);
             }
@@ -219,6 +227,7 @@ impl Observer {
         let mut all = Partitions::new();
         let lag_max = self.flow().config.get("offset.lag.max")?;
         for (name, source) in sources {
+            // A remote partition that is missing or offline counts as empty.
             let target = targets.remove(&self.remote(&name)).unwrap_or_default();
             let stored = self
                 .stored
@@ -230,6 +239,7 @@ impl Observer {
                 .syncs
                 .get(&name)
                 .and_then(|sync| lag::position_after(*sync, target.end, lag_max));
+            // Both name the next source offset to copy, and either may be behind.
             let position = stored.max(synced).unwrap_or(source.start);
 
             if earlier.get(&name) >= Some(&source.end) {
@@ -253,12 +263,15 @@ impl Observer {
             );
         }
 
+        // This fetches the first missing record of each partition, and fills in `lag_ms`.
         let dated = lag::date(&mut self.consumer, &mut all).await;
         self.consumer.unsubscribe();
         problems.extend(dated?);
         Ok(all)
     }
 
+    /// Returns a topic's row. Its lags are unknown if that of one partition is. `all` lacks the partitions whose
+    /// offsets the source did not list.
     fn topic_status(
         &self,
         (topic, count): (String, usize),
@@ -292,7 +305,8 @@ impl Observer {
         }
     }
 
-    /// Returns `None` if the group reads no copied partition.
+    /// Returns a group's row; `None` if it reads no copied partition. `committed` has its offsets on the source, and
+    /// `synced` those on the target.
     fn group_status(
         &self,
         group: &str,
@@ -315,8 +329,10 @@ impl Observer {
                 .get(group, &remote)
                 .map(|checkpoint| checkpoint.offsets.downstream);
             let on_target = synced.get(&remote).map(|committed| committed.offset);
+            // These are the records that the group reads again if it fails over to the later of the two offsets.
             *repeated.get_or_insert(0) +=
                 progress.repeated(upstream.offset, checkpoint.max(on_target));
+            // An empty partition has no record to translate an offset by, so it needs no checkpoint.
             missing += usize::from(checkpoint.is_none() && !progress.source.is_empty());
             is_synced &= on_target >= checkpoint;
         }
