@@ -222,6 +222,7 @@ impl Network for TcpNetwork {
 
 /// Returns the first connection that opens. Each address is tried when those before it have failed
 /// or been silent for [`NEXT_ADDRESS_AFTER`].
+/// `addresses` must not be empty. If all fail, it returns the last error.
 async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     if let [only] = addresses[..] {
         return TcpStream::connect(only).await;

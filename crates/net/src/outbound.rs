@@ -113,6 +113,7 @@ impl Outbound {
         loop {
             let boundary = self.slices.front().map_or(self.bytes.len(), |(at, _)| *at);
             if self.sent < boundary {
+                // `more` tells the stream that further bytes follow at once, so it need not send a packet yet.
                 let more = boundary < self.bytes.len() || !self.slices.is_empty();
                 self.sent += ready!(stream.poll_write(cx, &self.bytes[self.sent..boundary], more))?;
             } else if let Some((_, slice)) = self.slices.front_mut() {
@@ -121,6 +122,7 @@ impl Outbound {
                 }
                 let count = ready!(stream.poll_write_file(cx, slice, turn_bytes))?;
                 turn_bytes -= count;
+                // No bytes are written only if the file ends before the slice does.
                 if count == 0 {
                     return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
                 }

@@ -194,6 +194,7 @@ impl Resolver {
             self.start(&mut names, host);
         }
 
+        // There is nothing to wait for if `start` could not begin a look-up.
         let name = names.get(host)?;
         let look_up = name.running.clone()?;
         if name.addresses.is_empty() {
@@ -203,6 +204,7 @@ impl Resolver {
             });
         }
 
+        // The patience counts from the look-up's start. Once it is over, callers get the old addresses at once.
         let left = self
             .limits
             .patience
@@ -242,6 +244,7 @@ impl Resolver {
             drop(end);
         };
 
+        // `store` needs the lock on `names` that the caller holds, so it cannot run before `running` is set.
         let begun = (self.ask)(host, Box::new(store));
         let name = names.entry(host.to_owned()).or_default();
         match begun {
@@ -250,6 +253,7 @@ impl Resolver {
         }
     }
 
+    /// Ends a name's look-up with its answer. Of several troubled look-ups in a row, only the first is logged.
     fn store(&self, host: &str, answer: io::Result<Vec<SocketAddr>>, took: Duration) {
         let mut names = self.names();
         let name = names.entry(host.to_owned()).or_default();

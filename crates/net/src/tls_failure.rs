@@ -55,6 +55,7 @@ impl fmt::Display for TlsFailure {
             Error::PeerIncompatible(why) => {
                 write!(f, "{own} refused {peer}'s handshake ({why:?}); {COMPARE}")
             }
+            // The first byte of plaintext is not the type of any TLS record.
             Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
                 write!(
                     f,

@@ -134,6 +134,7 @@ impl PeerConnection {
         since: Instant,
         timeout: Duration,
     ) -> Result<Answer<'_>, PeerError> {
+        // The last answer is no longer borrowed. Its buffer returns to the pool unless it has further bytes.
         self.inbound.release();
         let time_left = timeout.saturating_sub(since.elapsed());
         let answered = tokio::time::timeout(time_left, poll_fn(|cx| self.poll_answer(cx))).await;

@@ -75,6 +75,7 @@ impl Link {
             host: host.to_owned(),
             port,
         };
+        // A timeout during the look-up is blamed on the name servers, since the node was never tried.
         let late = |limit: Duration| {
             if !network.is_looking_up(host) {
                 return PeerError::timed_out(&peer, limit);
@@ -98,6 +99,7 @@ impl Link {
                 stream = secured.map_err(|source| PeerError::broken(&peer, source))?;
             }
 
+            // The link can send only ApiVersions until the node has answered that.
             let versions = Versions::only_negotiation();
             let peer = peer.clone();
             let client_id = client_id.into();

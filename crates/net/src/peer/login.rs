@@ -79,6 +79,7 @@ impl Link {
         ended.unwrap_or_else(|_| Err(PeerError::timed_out(&self.peer, timeout)))
     }
 
+    /// Runs one login. `set_up` sends a single request and waits for its response.
     async fn authenticate(&mut self, sasl: &dyn Authenticator) -> Result<(), PeerError> {
         let begun = sasl.begin(&self.peer.host).await;
         let (mut exchange, first) = begun.map_err(|error| self.login_failed(error))?;
@@ -87,6 +88,7 @@ impl Link {
 
         let mut next = Some(first);
         while let Some(message) = next {
+            // The session begins after this moment, so a renewal that counts from here is never late.
             let sent_at = Instant::now();
             let response = self
                 .set_up(

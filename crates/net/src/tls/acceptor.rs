@@ -32,12 +32,14 @@ impl TlsAcceptor {
     /// # Errors
     /// When a setting or a store cannot be used.
     pub fn new(settings: &SecuritySettings) -> Result<Self, SettingError> {
+        // The digest comes first, so that a file which is replaced during the loading counts as changed.
         let digest = StoreDigest::read(settings);
         let identity = Identity::load(settings)?.ok_or_else(|| {
             let reason =
                 "a TLS listener needs a key store; `klamm cert dev` makes one for trying it out";
             SettingError::new("ssl.keystore.location", reason)
         })?;
+        // The builder has the TLS versions and cipher suites that the settings allow.
         let builder = suites::choose(settings, ServerConfig::builder_with_provider)?;
 
         // `None` if clients are not asked for a certificate.
@@ -68,6 +70,7 @@ impl TlsAcceptor {
         // store.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
+        // The server's order of cipher suites decides, which is that of `ssl.cipher.suites` if it is set.
         config.ignore_client_order = true;
         Ok(Self {
             config: Arc::new(config),

@@ -51,6 +51,8 @@ impl<'b> Element<'b> {
         )
     }
 
+    /// Reads the first value of `bytes`. `depth` counts the open lengths around it. `None` if it is cut short, is
+    /// nested too deeply, or has a size of more than four bytes.
     fn first(bytes: &'b [u8], depth: usize) -> Option<Self> {
         let (&[tag, length], rest) = bytes.split_first_chunk()?;
         let (content, rest) = match length {

@@ -54,7 +54,8 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, S
     decrypt(scheme, &data.octets().ok_or(MALFORMED)?, password)?.ok_or(StoreError::KeyPassword)
 }
 
-/// Decrypts a sequence; `None` if the password is wrong.
+/// Decrypts `data`, whose plaintext is an ASN.1 sequence; `None` if the password is wrong. `scheme` is an
+/// `AlgorithmIdentifier`: an object id and its parameters.
 pub(super) fn decrypt(
     scheme: Element<'_>,
     data: &[u8],
@@ -77,16 +78,19 @@ pub(super) fn decrypt(
             .filter(is_sequence));
     }
 
+    // All older schemes have these two parameters.
     let [salt, count] = parameters.items().unwrap_or_default()[..] else {
         return Err(UNSUPPORTED);
     };
     let salt = salt.content;
     let rounds = iterations(count)?;
     if is_id(id.content, MD5_DES) {
+        // This is PBKDF1 (RFC 8018, 5.1). The digest is 8 bytes of key, followed by the initialisation vector.
         let derived = (1..rounds).fold(md5(&[password.as_bytes(), salt]), |last, _| md5(&[&last]));
         return Ok(cbc::<des::Des>(&derived[..8], &derived[8..], data).filter(is_sequence));
     }
     if is_id(id.content, MD5_TRIPLE_DES) && salt.len() == 8 {
+        // Each half of the salt gives one digest. Together they are 24 bytes of key, followed by the vector.
         let half = |half: &[u8]| {
             (0..rounds).fold(half.to_vec(), |last, _| md5(&[&last, password.as_bytes()]))
         };
@@ -101,7 +105,8 @@ pub(super) fn decrypt(
     Ok(spellings(password).into_iter().find_map(|password| {
         let derive = |kind, size| kdf::derive_key::<Sha1>(&password, salt, kind, rounds, size).ok();
         let key = derive(Pkcs12KeyType::EncryptionKey, key_bytes)?;
-        let vector = derive(Pkcs12KeyType::Iv, 8)?;
+        let block_bytes = 8;
+        let vector = derive(Pkcs12KeyType::Iv, block_bytes)?;
         cipher(&key, &vector, data).filter(is_sequence)
     }))
 }

@@ -21,7 +21,8 @@ const SECRET_ENTRY: usize = 3;
 const JKS_PROTECTION: &[u8] = &[0x06, 0x0a, 0x2b, 6, 1, 4, 1, 42, 2, 17, 1, 1];
 const DIGEST_PHRASE: &[u8] = b"Mighty Aphrodite";
 
-/// Without a password the digest is not checked, as in Java.
+/// Returns the first key with its chain if `opening` wants a key, and otherwise the trusted certificates. Without a
+/// password the digest is not checked, as in Java.
 pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
     let (body, expected) = bytes
         .split_last_chunk::<SHA1_OUTPUT_LEN>()
@@ -34,6 +35,7 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
     }
 
     let mut fields = Fields(body);
+    // The caller has recognised the format by the magic number.
     let (_magic, VERSION) = (fields.take(4)?, fields.number(4)?) else {
         return Err(MALFORMED);
     };
@@ -58,6 +60,7 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
                         ..Store::default()
                     });
                 }
+                // As in Java, a key's own certificate is trusted, and the rest of its chain is not.
                 trusted.extend(chain.into_iter().next());
             }
             SECRET_ENTRY => {
@@ -82,6 +85,7 @@ fn unprotect(der: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, Store
     let [algorithm, data] = parts[..] else {
         return Err(MALFORMED);
     };
+    // JCEKS protects a key with a cipher, in an ordinary `EncryptedPrivateKeyInfo`.
     if !algorithm.value().starts_with(JKS_PROTECTION) {
         return Ok(PrivateKeyDer::Pkcs8(decrypt_key(der, password)?.into()));
     }
@@ -123,6 +127,7 @@ impl<'b> Fields<'b> {
         self.0.split_off(..size).ok_or(MALFORMED)
     }
 
+    /// Reads a big-endian number of `size` bytes.
     fn number(&mut self, size: usize) -> Result<usize, StoreError> {
         Ok(self
             .take(size)?
@@ -130,6 +135,7 @@ impl<'b> Fields<'b> {
             .fold(0, |number, byte| number << 8 | usize::from(*byte)))
     }
 
+    /// Reads a length of `prefix_size` bytes, and then that many bytes.
     fn sized(&mut self, prefix_size: usize) -> Result<&'b [u8], StoreError> {
         let size = self.number(prefix_size)?;
         self.take(size)

@@ -69,6 +69,7 @@ impl Algorithm {
             StoreError::Unusable(reason) => KeyError::Unusable(reason),
             StoreError::File(_) | StoreError::Malformed(_) => KeyError::Missing,
         })?;
+        // `with_labels` turns an empty file into an empty key.
         let key = store
             .key
             .filter(|key| !key.secret_der().is_empty())
@@ -78,6 +79,7 @@ impl Algorithm {
             Self::Rs256 => SignatureScheme::RSA_PKCS1_SHA256,
             Self::Es256 => SignatureScheme::ECDSA_NISTP256_SHA256,
         };
+        // `rare` reads the keys that ring refuses, such as Java's P-256 keys without their public half.
         let signature = provider::signing_key(&key)
             .or_else(|| rare::signing_key(&key))
             .and_then(|key| key.choose_scheme(&[scheme])?.sign(message).ok())

@@ -56,7 +56,10 @@ struct Bag {
     is_trusted: bool,
 }
 
+/// Returns a key with its chain if `opening` wants a key, and otherwise the trusted certificates.
 pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreError> {
+    // The layout is `(version, (content type, [0] safes), optional MAC)`. `item` picks a value by its index, and the
+    // tag `[0]` is one more level around its value.
     let store = Element::parse(bytes).ok_or(MALFORMED)?;
     let safes = store
         .item(1)
@@ -78,6 +81,7 @@ pub(super) fn parse(bytes: &[u8], opening: Opening<'_>) -> Result<Store, StoreEr
         }
     }
 
+    // A safe that stayed closed may hold the key or its chain. A trust store can do with the certificates it shows.
     if bags.is_partial && (opening.wants_key || bags.certificates.is_empty()) {
         return Err(StoreError::StorePassword);
     }
@@ -155,8 +159,10 @@ fn open_safe(safe: Element<'_>, password: &str) -> Result<Option<Vec<u8>>, Store
 }
 
 impl Bags {
+    /// Adds the keys and certificates of one opened safe, and skips other bags. `None` if the safe is malformed.
     fn add(&mut self, contents: &[u8]) -> Option<()> {
         for bag in Element::parse(contents)?.items()? {
+            // A bag is `(kind, [0] value, optional attributes)`, and an attribute is `(id, set of values)`.
             let kind = bag.item(0)?.content;
             let value = bag.item(1)?.item(0)?;
             let attributes = bag.item(2).and_then(Element::items).unwrap_or_default();
@@ -180,6 +186,7 @@ impl Bags {
                     is_trusted,
                 });
             } else if is_id(kind, CERTIFICATE_BAG) {
+                // This bag's value is `(certificate type, [0] DER bytes)`.
                 let value = value.item(1)?.item(0)?.octets()?;
                 self.certificates.push(Bag {
                     value,

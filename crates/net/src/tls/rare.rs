@@ -56,6 +56,8 @@ pub(super) fn verify_ecdsa(
     Ok(verified.is_ok())
 }
 
+/// Returns whether an RSA key made a PSS signature; a key that cannot be read made none. It never fails. The `Result`
+/// is for the function that replaces this one in a build without the feature `pkcs12`.
 pub(super) fn verify_pss(
     key: &[u8],
     hash: Hash,

@@ -40,6 +40,7 @@ impl RenewingAcceptor {
 
     /// Returns the configuration for a new connection.
     pub async fn config(&self) -> Arc<ServerConfig> {
+        // The lock is held while the files are read, so that only one connection loads a change.
         let mut stores = self.0.lock().await;
         let current = stores.current.clone();
         let tried = stores.tried.clone();
@@ -50,6 +51,7 @@ impl RenewingAcceptor {
         let changed = tokio::task::spawn_blocking(move || {
             let settings = &*current.settings;
             let digest = StoreDigest::read(&current.settings);
+            // The acceptor in use gets the new revocation lists first, even if the new key store is then refused.
             let load = || {
                 current
                     .reload_revocations(settings)
@@ -61,6 +63,7 @@ impl RenewingAcceptor {
                 None
             }
         });
+        // If the task has panicked or was cancelled, the next connection compares the files again.
         if let Ok(Some((digest, loaded))) = changed.await {
             stores.tried = digest;
             stores.failed_at = loaded.is_err().then(Instant::now);

@@ -124,6 +124,7 @@ impl Identity {
         }
     }
 
+    /// Pairs a store's private key with the certificate that has its public key.
     fn new(
         Store {
             key,
@@ -134,6 +135,7 @@ impl Identity {
         let key = key.ok_or(StoreError::Unusable(
             "it holds no private key; put the key beside its certificates",
         ))?;
+        // `rare` reads the keys that ring refuses, such as P-521. It needs the feature `pkcs12`.
         let key = super::provider::signing_key(&key).or_else(|| rare::signing_key(&key));
         let key = key.ok_or(StoreError::Unusable(if cfg!(feature = "pkcs12") {
             "the key is not RSA of 2048 to 4096 bits, ECDSA P-256, P-384 or P-521, or Ed25519"
@@ -157,6 +159,7 @@ impl Identity {
             .iter()
             .enumerate()
             .find_map(|(at, own)| Some((at, own.as_ref().ok().filter(|own| is_own(own))?)));
+        // If a certificate cannot be read, it may be the missing one.
         let (at, own) = own.ok_or(if parsed.iter().all(Result::is_ok) {
             StoreError::Unusable("it holds no certificate that belongs to the private key")
         } else {

@@ -33,6 +33,7 @@ pub(super) struct Trust {
 }
 
 impl Trust {
+    /// Reads the trust store and the revocation lists. A certificate that cannot be parsed is left out.
     pub(super) fn load(settings: &SecuritySettings) -> Result<Self, SettingError> {
         let store = store::trusted(settings)?;
         let certificates: Vec<_> = store
@@ -47,7 +48,9 @@ impl Trust {
             ));
         }
 
-        let mut revocations = Revocations::new(settings.is_true(CHECK_REVOCATION));
+        let requires_lists = settings.is_true(CHECK_REVOCATION);
+        let mut revocations = Revocations::new(requires_lists);
+        // Lists may be in a PEM trust store and in a file of their own. `name` is the setting to blame.
         for (name, lists) in [
             (store::TRUST_STORE, store.revocation_lists),
             store::revocation_lists(settings)?,
@@ -57,6 +60,7 @@ impl Trust {
                 added.map_err(|reason| SettingError::new(name, reason))?;
             }
         }
+        // This marks the trusted certificates that stand below a revoked authority.
         revocations.follow_into(&certificates);
 
         Ok(Self::new(
@@ -100,6 +104,7 @@ impl Trust {
     }
 
     /// Checks a peer's certificate, and that it stands for `host` if one is given.
+    /// `others` is the rest of the chain that the peer sent, and `role` is the peer's side.
     pub(super) fn check(
         &self,
         der: &CertificateDer<'_>,
@@ -111,6 +116,7 @@ impl Trust {
         let own = Certificate::parse(der).map_err(|_| refusal("it is not valid X.509"))?;
         own.key.check_for_handshakes().map_err(refusal)?;
 
+        // An unreadable certificate matters only if no path is found without it.
         let shown: Vec<_> = others
             .iter()
             .filter_map(|der| Certificate::parse(der).ok())
@@ -126,6 +132,7 @@ impl Trust {
         if path.len() > 1 {
             java::check_usage(&own, role).map_err(refusal)?;
         }
+        // A path has both its ends, so one of more than two certificates has an intermediate.
         if self.is_public && path.len() > 2 && !self.anchors.meets_all_rules(der, others, role, now)
         {
             return Err(refusal(

@@ -31,7 +31,9 @@ pub fn examine_der(bytes: &[u8]) -> bool {
         .filter_map(|der| Certificate::parse(der).ok())
         .collect();
 
-    let mut revocations = Revocations::new(false);
+    let requires_lists = false;
+    let mut revocations = Revocations::new(requires_lists);
+    // Results are dropped here and below, since these calls only have to end without a panic.
     for list in &values {
         let _ = revocations.add(list, &certificates, NOW.as_secs());
     }
@@ -58,7 +60,12 @@ pub fn examine_der(bytes: &[u8]) -> bool {
         .iter()
         .map(|certificate| certificate.der.clone())
         .collect();
-    let trust = Trust::new(certificates.split_off(chain.len() - 1), revocations, false);
+    let is_public = false;
+    let trust = Trust::new(
+        certificates.split_off(chain.len() - 1),
+        revocations,
+        is_public,
+    );
     let _ = trust.check(
         &chain[0],
         &chain[1..],
@@ -66,8 +73,9 @@ pub fn examine_der(bytes: &[u8]) -> bool {
         ServerName::try_from(HOST).ok().as_ref(),
         now,
     );
+    let any_host = None;
     trust
-        .check(&chain[0], &chain[1..], Role::Client, None, now)
+        .check(&chain[0], &chain[1..], Role::Client, any_host, now)
         .is_ok()
 }
 

@@ -1,5 +1,9 @@
 //! The checks that webpki makes: the paths of ordinary chains, with their signatures, dates,
 //! `CA:TRUE` and path lengths, and plain host names.
+//!
+//! `own` is the peer's certificate, and `shown` has the others that it sent. Java's search is Klamm's second search for
+//! a path, which accepts the chains that Java accepts and webpki does not. Revocation is checked with Java's rules, so
+//! webpki gets no lists.
 
 use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use webpki::{
@@ -71,7 +75,8 @@ impl Anchors {
                         .find(|shown| shown.der[..] == intermediate.der()[..])?,
                 );
             }
-            // Two issues of one authority are equal as anchors, but may differ in their key usage.
+            // The anchor is found by its address. Two certificates of one authority are equal as anchors, but may
+            // differ in their key usage.
             let at = self
                 .anchors
                 .iter()
@@ -79,6 +84,7 @@ impl Anchors {
             path.push(&trusted[self.indexes[at]]);
             Some(path)
         };
+        // After an error, webpki goes on with its next candidate for a path.
         let agree = |verified: &VerifiedPath<'_>| match certificates_of(verified) {
             Some(path) if is_acceptable(&path) => Ok(()),
             _ => Err(Error::UnknownIssuer),
@@ -86,13 +92,14 @@ impl Anchors {
 
         let end = EndEntityCert::try_from(&own.der).ok()?;
         let others = encodings(shown);
+        let revocation_lists = None;
         let verified = end.verify_for_usage(
             SIGNATURES.all,
             &self.anchors,
             &others,
             now,
             AnyPurpose,
-            None,
+            revocation_lists,
             Some(&agree),
         );
         certificates_of(&verified.ok()?)
@@ -152,9 +159,12 @@ pub(super) fn objection(path: &[&Certificate], now: UnixTime) -> Option<Error> {
         return None;
     }
 
+    // webpki has no objection to certificates that it cannot read.
     let anchors = [webpki::anchor_from_trusted_cert(&anchor.der).ok()?];
     let end = EndEntityCert::try_from(&own.der).ok()?;
     let others = encodings(intermediates.iter().copied());
+    let revocation_lists = None;
+    let further_check = None;
     let error = end
         .verify_for_usage(
             SIGNATURES.all,
@@ -162,8 +172,8 @@ pub(super) fn objection(path: &[&Certificate], now: UnixTime) -> Option<Error> {
             &others,
             now,
             AnyPurpose,
-            None,
-            None,
+            revocation_lists,
+            further_check,
         )
         .err()?;
 

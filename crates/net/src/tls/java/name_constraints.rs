@@ -96,6 +96,7 @@ pub(super) fn implied_names(certificate: &Certificate) -> Vec<GeneralName> {
         label.starts_with(|c: char| c.is_ascii_alphanumeric())
             && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
     };
+    // The common name counts if it is an IP address or a valid DNS name, and no stated name is of the same kind.
     let host = certificate
         .subject
         .common_name()

@@ -92,6 +92,7 @@ impl<'c> Policies<'c> {
     }
 
     /// Applies the certificate's mappings and constraints, for the certificates below it.
+    /// `is_last` marks the peer's own certificate, which has none below it to map policies for.
     fn prepare(&mut self, certificate: &'c Certificate, is_last: bool) -> der::Result<()> {
         if !is_last {
             self.map(certificate)?;
@@ -100,6 +101,7 @@ impl<'c> Policies<'c> {
         let constraints = certificate
             .sequence(POLICY_CONSTRAINTS)?
             .unwrap_or_default();
+        // The field tagged 0 is `requireExplicitPolicy`, and the one tagged 1 is `inhibitPolicyMapping`.
         let limit = |number| {
             asn1::field(&constraints, number)
                 .map(asn1::count)
@@ -117,6 +119,8 @@ impl<'c> Policies<'c> {
             ),
         ];
 
+        // Each certificate counts down by one, except a self-issued intermediate (RFC 5280, 6.1.4). Its own limits can
+        // only lower a counter.
         let counts = is_last || !certificate.is_self_issued();
         for (counter, limit) in counters {
             *counter = counter

@@ -62,6 +62,8 @@ impl Revocations {
             .iter()
             .filter(|trusted| trusted.subject == list.issuer)
             .peekable();
+        // Several authorities may share the name, and the list is refused only if it is certainly from none of them. A
+        // weak key or an unsupported algorithm proves nothing.
         let is_other = |issuer: &Certificate| {
             issuer.key.check().is_ok() && list.signed.is_by(&issuer.key) == Ok(false)
         };
@@ -140,6 +142,8 @@ impl Revocations {
 }
 
 impl List {
+    /// Reads a list. Its signed fields are an optional version, the algorithm, the issuer and `thisUpdate`. Then
+    /// `nextUpdate`, the sequence of entries and the extensions may follow.
     fn parse(bytes: &[u8]) -> der::Result<Self> {
         let (signed, fields) = Signed::parse(bytes)?;
         let has_version = fields
@@ -150,6 +154,7 @@ impl List {
             return Err(malformed());
         };
 
+        // The time is not used, but it must be valid.
         asn1::seconds(this_update)?;
         let issuer = DistinguishedName::parse(issuer)?;
         let next_update_s = rest.first().and_then(|time| asn1::seconds(*time).ok());
@@ -163,6 +168,7 @@ impl List {
 
         let entries = rest.iter().find(|field| field.tag() == Tag::Sequence);
         for entry in entries.map_or(Ok(Vec::new()), |entries| asn1::items(*entries))? {
+            // An entry has a serial number, the date of revocation, and optional extensions.
             let fields = asn1::items(entry)?;
             list.serials.push(
                 asn1::content(*fields.first().ok_or_else(malformed)?, Tag::Integer)?.to_vec(),

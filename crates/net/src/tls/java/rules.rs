@@ -107,6 +107,8 @@ fn check_same_issue(below: &Certificate, anchor: &Certificate) -> Result<(), &'s
     }
 }
 
+/// Checks that the certificate at index `at` is not revoked. The peer's own, at index 0, gets the error that rustls has
+/// for this case.
 fn check_revocation(
     path: &[&Certificate],
     at: usize,
@@ -121,6 +123,7 @@ fn check_revocation(
         });
     }
 
+    // The path ends at its first trusted certificate, so revoked authorities above that one need their own check.
     let is_trusted = at + 1 == path.len();
     if is_trusted && revocations.is_below_revoked(certificate) {
         return Err(blame(

@@ -20,6 +20,7 @@ const SIGNATURES_MAX: usize = 20;
 /// One search for a path.
 pub(crate) struct Search<'c, 'r> {
     trusted: &'c [Certificate],
+    /// The certificates that the peer sent beside its own.
     shown: &'c [Certificate],
     revocations: &'r Revocations,
     now_s: u64,
@@ -80,6 +81,7 @@ impl<'c, 'r> Search<'c, 'r> {
             self.path.push(anchor);
             match self.check() {
                 Ok(()) => return true,
+                // A name matched, but its key has not signed. `run` reports this if no better reason turns up.
                 Err(CertificateError::UnknownIssuer) => {}
                 Err(error) => {
                     self.refusal.get_or_insert(error);
@@ -93,6 +95,7 @@ impl<'c, 'r> Search<'c, 'r> {
             if self.steps > STEPS_MAX {
                 return false;
             }
+            // Authorities that have signed each other would otherwise make the path go in a circle.
             let is_in_path = self.path.iter().any(|known| {
                 known.subject == issuer.subject && known.key.bytes == issuer.key.bytes
             });
@@ -170,6 +173,7 @@ impl<'c, 'r> Search<'c, 'r> {
 }
 
 /// Checks that the certificate at this index of a path is valid now.
+/// The peer's own, at index 0, gets the errors of rustls. For any other, `blame` names the authority.
 pub(crate) fn check_dates(
     path: &[&Certificate],
     at: usize,

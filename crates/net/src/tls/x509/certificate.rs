@@ -42,9 +42,10 @@ pub(crate) const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
 const KEY_CERT_SIGN: usize = 5;
 
 impl Certificate {
+    /// Reads a certificate. `fields` are those of its signed part, the `TBSCertificate` of RFC 5280, 4.1.
     pub(crate) fn parse(bytes: &[u8]) -> der::Result<Self> {
         let (signed, fields) = Signed::parse(bytes)?;
-        // The version field counts from 0, and version 1 leaves it out.
+        // The version has the tag `[0]` and counts from 0. Version 1 leaves it out.
         let (version, fields) = match fields.split_first() {
             Some((first, rest)) if asn1::context(*first) == Some(0) => {
                 (u8::from_der(first.value())?, rest)
@@ -67,6 +68,7 @@ impl Certificate {
             return Err(malformed());
         };
 
+        // The extensions have the tag `[3]`.
         let extensions =
             asn1::field(rest, 3).map(|list| Extension::parse_all(AnyRef::from_der(list)?));
         let mut certificate = Self {
@@ -94,6 +96,7 @@ impl Certificate {
             || certificate
                 .extension(ALTERNATIVE_NAMES)
                 .is_some_and(|names| names.is_critical);
+        // Only version 3 may have extensions, and the signed part must name the algorithm of the signature.
         let is_valid = (version == 2 || (version < 2 && certificate.extensions.is_empty()))
             && algorithm.to_der()? == certificate.signed.algorithm
             && !certificate.issuer.canonical.is_empty()

@@ -237,6 +237,8 @@ impl PublicKey {
                 .map_or(0, |first| first.leading_zeros() as usize))
     }
 
+    /// Returns whether this key made the signature, which it has not if the algorithm is for another kind of key. Fails
+    /// if this build lacks the algorithm.
     fn verify(
         &self,
         algorithm: Algorithm,
@@ -250,6 +252,7 @@ impl PublicKey {
             (KeyKind::Rsa, Algorithm::Pkcs1(Sha384)) => &ring_signature::RSA_PKCS1_2048_8192_SHA384,
             (KeyKind::Rsa, Algorithm::Pkcs1(Sha512)) => &ring_signature::RSA_PKCS1_2048_8192_SHA512,
             (KeyKind::Rsa | KeyKind::Pss(_), Algorithm::Pss(hash, salt_bytes)) => {
+                // ring supports only a salt as long as the hash.
                 match (hash, salt_bytes) {
                     (Sha256, 32) => &ring_signature::RSA_PSS_2048_8192_SHA256,
                     (Sha384, 48) => &ring_signature::RSA_PSS_2048_8192_SHA384,
