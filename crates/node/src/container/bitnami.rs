@@ -1,4 +1,7 @@
 //! The variables and mounted files that only Bitnami's image has: users, passwords and certificates.
+//!
+//! `Plan::default` and `Plan::put_missing` set a setting only if it is unset. The last argument of `put_missing` is the
+//! variable that messages about the setting name.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -155,6 +158,7 @@ pub(super) fn unread(variables: &Variables) -> Option<String> {
     ))
 }
 
+/// Adds the settings for the mounted stores and their password. Clients need a certificate by default.
 fn complete_tls(plan: &mut Plan) -> Result<(), Error> {
     plan.put_missing("ssl.client.auth", "required", "KAFKA_TLS_CLIENT_AUTH");
     let kind = plan
@@ -204,6 +208,7 @@ fn complete_tls(plan: &mut Plan) -> Result<(), Error> {
         let missing =
             format!("a listener has TLS; mount kafka.{file} in /opt/bitnami/kafka/config/certs");
         let path = path.ok_or_else(|| Error::new(missing))?;
+        // The settings for PEM hold the file's text, and those for JKS its path.
         let value = if kind == "PEM" {
             read_secret(&path, name)?
         } else {
@@ -250,6 +255,7 @@ fn complete_sasl(plan: &mut Plan, listener: &str) -> Result<(), Error> {
         )
     };
 
+    // Nodes dial each other on these two listeners, so this node needs a login of its own there.
     let mut own = None;
     if is_of_controllers || is_of_brokers {
         let unset = || {
@@ -289,6 +295,7 @@ fn complete_sasl(plan: &mut Plan, listener: &str) -> Result<(), Error> {
         for login in &clients {
             add_scram_user(plan, mechanism, login)?;
         }
+        // `sasl.jaas.config` would override a mounted JAAS file, so it is set only without one.
         let module = login_module(mechanism, own.as_ref(), &clients);
         if let Some(module) = module
             && mounted(plan, JAAS_FILE).is_none()

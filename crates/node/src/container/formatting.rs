@@ -27,6 +27,8 @@ pub(super) fn folders(node: &NodeConfig) -> Vec<PathBuf> {
     node.log_dirs.iter().chain(own).cloned().collect()
 }
 
+/// Formats the folders unless one is in use. Without a given cluster id, it takes that of Apache's image, or a random
+/// one if this node is the only voter.
 pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error> {
     let folders = folders(node);
     check_stored_id(plan, &folders)?;
@@ -45,7 +47,8 @@ pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error>
     let is_only_voter = controllers == InitialControllers::Standalone || node.voters.len() == 1;
     let cluster_id = match given_id(plan) {
         Some((_, id)) => id.to_owned(),
-        // Brokers of one ZooKeeper file that each run alone must not pass for one cluster.
+        // A broker whose variables ask for ZooKeeper runs alone. Several of those must not share an id, or they would
+        // pass for one cluster.
         None if plan.is_image && !plan.is_bitnami && !plan.replaces_zookeeper => {
             APACHES_ID.to_owned()
         }
@@ -152,6 +155,8 @@ fn is_in_use(folder: &Path) -> bool {
     })
 }
 
+/// Returns the voters that the metadata log begins with. `Configured` leaves them to `controller.quorum.voters`, and
+/// `Named` has those of `KAFKA_INITIAL_CONTROLLERS`.
 fn controllers(plan: &Plan, node: &NodeConfig) -> InitialControllers {
     if !node.roles.controller || !node.voters.is_empty() && plan.initial_controllers.is_empty() {
         return InitialControllers::Configured;
@@ -160,6 +165,8 @@ fn controllers(plan: &Plan, node: &NodeConfig) -> InitialControllers {
         return InitialControllers::Named(plan.initial_controllers.clone());
     }
 
+    // The quorum is dynamic, and no voters are named. If every bootstrap server is this node, under any of its host
+    // names, it begins the quorum alone. Otherwise it joins a running one.
     let named = node
         .advertised_controller_listeners
         .iter()

@@ -137,12 +137,15 @@ pub(super) fn warnings(used: &[PathBuf], mounts: &Mounts, root: &Path) -> Vec<St
 /// Refuses folders that another user owns. Bitnami's image writes as user 1001, the other two as 1000.
 pub(super) fn check_writable(folders: &[PathBuf]) -> Result<(), Error> {
     for folder in folders {
+        // A folder that does not exist yet will be created in its nearest ancestor that does.
         let existing = folder
             .ancestors()
             .find(|path| path.exists())
             .map(Path::to_owned);
+        // A writable folder may still hold the files of an earlier run as another user.
         let inside = ["__cluster_metadata-0", ".lock"].map(|name| folder.join(name));
         for path in inside.into_iter().chain(existing) {
+            // Only a path that exists and cannot be written is a problem.
             let (Ok(found), Err(error)) = (path.metadata(), access(&path, Access::WRITE_OK)) else {
                 continue;
             };
@@ -154,6 +157,7 @@ pub(super) fn check_writable(folders: &[PathBuf]) -> Result<(), Error> {
                 _ if error == rustix::io::Errno::ROFS => {
                     format!("mount a volume at {}", folder.display())
                 }
+                // The owner is root, and the container should not run as root.
                 0 => format!("give the folder to user {own} with chown"),
                 _ => {
                     format!("it belongs to user {owner}, so run the container with `user: {owner}`")

@@ -36,7 +36,7 @@ type Ready = Box<dyn FnOnce(&Server) + Send>;
 /// What a run of the node leaves to the next one.
 struct Heritage {
     loaded: Loaded,
-    /// `None` before the first run.
+    /// The broker's link to the schema registry that validates its records. `None` before the first run.
     schemas: Option<SchemasSlot>,
 }
 
@@ -116,8 +116,9 @@ impl Runs {
         heritage: &mut Heritage,
         ready: Ready,
     ) -> Result<Option<oneshot::Sender<()>>, Error> {
+        // Dropping `stop` stops the node.
         let (stop, stopped) = oneshot::channel::<()>();
-        let (leave, left) = oneshot::channel();
+        let (heritage_sender, next_heritage) = oneshot::channel();
         let faults = self.faults.clone();
         let earlier = heritage.schemas.clone();
         let mut pinned = heritage.loaded.clone();
@@ -127,7 +128,7 @@ impl Runs {
                 server.schemas().fill_from(earlier);
             }
             pin_ports(&mut pinned, server);
-            let _ = leave.send(Heritage {
+            let _ = heritage_sender.send(Heritage {
                 loaded: pinned,
                 schemas: Some(server.schemas()),
             });
@@ -136,6 +137,7 @@ impl Runs {
 
         let loaded = heritage.loaded.clone();
         let log_level = self.log_level.clone();
+        // `process::run` blocks until the node has ended, and this thread has to serve the API meanwhile.
         let mut running = tokio::task::spawn_blocking(move || {
             let stop = Box::pin(async { _ = stopped.await });
             process::run(loaded, log_level, stop, Box::new(when_serving))
@@ -148,8 +150,9 @@ impl Runs {
 
         drop(stop);
         running.await.context(lost)??;
-        if let Ok(left) = left.await {
-            *heritage = left;
+        // A node that was stopped before it served has sent nothing, so the old heritage stays.
+        if let Ok(next) = next_heritage.await {
+            *heritage = next;
         }
         Ok(waiting)
     }

@@ -44,6 +44,7 @@ pub(crate) fn adopt(loaded: &Loaded, settings_file: Option<&Path>) -> Result<(),
 
     let failed = || format!("cannot start again with the keytab {keytab}");
     let mut again = Command::new(env::current_exe().context(failed)?);
+    // The keytab serves both to accept logins and to log in to other nodes. Tickets are cached in memory.
     let variables = [
         (OF_SERVER, keytab),
         ("KRB5_CLIENT_KTNAME", keytab),
@@ -57,6 +58,7 @@ pub(crate) fn adopt(loaded: &Loaded, settings_file: Option<&Path>) -> Result<(),
 
     // The program's name may be that of one of Kafka's scripts.
     let mut arguments = env::args_os();
+    // `exec` returns only if it has failed.
     Err::<(), _>(
         again
             .arg0(arguments.next().unwrap_or_default())
@@ -74,6 +76,7 @@ fn named(loaded: &Loaded) -> BTreeSet<String> {
         .broker_listeners
         .iter()
         .chain(&node.controller_listeners);
+    // A broker logs in on the controllers' listener, even if it does not listen there.
     let dialled = node
         .controller_listener_names
         .first()
@@ -96,6 +99,8 @@ fn named(loaded: &Loaded) -> BTreeSet<String> {
             SecurityConfig::texts(layers, name, Some(gssapi.name()))
                 .iter()
                 .collect();
+        // Without a login module in the listener's own setting, the JAAS file of `KAFKA_OPTS` is searched for the
+        // listener's section, and then for the general one.
         if layers
             .text(&format!(
                 "listener.name.{}.gssapi.{JAAS}",

@@ -98,6 +98,8 @@ pub(crate) fn run_with_progress(
     result
 }
 
+/// Starts the node, and answers signals and health checks until `stop` or a failure. Then it stops the node. A failure
+/// is returned in preference to an error of the stop.
 async fn serve(
     launch: Launch,
     mut stop: Pin<Box<dyn Future<Output = ()>>>,
@@ -106,6 +108,7 @@ async fn serve(
     // Operators send SIGHUP to reload certificates. Without a handler it would end the process.
     let mut hangups = signal(SignalKind::hangup()).context(|| "cannot handle SIGHUP".to_owned())?;
 
+    // The callback runs inside `start`, so the socket that it opens comes back through a channel.
     let (health_opened, opened_health) = std::sync::mpsc::channel();
     let launch = launch.with_services()?.when_serving(move |server| {
         note_own_listeners(server);
@@ -134,6 +137,7 @@ async fn serve(
         }
     };
 
+    // systemd learns of the stop, and health checks fail from here on.
     supervisor::notify("STOPPING=1");
     drop(health);
     let stopped = node.stop().await;

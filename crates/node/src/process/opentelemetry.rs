@@ -134,6 +134,7 @@ impl Endpoint {
             let response = sent.map_err(|error| format!("{error}; {ADVICE}"))?;
             let status = response.status();
             if status.is_success() {
+                // The body of a success can still say that some points or spans were rejected.
                 return Telemetry::rejection(&first_bytes(response).await).map_or(Ok(()), Err);
             }
 
@@ -142,6 +143,7 @@ impl Endpoint {
                 .get(RETRY_AFTER)
                 .and_then(|header| header.to_str().ok()?.parse().ok());
             let pause = asked.map_or(backoff, Duration::from_secs).max(backoff);
+            // These are the statuses that OTLP allows a client to retry.
             let is_busy = matches!(status.as_u16(), 429 | 502..=504);
             if !is_busy || pause >= deadline.saturating_duration_since(Instant::now()) {
                 return Err(format!("the collector answers {status}; {ADVICE}"));

@@ -41,7 +41,8 @@ impl OfNode {
     pub fn new(loaded: &Loaded, address: &str) -> Result<Self, Error> {
         let layers = &loaded.layers;
         let (listener, access) = choose_listener(loaded)?;
-        let texts = SecurityConfig::texts(layers, &listener.name, None);
+        let sasl_mechanism = None;
+        let texts = SecurityConfig::texts(layers, &listener.name, sasl_mechanism);
         let is_trust = |name: &str| {
             name.starts_with("ssl.truststore.") || name == "ssl.endpoint.identification.algorithm"
         };
@@ -49,6 +50,7 @@ impl OfNode {
             texts.iter().filter(|(name, _)| is_trust(name)).collect();
         security.set("security.protocol", listener.protocol.name());
         let client = ClientConfig {
+            // The start fills these in, once the broker's port is known.
             bootstrap_servers: Vec::new(),
             security,
             ..ClientConfig::default()
@@ -80,7 +82,8 @@ impl OfNode {
         config.connect_url = own("connect.url").map(str::to_owned);
 
         let inside = super::registry::url_of_own(layers);
-        // The node knows the password anyway, and its registry needs it to check rights.
+        // A visitor's password goes only to the registry inside this node, which needs it to check rights. The node
+        // sees that password anyway.
         config.passes_password_to_registry = own("registry.url").is_none();
         let registry = own("registry.url")
             .or(inside.as_deref())
@@ -197,12 +200,15 @@ fn choose_listener(loaded: &Loaded) -> Result<(&Listener, Access), Error> {
     let chosen = listeners
         .map(|listener| (listener, access(layers, listener, openid.as_ref())))
         .min_by_key(|(listener, access)| {
+            // `Shared` is an open listener. An unusable one ranks before it, so that the choice fails instead of
+            // falling back to a console without a login.
             let rank = match access {
                 Some(Access::Login(_) | Access::OpenId(_)) => 0,
                 None => 1,
                 Some(Access::Shared) => 2,
             };
             let is_open = matches!(access, Some(Access::Shared));
+            // A tie goes to the inter-broker listener among open ones, and to any other among guarded ones.
             (rank, is_second_choice(loaded, listener, is_open))
         });
 

@@ -32,6 +32,7 @@ pub(super) fn listener_of_callers<'l>(
             )
         };
         let effective = |name| own(name).or(text(layers, name));
+        // A service passes on a caller's password or token. GSSAPI, which is also the default, takes neither.
         let takes_callers =
             effective("sasl.enabled.mechanisms").is_some_and(|list| list != "GSSAPI");
         match listener.protocol {
@@ -41,6 +42,8 @@ pub(super) fn listener_of_callers<'l>(
             {
                 OPEN
             }
+            // A service cannot show a caller's certificate. As in Kafka, a SASL_SSL listener asks for one only by its
+            // own setting.
             SecurityProtocol::Ssl => UNUSABLE,
             SecurityProtocol::SaslSsl if own("ssl.client.auth") == Some("required") => UNUSABLE,
             _ if takes_callers => GUARDED,

@@ -45,6 +45,8 @@ pub(super) struct OfNode {
 }
 
 impl OfNode {
+    /// Derives the registry's settings from the node's, and lets its own file override them. `None` if the node has no
+    /// registry. Callers are the registry's HTTP clients, whose logins and ACLs the broker can check.
     pub(super) fn configured(loaded: &Loaded) -> Result<Option<Self>, Error> {
         const NAME: &str = "klamm.registry.listener";
         const CALLERS: &str = "klamm.registry.broker.listener.name";
@@ -66,16 +68,20 @@ impl OfNode {
                 .map(|property| property.value.trim())
         };
 
+        // These are the address, the allowed hosts and the TLS stores of the registry's own port.
         let mut settings = listeners::of_port(layers, "registry", address);
         // The first broker of a new cluster must not create the topic with a single replica.
         let replicas = broker.offsets_topic_replication_factor.to_string();
         settings.push(("kafkastore.topic.replication.factor".to_owned(), replicas));
 
+        // Schemas are stored through a PLAINTEXT listener, preferably the inter-broker one. Without any, the registry
+        // logs in as the node on the inter-broker listener.
+        let is_open = true;
         let open = node
             .broker_listeners
             .iter()
             .filter(|listener| listener.protocol == SecurityProtocol::Plaintext)
-            .min_by_key(|listener| listeners::is_second_choice(loaded, listener, true));
+            .min_by_key(|listener| listeners::is_second_choice(loaded, listener, is_open));
         let between_brokers = node
             .advertised_broker_listeners
             .iter()
@@ -123,6 +129,7 @@ impl OfNode {
             config.set(name, value).context(|| NAME.to_owned())?;
         }
         config.set_from_file(file)?;
+        // The broker validates with this registry unless its settings name another.
         let validates = text(layers, validation::URL).is_none();
         Ok(Some(Self {
             config,

@@ -36,6 +36,8 @@ pub(super) struct OfNode {
 }
 
 impl OfNode {
+    /// Derives the proxy's settings from the node's, and lets its own file override them. `None` if the node has no
+    /// proxy.
     pub(super) fn configured(loaded: &Loaded) -> Result<Option<Self>, Error> {
         const NAME: &str = "klamm.rest.listener";
         let layers = &loaded.layers;
@@ -45,6 +47,8 @@ impl OfNode {
 
         let listener =
             listeners::listener_of_callers(loaded, "klamm.rest.broker.listener.name")?.clone();
+        // The first part is for the proxy's HTTP port. The second has the protocol, the mechanisms and the trust store
+        // of the broker's listener, under the prefix `client.`.
         let mut settings = [
             listeners::of_port(layers, "rest", address),
             listeners::without_login(layers, &listener, "client."),
@@ -52,6 +56,7 @@ impl OfNode {
         .concat();
         if let Some(url) = super::registry::url_of_own(layers) {
             settings.push(("schema.registry.url".to_owned(), url.clone()));
+            // The node's registry shows the node's certificate by default, so it gets the listener's trust store.
             if url.contains("https://") {
                 let trust =
                     listeners::without_login(layers, &listener, "schema.registry.").into_iter();

@@ -81,6 +81,7 @@ impl Schemas for Lookups {
 }
 
 /// Asks all nodes at once, since one that hangs would use up the time of a Produce request.
+/// The first verdict counts, whether it accepts or refuses. If all nodes fail, the last failure is returned.
 async fn ask(nodes: &[Client], question: Question) -> Answer {
     let Question {
         topic,
@@ -94,6 +95,7 @@ async fn ask(nodes: &[Client], question: Question) -> Answer {
         SchemaId::Guid(guid) => klamm_registry::SchemaId::Guid(Guid(guid)),
     };
 
+    // Returning drops the set, which cancels the requests to the slower nodes.
     let mut asked = JoinSet::new();
     for node in nodes {
         let node = node.clone();
@@ -117,15 +119,18 @@ async fn ask(nodes: &[Client], question: Question) -> Answer {
     Answer::Unavailable(failure)
 }
 
+/// Returns a client for one node of the registry, with the login and the stores of the `confluent.*` settings.
 fn client(layers: &Layers, url: &str) -> Result<Client, String> {
     let own = |name: &str| text(layers, &format!("confluent.{name}"));
     let mut settings = vec![("schema.registry.url".to_owned(), url)];
+    // Each row has a kind of login, its supported `credentials.source`, and the setting with the secret.
     let logins = [
         ("basic.auth", "USER_INFO", "basic.auth.user.info"),
         ("bearer.auth", "STATIC_TOKEN", "bearer.auth.token"),
     ];
     for (kind, wanted, name) in logins {
         match (own(&format!("{kind}.credentials.source")), own(name)) {
+            // The login is in the URL, or there is none.
             (Some("URL"), _) | (None, None) => {}
             (source, Some(value)) if source.is_none_or(|source| source == wanted) => {
                 settings.push((name.to_owned(), value))

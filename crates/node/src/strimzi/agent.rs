@@ -147,6 +147,7 @@ impl Agent {
             .build()
             .context(failed)?;
         socket.set_nonblocking(true).context(failed)?;
+        // `from_std` has to run inside the runtime that will poll the socket.
         let socket = runtime
             .block_on(async { tokio::net::TcpListener::from_std(socket) })
             .context(failed)?;

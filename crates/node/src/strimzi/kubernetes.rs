@@ -106,8 +106,9 @@ fn api_path(kind: Kind, path: &str) -> Result<String, String> {
     Ok(format!("/api/v1/namespaces/{namespace}/{plural}/{name}"))
 }
 
-/// Returns the values whose keys match a glob. Strimzi's provider gives an empty text if there are none.
+/// Returns the values whose keys match a glob. No match is an error here, while Strimzi's provider gives an empty text.
 fn matching(kind: Kind, data: &Values, glob: &str) -> Result<Vec<String>, String> {
+    // The glob becomes a regular expression. Dots are escaped first, since the next steps add dots of their own.
     let expression = glob
         .replace('.', "\\.")
         .replace('?', ".")
@@ -121,6 +122,7 @@ fn matching(kind: Kind, data: &Values, glob: &str) -> Result<Vec<String>, String
         if !pattern.matches(key).map_err(|error| error.to_string())? {
             continue;
         }
+        // The API gives a secret's values in Base64.
         let text = match kind {
             Kind::Secret => STANDARD
                 .decode(value)

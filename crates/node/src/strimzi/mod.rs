@@ -36,6 +36,7 @@ pub fn run(
     ready: Box<dyn FnOnce(&Server) + Send>,
 ) -> Result<(), Error> {
     let written = written_settings()?;
+    // Java plugins are refused, warned of, or replaced by these settings of Klamm's own.
     let set = plugins::replace(&written, &|name| std::env::var(name).ok())?;
     // The liveness probe has to pass while the API server or the disks are slow.
     let agent = Agent::answer_probes()?;
@@ -50,8 +51,11 @@ pub fn run(
     let loaded = load_with(&options, &mut |class, variable| {
         kubernetes.look_up(class, variable)
     })?;
+    // This logs the warnings. With a Kerberos keytab, the process first executes itself again.
     let loaded = process::adopt_settings(loaded, &options)?;
+    // The operator's port needs the certificates in the settings, so it opens only now.
     agent.answer_operator(&loaded)?;
+    // New volumes are formatted, and the metadata log moves if its volume has changed.
     storage::prepare(
         &loaded.node,
         mounted("cluster.id")?.trim(),

@@ -13,6 +13,7 @@ const METRICS_SETTING: &str = "klamm.metrics.listener";
 const STORE_SETTING: &str = "klamm.remote.store";
 
 /// Returns the settings of Klamm's own that replace plugins, as `name=value`. `variable` reads the environment.
+/// `written` has the settings as the operator wrote them, with their `${...}` variables.
 pub(super) fn replace(
     written: &Values,
     variable: &dyn Fn(&str) -> Option<String>,
@@ -20,6 +21,7 @@ pub(super) fn replace(
     let has = |name: &str, part: &str| written.get(name).is_some_and(|value| value.contains(part));
     let is_on = |name: &str| variable(name).as_deref() == Some("true");
 
+    // Older operators use this variable as the password of stores that the image's scripts would make.
     if written
         .values()
         .any(|value| value.contains("CERTS_STORE_PASSWORD"))

@@ -39,7 +39,8 @@ pub(super) fn prepare(
         check_cluster(dir, cluster_id)?;
     }
 
-    // The start formats further volumes itself, and can go on without a broken one.
+    // Only a blank metadata directory calls for formatting here. The start formats further volumes itself, and can go
+    // on without a broken one.
     if is_blank(target) && may_begin_metadata(node, &others) {
         let options = FormatOptions {
             cluster_id: cluster_id.to_owned(),
@@ -48,7 +49,9 @@ pub(super) fn prepare(
             features: Default::default(),
             ignore_formatted: true,
         };
-        for directory in process::format(node, &options, &[])?
+        let scram_users = [];
+        // `was_formatted` marks a directory that was formatted before this call.
+        for directory in process::format(node, &options, &scram_users)?
             .iter()
             .filter(|found| !found.was_formatted)
         {
@@ -106,6 +109,7 @@ fn move_metadata(source: &Path, target: &Path) -> io::Result<()> {
     let new = target.join(METADATA_LOG);
     let copy = target.with_extension(COPY);
 
+    // The volumes are different file systems, so the log is copied. A log with segments is never replaced.
     if old.is_dir() && is_formatted(target) && !has_segments(&new) {
         copy_durably(&old, &copy)?;
         // From here on the retired folder proves that the copy is whole.
@@ -116,6 +120,7 @@ fn move_metadata(source: &Path, target: &Path) -> io::Result<()> {
         return Ok(());
     }
     if copy.is_dir() && !has_segments(&new) {
+        // Formatting may have left a folder without segments here.
         remove_if_present(&new)?;
         rename_durably(&copy, &new)?;
         note(&format!(
@@ -125,6 +130,7 @@ fn move_metadata(source: &Path, target: &Path) -> io::Result<()> {
         ));
     }
 
+    // The old log is deleted only once its copy is in place.
     if has_segments(&new) && !copy.is_dir() {
         fs::remove_dir_all(retired)
     } else {

@@ -1,4 +1,6 @@
 //! A node without `process.roles` is the only broker and the controller of a cluster of its own.
+//!
+//! `Plan::default` sets a setting only if it is unset, and `Plan::replace` overrides it.
 
 use std::collections::BTreeSet;
 
@@ -46,6 +48,7 @@ impl Plan {
                 &format!("{id}@localhost:{port}"),
             );
         }
+        // These are the replication factors and minimum ISRs of the internal topics.
         for name in ONE_REPLICA {
             self.default(name, "1");
         }

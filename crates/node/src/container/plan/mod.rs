@@ -41,6 +41,7 @@ pub(super) struct Plan {
     pub(super) variables: Variables,
     /// The images' paths are below this folder.
     pub(super) root: PathBuf,
+    /// The variables or the mounted file were written for Bitnami's image.
     pub(super) is_bitnami: bool,
     pub(super) is_image: bool,
     /// The variables ask for ZooKeeper, and the node runs alone instead.
@@ -50,12 +51,15 @@ pub(super) struct Plan {
     pub(super) users: Vec<InitialUser>,
     pub(super) initial_controllers: Vec<InitialController>,
     pub(super) warnings: Vec<String>,
+    /// The flags: `--config`, `--set`, `--data` and `--listen`.
     options: Options,
     in_file: BTreeMap<String, String>,
+    /// The settings from variables and defaults, each with its origin.
     made: BTreeMap<String, Made>,
 }
 
 impl Plan {
+    /// Begins a plan with the settings of the variables, the flags and the file of `--config`.
     pub(super) fn new(variables: Variables, options: Options, root: &Path) -> Result<Self, Error> {
         if let Some(name) = variables.names().find(|name| name.ends_with("_COMMAND")) {
             let setting = name.trim_end_matches("_COMMAND");
@@ -103,9 +107,11 @@ impl Plan {
             ));
         }
 
+        // Bitnami's `KAFKA_TLS_*CLIENT_AUTH` count for every image, since a listener would be open without them.
         bitnami::take_client_auth(&mut plan);
         plan.read_secret_files()?;
         if plan.is_bitnami {
+            // This adds the stores, users and login modules that Bitnami's image derives from its own variables.
             bitnami::complete(&mut plan)?;
         } else {
             plan.warnings.extend(bitnami::unread(&plan.variables));
@@ -209,6 +215,8 @@ impl Plan {
     pub(super) fn load(&self) -> Result<Loaded, Error> {
         self.refuse_zookeeper()?;
 
+        // The variables are passed as `--set` flags, before the real ones, since the last counts. `--set` also
+        // overrides `--data`, so with that flag the variables for the log directories are left out.
         let is_flagged = |name: &str| self.options.data.is_some() && name.starts_with("log.dir");
         let made = self.made.iter().filter(|(name, _)| !is_flagged(name));
         let set = made
@@ -232,12 +240,14 @@ impl Plan {
             Error::from(error)
         })?;
 
+        // With a Kerberos keytab, the process executes itself again here. Warnings come later, to be logged once.
         keytab::adopt(&loaded, self.options.file.as_deref())?;
         for warning in &self.warnings {
             tracing::warn!("{warning}");
         }
         for warning in &mut loaded.warnings {
             self.name_variable(&mut warning.origin, &warning.name);
+            // The user need not hear that a default of this plan tunes something that Klamm lacks.
             if warning.origin != Origin::Flag(DEFAULT) || warning.note != Note::Moot {
                 tracing::warn!("{warning}");
             }
@@ -259,6 +269,8 @@ impl Plan {
         }
     }
 
+    /// Reads a mounted `server.properties`, unless `--config` names a file. Bitnami's file replaces all settings and
+    /// users of the variables, while Apache's is overridden by them.
     fn take_mounted_file(&mut self) -> Result<(), Error> {
         if self.options.file.is_some() {
             return Ok(());
@@ -285,6 +297,7 @@ impl Plan {
         }
 
         self.in_file = read_file(&file)?;
+        // Defaults were added before the file was known, and must not override it.
         self.made
             .retain(|name, made| made.origin != DEFAULT || !self.in_file.contains_key(name));
         self.options.file = Some(file);
@@ -330,6 +343,7 @@ impl Plan {
                 continue;
             };
             let path = self.root.join(SECRETS).join(file.trim_start_matches('/'));
+            // A needed file overrides the setting and must exist. Any other only fills an unset setting, if it exists.
             if !is_needed && (self.get(name).is_some() || !path.exists()) {
                 if self.get(name).is_none() {
                     self.warnings.push(format!(

@@ -150,6 +150,8 @@ impl Plan {
         Some(format!("{} is {}", self.origin(name), self.get(name)?))
     }
 
+    /// Returns the refusal for one of several brokers, with the lines for its compose file. `origin` is the variable
+    /// that asks for ZooKeeper, and `sign` says which setting shows other brokers.
     fn lines_for_several(&self, origin: &str, sign: &str) -> String {
         let removed = if self.disables_kraft() && origin != ENABLE_KRAFT {
             format!("{origin} and {ENABLE_KRAFT}")
@@ -158,6 +160,7 @@ impl Plan {
         };
 
         let mut remarks = String::new();
+        // ZooKeeper generates an id that is missing or -1, and KRaft does not.
         if self
             .get("broker.id")
             .or(self.get("node.id"))
@@ -165,6 +168,7 @@ impl Plan {
         {
             remarks += " Give each broker a KAFKA_BROKER_ID of its own.";
         }
+        // Brokers have to log in to the controller if ACLs would refuse the anonymous user.
         if self.needs_controller_login() {
             remarks +=
                 " Set CONTROLLER_PASSWORD to a password of letters and digits in the file .env.";

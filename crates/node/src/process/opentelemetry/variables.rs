@@ -44,12 +44,15 @@ impl Variables {
         }))
     }
 
+    /// Returns the endpoint of a signal, `METRICS` or `TRACES`. `None` if it has no URL, or its exporters leave out
+    /// OTLP. `interval` is the variable for the time between exports, and `interval_ms` its default.
     fn endpoint(
         &self,
         signal: &str,
         interval: &str,
         interval_ms: u32,
     ) -> Result<Option<Endpoint>, String> {
+        // A signal's own variable overrides the general one.
         let name = |option| {
             let own = format!("OTEL_EXPORTER_OTLP_{signal}_{option}");
             if self.0.contains_key(&own) {
@@ -69,6 +72,7 @@ impl Variables {
                 return Ok(None);
             }
             None => return Ok(None),
+            // A signal's own URL is taken as it is, and only the general one gets a path.
             Some(url) if endpoint.contains(signal) => url.to_owned(),
             Some(base) => format!(
                 "{}/v1/{}",
@@ -122,6 +126,7 @@ impl Variables {
                 .map_err(|error| format!("{name}: {error}"))
         };
 
+        // The builder trusts the machine's root certificates, and the named authorities are added to those.
         let mut builder = klamm_http::client_builder_for_own_trust()
             .redirect(redirect::Policy::custom(keep_method));
         if let Some(pem) = read(&authorities)? {
@@ -133,6 +138,7 @@ impl Variables {
             );
         }
 
+        // One of the two is enough if its file has both the certificate and the key.
         let own = [read(&certificate)?, read(&key)?];
         if own.iter().any(Option::is_some) {
             let identity =
