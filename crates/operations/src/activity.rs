@@ -3,6 +3,8 @@
 //! Records are counted by the partitions' end offsets, which every broker reports. Bytes and
 //! clients come from [`nodes`], so they are unknown on Apache Kafka. A rate counts only what both
 //! samples have.
+//!
+//! Public futures are boxed and never inlined, so that their machine code exists only once.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -125,8 +127,10 @@ impl Sample {
     #[inline(never)]
     pub fn take(admin: &Admin) -> Operation<'_, Self> {
         Box::pin(async move {
-            let topics = admin.list_topics(true).await?;
-            let cluster = admin.describe_cluster(true).await?;
+            let include_internal = true;
+            let topics = admin.list_topics(include_internal).await?;
+            let include_fenced = true;
+            let cluster = admin.describe_cluster(include_fenced).await?;
 
             let led = topics.iter().flat_map(|topic| {
                 topic
@@ -156,6 +160,7 @@ impl Sample {
                 nodes::client_traffic(admin),
                 in_time(groups(admin)),
             );
+            // These two fail only if the brokers cannot be listed. Each broker's own failure is in its answer.
             let traffic = traffic?;
             let clients = clients?;
 
@@ -166,6 +171,7 @@ impl Sample {
             if let Err(reason) = &groups {
                 gaps.push(format!("groups: {reason}"));
             }
+            // Only the first broker that lacks a part is named. Its answer on clients also stands for that on topics.
             gaps.extend(disks.iter().find_map(|(id, answer)| {
                 Some(format!(
                     "the disks of broker {id}: {}",
@@ -201,6 +207,7 @@ impl Sample {
 
     /// Returns the activity since an earlier sample.
     pub fn since(&self, earlier: &Self) -> Activity {
+        // The lower bound prevents a division by zero.
         let seconds = self.at.duration_since(earlier.at).as_secs_f64().max(0.001);
         let mut brokers = BTreeMap::new();
         let mut topics = BTreeMap::new();
@@ -251,6 +258,7 @@ impl Sample {
         }
 
         for (id, broker) in &mut brokers {
+            // A directory of unknown size reports -1, and gets no percentage.
             for directory in self.directories.get(id).into_iter().flatten() {
                 let used = (directory.total_bytes - directory.usable_bytes).max(0) as u128 * 100;
                 broker.disk_percent = broker.disk_percent.max(
@@ -271,6 +279,7 @@ impl Sample {
 
             let counts =
                 |traffic: &Traffic| (traffic.topic.clone(), [traffic.bytes_in, traffic.bytes_out]);
+            // A broker adds no bytes unless both samples have its counters. A topic that it does not list had none.
             let Some(rates) = rates(*id, &earlier.traffic, &self.traffic, counts) else {
                 continue;
             };
@@ -284,6 +293,7 @@ impl Sample {
         }
 
         let mut topics: Vec<_> = topics.into_values().collect();
+        // The sum mixes units and serves only for the order. Records decide where bytes are unknown.
         let load = |rates: &Rates| {
             (rates.bytes_in.unwrap_or(0.0)
                 + rates.bytes_out.unwrap_or(0.0)
@@ -328,6 +338,7 @@ impl Sample {
         rows
     }
 
+    /// Returns the rates of each client, summed over the brokers, the busiest first. Idle clients are left out.
     fn clients_since(&self, earlier: &Self) -> Vec<ClientActivity> {
         let counts = |client: &ClientTraffic| {
             (

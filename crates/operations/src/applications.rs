@@ -1,4 +1,6 @@
 //! Resets a stopped Streams application that uses `group.protocol=streams`, whether it is written in Rust or in Java.
+//!
+//! Public futures are boxed and never inlined, so that their machine code exists only once.
 
 use std::time::Duration;
 
@@ -124,6 +126,8 @@ impl StoppedApplication {
         from_ms: Option<i64>,
     ) -> Operation<'a, Reset> {
         Box::pin(async move {
+            // A scheduler is Klamm's Streams application for delayed records. It is recognised by its changelogs, and
+            // by its only input, the inbox topic with the application's name.
             if self.changelogs_are_of(&Inbox::named(&self.name)) {
                 return Err(Error::Obstacles(vec![format!(
                     "{} is a scheduler, whose changelogs hold the pending records; a reset would lose those, and \
@@ -132,10 +136,12 @@ impl StoppedApplication {
                 )]));
             }
 
-            // A reset that deletes only some of the topics leaves the application with a part of its state.
+            // This fails if a rule of the cluster protects one of the topics. A reset that deletes only some of them
+            // would leave the application with a part of its state.
             check_deletion(admin, &self.internal).await?;
 
             let inputs: Vec<&str> = self.inputs.iter().map(String::as_str).collect();
+            // ListOffsets gives negative timestamps special meanings.
             let start = from_ms.map_or(OffsetSpec::Earliest, |ms| OffsetSpec::Timestamp(ms.max(0)));
 
             // A partition without a record from that time on is read from its end.

@@ -177,23 +177,27 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Backup>> {
 
         let connection = admin.connection(Some(leader(&topic)?)).await?;
         let mut backups = BTreeMap::new();
+        // The topic has one partition and is only compacted, so its log always starts at 0.
         let mut offset = 0;
         let mut end = i64::MAX;
         let name = TopicPartition::new(TOPIC, 0);
 
+        let any_epoch = -1;
+        let max_wait_ms = 0;
         while offset < end {
             let from = FetchFrom {
                 name: &name,
                 topic_id: topic.id,
-                leader_epoch: -1,
+                leader_epoch: any_epoch,
                 offset,
             };
-            let batches = fetch_one(&connection, from, FETCH_BYTES, 0)
+            let batches = fetch_one(&connection, from, FETCH_BYTES, max_wait_ms)
                 .await?
                 .map_err(refused)?;
 
             // The first high watermark is the end, so new reports cannot keep the loop going.
             end = end.min(batches.high_watermark);
+            // A fetch that brings no new batch, as from an empty topic, ends the loop too.
             let Some(next) = replay(&batches.bytes, &mut backups).filter(|next| *next > offset)
             else {
                 break;

@@ -2,6 +2,8 @@
 //! nothing, and unregisters it.
 //!
 //! The state is in the cluster alone, so a caller that was interrupted begins again.
+//!
+//! Public futures are boxed and never inlined, so that their machine code exists only once.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -56,7 +58,8 @@ pub enum Progress<'a> {
 pub struct Objection {
     /// The reason, as a sentence.
     pub reason: String,
-    /// The quorum that would have no majority without the node. `None` if the quorum could not be asked.
+    /// The quorum that would have no majority without the node. `None` if the quorum could not be asked, or
+    /// has no leader.
     pub quorum: Option<NeedyQuorum>,
 }
 
@@ -129,7 +132,8 @@ impl<'a> Decommissioning<'a> {
                 }
             };
 
-            // The broker is emptied before it stops, so no partition counts.
+            // The broker is emptied before it stops, so no partition counts. There is a reason to object if the quorum
+            // has no leader, or if it needs this voter for a majority of voters that are caught up now.
             let reason = Harm::to_quorum(&quorum, id, Others::AsTheyAre).quorum?;
             let needy = NeedyQuorum {
                 voters: quorum.voters.len(),
@@ -141,6 +145,7 @@ impl<'a> Decommissioning<'a> {
             };
             Some(Objection {
                 reason,
+                // A quorum without a leader does not name its voters.
                 quorum: (quorum.leader >= 0).then_some(needy),
             })
         })

@@ -4,6 +4,11 @@
 //! does everything else only with `klamm.balance.enable`. It remembers only what makes it more
 //! careful. So a successor begins by finishing the open wave, and then waits as long as a new
 //! balancer would.
+//!
+//! A picture is the cluster's state at one moment. A plan has a step for each partition that changes, and a wave is the
+//! steps that run at the same time. A drain moves all replicas off a broker.
+//!
+//! Public futures are boxed and never inlined, so that their machine code exists only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,8 +65,11 @@ pub fn run(host: &dyn Host) -> BoxFuture<'_, ()> {
                 interval.min(DRAIN_LOOK)
             };
 
+            // `klamm.balance.in.flight` is set while a wave has throttles. They must be taken off even if balancing has
+            // been turned off.
             let has_work = is_wanted(&config) || !config.klamm_balance_in_flight.is_empty();
             if !has_work || !host.is_in_charge() {
+                // Every round leaves a client or a failure, so the report is cleared once after the last round.
                 if admin.is_some() || !work.failure.is_empty() {
                     work = Work {
                         steps_total: work.steps_total,
@@ -76,6 +84,7 @@ pub fn run(host: &dyn Host) -> BoxFuture<'_, ()> {
                 // The client of a round that fails is dropped, so that the next one has the newest credentials.
                 let failure = match admin.take().map_or_else(|| host.connect(), Ok) {
                     Ok(client) => match round(host, &client, &mut memory, &mut work).await {
+                        // A round is stopped if the settings or the broker in charge change, which is no failure.
                         Ok(()) | Err(Error::BalanceStopped) => {
                             admin = Some(client);
                             None
@@ -99,6 +108,7 @@ pub fn run(host: &dyn Host) -> BoxFuture<'_, ()> {
     })
 }
 
+/// Finishes the wave of an earlier balancer, makes one plan and carries it out.
 async fn round(
     host: &dyn Host,
     admin: &Admin,
@@ -109,7 +119,8 @@ async fn round(
         return Ok(());
     };
 
-    // Beside a drain that has nothing left to move, a person may balance, and those waves are not leftovers.
+    // With balancing off and all drained brokers empty, a person may run a plan. The round ends here, so that it does
+    // not adopt that person's wave.
     let only_drains = !config.klamm_balance_enable && config.klamm_balance_in_flight.is_empty();
     if only_drains
         && drain::first_holder(admin, &drains(&config))
@@ -127,6 +138,7 @@ async fn round(
     };
     finish_leftovers(admin, overseer).await?;
     let mut picture = Picture::take(admin).await?;
+    // The meter adds the traffic of those partitions to the picture that it has watched for long enough.
     memory
         .meter
         .watch(admin, &mut picture, TRAFFIC_WATCH_MIN)
@@ -170,6 +182,7 @@ async fn round(
         ),
     );
 
+    // The next round must not take these moves for a user's.
     for step in &plan.steps {
         memory.own_steps.insert(
             step.partition.clone(),
@@ -205,12 +218,14 @@ pub(super) struct Memory {
 }
 
 impl Memory {
+    /// Updates the memory with a new picture, and returns the limits of the next plan.
     fn options(&mut self, picture: &Picture, config: &BrokerConfig) -> Options {
         let now = Instant::now();
         let away = picture.brokers_that(State::is_away).into_iter();
         self.away_since = away
             .map(|id| (id, self.away_since.get(&id).copied().unwrap_or(now)))
             .collect();
+        // A broker that is fenced or unregistered for this long is lost, and its replicas are rebuilt. -1 is never.
         let patience = config.klamm_balance_rebuild_after_ms;
         let lost = self
             .away_since
@@ -218,7 +233,8 @@ impl Memory {
             .filter(|(_, since)| patience >= 0 && now - **since >= millis(patience));
         let lost_brokers = lost.map(|(id, _)| *id).collect();
 
-        // A cluster that restarts, catches up or is being changed by a user is not evened out.
+        // A cluster that restarts, catches up or is being changed by a user is not evened out. It must be calm in two
+        // rounds in a row, with the same brokers.
         let is_calm = picture
             .partitions
             .iter()
@@ -233,6 +249,7 @@ impl Memory {
             excluded_topics: config.klamm_balance_excluded_topics.clone(),
             excluded_brokers,
             disk_percent_max: u64::try_from(config.klamm_balance_disk_max_percent).ok(),
+            // The picture has its traffic from the meter already.
             traffic_sample: Duration::ZERO,
             lost_brokers,
             leaving_brokers: drains(config).into_keys().collect(),
@@ -250,6 +267,8 @@ impl Memory {
         }
     }
 
+    /// Notes the partitions whose replicas a user has changed since the last picture, so that no plan undoes that at
+    /// once. A partition that is moving is judged when it has arrived.
     pub(super) fn note_moves_by_hand(
         &mut self,
         picture: &Picture,
@@ -271,6 +290,8 @@ impl Memory {
         {
             let name = &partition.name;
             let replicas = partition.brokers();
+            // The balancer's step was completed or cancelled. Or it led to a broker that is now leaving, and a
+            // decommission has moved the replica on.
             let is_own = self.own_steps.get(name).is_some_and(|step @ [_, after]| {
                 step.contains(&replicas) || !after.iter().all(stays)
             });
@@ -281,6 +302,7 @@ impl Memory {
             if self.replicas.get(name).is_some_and(is_by_hand) {
                 self.placed_by_hand.insert(name.clone(), now);
             }
+            // A step is forgotten once two pictures in a row show the same replicas.
             if self.replicas.get(name) == Some(&replicas) {
                 self.own_steps.remove(name);
             } else {

@@ -5,6 +5,10 @@
 //! which opens other ways. A detour is kept only if it halves the broker's excess, and leaves no
 //! more important measure worse. No choice of a shift looks at the steps that are planned already,
 //! so the next plan finds no detour that this one has missed.
+//!
+//! A host is a broker, an item is a partition, and a seat is the place of a replica. The measures of load are, from the
+//! most important on: replicas, bytes, traffic, leaders and leader traffic. A band is the loads within `width` of the
+//! mean, which is `even`. The excess is a load's distance from its band.
 
 use super::bounds::{
     DETOUR_BEGINNINGS_MAX, DETOUR_FAILURES_MAX, DETOUR_ITEMS_MAX, DETOUR_SHIFTS_MAX,
@@ -34,10 +38,11 @@ pub(super) fn take(model: &mut Model) -> bool {
         return false;
     };
 
-    // The search is expensive, so it is skipped where chains have failed, or one partition
-    // outweighs a broker's share.
+    // The search is expensive, so it is skipped in two cases. Uneven replica counts have already resisted chains of
+    // shifts across brokers. And a partition that alone exceeds the band unbalances any broker.
     let Band { even, width } = bands[measure as usize];
-    let outweighs = |item: &Item| item.load(true).of(measure) as f64 > even + width;
+    let as_leader = true;
+    let outweighs = |item: &Item| item.load(as_leader).of(measure) as f64 > even + width;
     if measure == Measure::Replicas || model.items.iter().any(outweighs) {
         return false;
     }
@@ -146,6 +151,7 @@ impl Search<'_> {
     }
 
     /// Makes the first shift and the shifts that fix its harm, or takes them all back.
+    /// Returns whether the detour was kept.
     fn follow(&mut self, host: usize, first: Shift) -> bool {
         let excess = self.excess(host);
         let unevenness = self.unevenness();
@@ -154,15 +160,18 @@ impl Search<'_> {
         self.stress = vec![[1.0; Measure::ALL.len()]; self.model.hosts.len()];
         self.stress[host][self.measure as usize] = DETOUR_STRESS_FIRST;
 
+        // All searches for a fix share this budget, including those that find none.
         let mut looks = 0..DETOUR_SHIFTS_MAX;
         while let Some(shift) = next
             && let Some(seats) = self.seats_after(&shift)
         {
+            // `seat` makes the shift and returns the earlier seats, which can undo it.
             done.push((shift, self.model.seat(shift.item, seats)));
 
             let now = self.unevenness();
             let at = self.measure as usize;
             let harms = (0..at).any(|earlier| now[earlier] > unevenness[earlier]);
+            // The measure must improve by a thousandth over all hosts, so that the excess has not just moved.
             if !harms && now[at] < unevenness[at] * 0.999 && self.excess(host) <= excess / 2.0 {
                 for (shift, _) in done {
                     self.model.note(
@@ -227,6 +236,7 @@ impl Search<'_> {
             .filter(|&host| harms[host] > 0.0)
             .find_map(|host| {
                 let mut best = None;
+                // A gain must be larger than a rounding error.
                 let mut most = 1e-9;
                 self.each_shift(host, |shift| {
                     let mut giver = self.model.hosts[shift.from].load;

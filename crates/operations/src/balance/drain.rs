@@ -2,6 +2,11 @@
 //!
 //! Klamm stores a drain and carries it out by itself, and the caller only watches. With Apache Kafka or an earlier
 //! release the caller runs the waves, and plans again before each.
+//!
+//! A picture is the cluster's state at one moment. A plan has a step for each partition that moves, and a wave is the
+//! steps that run at the same time.
+//!
+//! Public futures are boxed and never inlined, so that their machine code exists only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +29,6 @@ use crate::{Error, Operation, health};
 pub struct Remainder {
     /// The partitions that have a replica on the broker.
     pub partitions: usize,
-    /// Their size.
     /// The size of those partitions.
     pub bytes: u64,
     /// A sentence for each reason why some cannot move until a person acts.
@@ -120,6 +124,7 @@ impl<'d> Drain<'d> {
             let admin = self.admin;
             let mut has_adopted = false;
             let mut blocked_since = None;
+            // This becomes true if the cluster's own balancer makes the moves.
             let mut is_watching = false;
 
             loop {
@@ -148,6 +153,7 @@ impl<'d> Drain<'d> {
                     return Ok(());
                 }
 
+                // A caller that only watches chooses a wave too, to learn whether any move is possible.
                 let mut left: Vec<&Step> = plan
                     .steps
                     .iter()
@@ -180,8 +186,9 @@ impl<'d> Drain<'d> {
                     return Err(Error::Obstacles(obstacles.unwrap_or_else(|| vec![no_wave])));
                 }
 
+                let is_adopted = false;
                 let completed = match wave.filter(|_| !is_watching) {
-                    Some(steps) => Wave::new(admin, steps).run(self, false).await?,
+                    Some(steps) => Wave::new(admin, steps).run(self, is_adopted).await?,
                     None => 0,
                 };
                 if completed == 0 {
@@ -350,6 +357,7 @@ pub(super) fn plan(
     Ok((plan, remainder))
 }
 
+/// Returns the sentences of `Remainder::warnings`.
 fn warnings(picture: &Picture, plan: &Plan, broker: i32) -> Vec<String> {
     let racks = |brokers: &[i32]| {
         let racks = brokers
@@ -385,6 +393,8 @@ fn warnings(picture: &Picture, plan: &Plan, broker: i32) -> Vec<String> {
     warnings
 }
 
+/// Returns why the plan has no step for a partition of the leaving broker. The planner gives no reasons, so its
+/// conditions are checked again here. If all hold, only a lack of room remains.
 fn hindrance(partition: &Partition, plan: &Plan, leaving: i32) -> Hindrance {
     let replicas = partition.brokers();
     let staying_in = |state| {
@@ -412,6 +422,7 @@ fn hindrance(partition: &Partition, plan: &Plan, leaving: i32) -> Hindrance {
     } else if source.is_none() {
         Hindrance::NoLeader
     } else if source.is_some_and(|leader| leader.directory.is_none() || !leader.is_in_sync) {
+        // A replica has no directory if its broker has not listed it in DescribeLogDirs.
         Hindrance::SilentLeader
     } else {
         let refused = staying_in(State::Cordoned).map(Hindrance::Cordoned);

@@ -3,6 +3,9 @@
 //! Work begins only for a pan that is outside its band, and goes on until it is in the inner half. Whether a
 //! shift exists depends on the cluster alone, and not on the shifts before it. So a pass that changes nothing
 //! also changes nothing when it is the first pass of the next plan.
+//!
+//! A pan, as on scales, is a broker or a log directory, and an item is a partition. A measure is a kind of load, such
+//! as replicas or bytes. A pan's band is the range of loads that count as even.
 
 use std::collections::VecDeque;
 
@@ -180,12 +183,15 @@ impl Round<'_, '_> {
         self.shift_all([(Some(going), from, to), (Some(coming), to, from)])
     }
 
-    /// Shifts one unit along the shortest chain of pans that ends at one which it helps.
+    /// Shifts one replica or leadership away from `start` if it `gives`, and otherwise to it, along the shortest chain
+    /// of pans. Each pan in between takes one item and gives one, so only the counts of the two ends change. Returns
+    /// whether it has shifted.
     fn pass_on(&mut self, start: usize, gives: bool) -> bool {
         let pair = |near, far| if gives { (near, far) } else { (far, near) };
         let mut unit = Weights::default();
         unit[self.scales.measure as usize] = 1.0;
 
+        // The search is breadth-first, over the pairs of pans between which an item can move.
         let mut reached_from = vec![None; self.scales.pans.len()];
         let mut queue = VecDeque::from([start]);
         while let Some(near) = queue.pop_front() {
@@ -196,6 +202,7 @@ impl Round<'_, '_> {
                 reached_from[far] = Some(near);
                 queue.push_back(far);
 
+                // The chain ends here if a direct shift of one unit would bring its two ends closer to even.
                 let (from, to) = pair(start, far);
                 if self
                     .scales

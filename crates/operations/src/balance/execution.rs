@@ -1,6 +1,10 @@
 //! Carries a plan out in waves. Before each wave it takes a new picture, and leaves out what no longer fits.
 //!
 //! All that is under way can be read from the cluster, so any balancer can finish the wave of another.
+//!
+//! A step changes one partition, a wave is the steps that run at the same time, and a picture is the cluster's state at
+//! one moment. The reasons for steps are ordered by urgency. Those up to `Reason::Drain` are repairs, and the others
+//! only even the cluster out.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -177,9 +181,12 @@ pub(super) async fn finish_leftovers(
     admin: &Admin,
     overseer: &mut dyn Overseer,
 ) -> Result<(), Error> {
+    // A balancer marks its entries in the lists of throttled replicas. A reassignment is a balancer's if all its new
+    // replicas have such an entry.
     let marked = Marked::find(admin).await?;
     let mut steps = Vec::new();
-    for (partition, reassignment) in admin.list_partition_reassignments(None).await? {
+    let all_partitions = None;
+    for (partition, reassignment) in admin.list_partition_reassignments(all_partitions).await? {
         if !reassignment.adding.is_empty()
             && reassignment
                 .adding
@@ -193,6 +200,7 @@ pub(super) async fn finish_leftovers(
                 .filter(|id| !reassignment.adding.contains(id))
                 .collect();
             let after = reassignment.target();
+            // The cluster does not store a step's directories, size or reason, so these are placeholders.
             let directories = BTreeMap::new();
             steps.push(Step {
                 partition,
@@ -211,11 +219,13 @@ pub(super) async fn finish_leftovers(
     }
 
     overseer.adopted(steps.len());
-    Wave::new(admin, steps).run(overseer, true).await?;
+    let is_adopted = true;
+    Wave::new(admin, steps).run(overseer, is_adopted).await?;
+    // The wave has cleared only its own topics. Marks may remain for steps that had ended before.
     Marked::find(admin).await?.remove(admin).await
 }
 
-/// Returns the number of steps that were not completed.
+/// Runs waves until no step is left that fits. Returns the number of steps that were not completed.
 pub(super) async fn carry_out(
     admin: &Admin,
     plan: &Plan,
@@ -237,6 +247,7 @@ pub(super) async fn carry_out(
         } else if picture.brokers_that(State::answers) != planned_for {
             return Err(Error::BalanceOutdated("a broker has come or gone"));
         } else if !picture.under_way.is_empty() && first.reason > Reason::Drain {
+            // Repairs come first in a plan, and only they go on beside a user's reassignments.
             return Err(Error::BalanceOutdated("other reassignments are under way"));
         }
 
@@ -255,7 +266,8 @@ pub(super) async fn carry_out(
 
         let count = steps.len();
         let bytes = steps.iter().map(Step::copied_bytes).sum();
-        completed += Wave::new(admin, steps).run(overseer, false).await?;
+        let is_adopted = false;
+        completed += Wave::new(admin, steps).run(overseer, is_adopted).await?;
         overseer.ended(count, bytes);
     }
 
@@ -302,6 +314,7 @@ fn next_wave(
 ) -> Vec<Step> {
     // The copies and bytes of each broker, as a receiver (`true`) and as a sender (`false`).
     let mut busy = BTreeMap::<_, (usize, u64)>::new();
+    // The bytes that the wave adds, by broker and log directory. A step names no directory if the broker has only one.
     let mut added = BTreeMap::<_, u64>::new();
     let mut wave: Vec<Step> = Vec::new();
     left.retain(|&step| {
@@ -309,16 +322,19 @@ fn next_wave(
             return true;
         };
 
+        // Repairs get waves of their own, so they do not share the throttle with steps that can wait.
         let is_repair = |step: &Step| step.reason <= Reason::Drain;
         let is_of_kind = wave
             .first()
             .is_none_or(|first| is_repair(first) == is_repair(step));
+        // The leader sends only if a new broker gets a replica, and not for a copy between log directories.
         let source = partition.leader.filter(|_| step.adding().next().is_some());
         let parties = || {
             step.copiers()
                 .map(|id| (id, true))
                 .chain(source.map(|id| (id, false)))
         };
+        // A broker's first copy always passes, or a large partition would never move.
         let has_time = parties().all(|party| {
             busy.get(&party).is_none_or(|&(copies, bytes)| {
                 copies < WAVE_COPIES_MAX

@@ -17,7 +17,7 @@ pub(super) struct Model {
     /// In the order of the picture's partitions.
     pub(super) items: Vec<Item>,
     pub(super) disk_percent_max: u64,
-    /// Replicas by topic and host. A topic of one partition has no row.
+    /// Replicas by topic and host, for spreading each topic. A topic of one partition has an empty row.
     topic_counts: Vec<Vec<u32>>,
     change_count: usize,
 }
@@ -28,7 +28,9 @@ pub(super) struct Host {
     /// Brokers without a rack share the number 0.
     pub(super) rack: usize,
     pub(super) state: State,
+    /// Whether it has been fenced or unregistered for so long that its replicas are rebuilt elsewhere.
     pub(super) is_lost: bool,
+    /// Whether it is being drained.
     pub(super) is_leaving: bool,
     /// Its log directories. The disk after them holds the replicas whose directory is unknown.
     pub(super) disks: Range<usize>,
@@ -75,6 +77,7 @@ pub(super) struct Seat {
 }
 
 impl Model {
+    /// Builds the model from a picture, which is the cluster's state with its partitions sorted by name.
     pub(super) fn new(picture: &Picture, options: &Options) -> Self {
         let mut model = Self {
             hosts: Vec::new(),
@@ -112,6 +115,7 @@ impl Model {
         let mut racks = BTreeMap::from([(None, 0)]);
         for (&id, broker) in &picture.brokers {
             let is_leaving = options.leaving_brokers.contains(&id);
+            // Only a serving broker takes replicas. Any other keeps its state, which says more than `Excluded`.
             let is_excluded = broker.state == State::Serving
                 && (is_leaving || options.excluded_brokers.contains(&id));
             let first = self.disks.len();
@@ -146,8 +150,10 @@ impl Model {
         }
     }
 
+    /// Adds a partition of the topic that has the last row of `topic_counts`.
     fn add_item(&mut self, partition: &Partition, is_excluded: bool, is_placed_by_hand: bool) {
         let seats = partition.replicas.iter().map(|replica| {
+            // The hosts are sorted by id, and include every broker that a partition names.
             let host = self.hosts.partition_point(|host| host.id < replica.broker);
             let disks = &self.hosts[host].disks;
             let disk = replica
@@ -156,18 +162,21 @@ impl Model {
             Seat {
                 host,
                 disk,
+                // A replica that its broker has not listed is not relied on, even if it is in the ISR.
                 is_in_sync: replica.is_in_sync && replica.directory.is_some(),
             }
         });
         let seats: Vec<_> = seats.collect();
 
-        // The controller refuses every assignment that names a cordoned broker.
+        // The controller refuses every assignment that names a cordoned broker. Only a drain that removes all such
+        // brokers can change the partition.
         let mut cordoned = seats
             .iter()
             .map(|seat| &self.hosts[seat.host])
             .filter(|host| host.state == State::Cordoned);
         let is_cordoned = cordoned.clone().count() > 0;
         let stays_cordoned = cordoned.any(|host| !host.is_leaving);
+        // A new replica needs a leader to copy from.
         let has_source = seats
             .iter()
             .any(|seat| seat.is_in_sync && Some(self.hosts[seat.host].id) == partition.leader);
@@ -216,6 +225,7 @@ impl Model {
         before
     }
 
+    /// Adds an item's load to its hosts and disks, and works out `is_free`.
     fn count_in(&mut self, item: usize) {
         let item = &mut self.items[item];
         item.is_free = !item.is_fixed

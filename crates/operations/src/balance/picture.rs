@@ -1,4 +1,6 @@
 //! A cluster as the balancer sees it: brokers, log directories, and the place and size of each replica.
+//!
+//! Public futures are boxed and never inlined, so that their machine code exists only once.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -89,16 +91,19 @@ impl Picture {
     #[inline(never)]
     pub fn take(admin: &Admin) -> Operation<'_, Self> {
         Box::pin(async move {
-            let nodes = admin.describe_cluster(true).await?.brokers;
+            let include_fenced = true;
+            let nodes = admin.describe_cluster(include_fenced).await?.brokers;
             let described = join_all(nodes.iter().map(|node| log_dirs(admin, node))).await;
 
             // The assignments are read last, because a stale one would be written back by a move.
-            let under_way = admin.list_partition_reassignments(None).await?;
+            let all_partitions = None;
+            let under_way = admin.list_partition_reassignments(all_partitions).await?;
             let mut picture = Self {
                 under_way,
                 ..Self::default()
             };
-            for topic in admin.list_topics(true).await? {
+            let include_internal = true;
+            for topic in admin.list_topics(include_internal).await? {
                 for partition in &topic.partitions {
                     let name = TopicPartition {
                         topic: topic.name.clone(),
@@ -149,6 +154,8 @@ impl Picture {
         });
     }
 
+    /// Adds a registered broker, and fills in the directories and sizes of its replicas. `described` is `None` if it is
+    /// fenced or did not answer. `positions` has each partition's index in `partitions`.
     fn add_broker(
         &mut self,
         node: ClusterNode,
@@ -162,6 +169,7 @@ impl Picture {
 
         for (index, directory) in online.iter().enumerate() {
             for listed in &directory.replicas {
+                // The directories were read first, so they may list a partition that has been deleted or moved since.
                 let Some(&position) = positions.get(&listed.partition) else {
                     continue;
                 };

@@ -1,4 +1,9 @@
 //! A plan: the steps that balance a cluster, and its brokers before and after them.
+//!
+//! The planner changes a model of the picture, which is the cluster's state at one moment. There a host is a broker, a
+//! disk is a log directory, and an item is a partition. An item's `seats` are the planned places of its replicas, the
+//! preferred leader first, and its `home` has the present ones. A band is the loads that count as even: those within
+//! `width` of the mean, which is `even`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -140,7 +145,8 @@ impl Plan {
     /// Makes the plan. The same picture always gives the same plan.
     pub fn of(picture: &Picture, options: &Options) -> Self {
         let mut model = Model::new(picture, options);
-        // The load of a broker that is away will come back, or go to the others when it is replaced.
+        // Nothing is evened out while a broker is in maintenance, or holds replicas and does not answer. Its load will
+        // come back, or go to the others when it is replaced.
         let evens = |model: &Model| {
             !options.repairs_only
                 && options.resting_brokers.is_empty()
@@ -148,14 +154,16 @@ impl Plan {
         };
 
         for _ in 0..PASSES_MAX {
+            // Repairs move replicas off lost brokers, full disks and drained brokers. The `|` runs both of its sides.
             let mut has_changed =
                 !options.drains_only && repair::rebuild(&mut model) | repair::relieve(&mut model);
             has_changed |= repair::drain(&mut model);
             if evens(&model) {
-                // Log directories come last, when it is known which replicas each broker has.
                 has_changed |= repair::spread_over_racks(&mut model);
                 has_changed |= evening::brokers(&mut model);
+                // Detours are an expensive search for several moves together, so they run only if nothing else helped.
                 has_changed = has_changed || detours::take(&mut model);
+                // Log directories come last, when it is known which replicas each broker has.
                 has_changed = has_changed || evening::directories(&mut model);
             }
             if !has_changed {
@@ -206,6 +214,7 @@ impl Plan {
             let distance = loads()
                 .map(|load| (load - band.even).abs())
                 .fold(0.0, f64::max);
+            // Without any load the mean is 0, and cannot be divided by.
             let percent = if distance > 0.0 {
                 distance * 100.0 / band.even
             } else {
@@ -303,6 +312,8 @@ impl fmt::Display for Reason {
     }
 }
 
+/// Returns the step that takes a partition to its planned seats; `None` if none is needed or possible. With `elects`, a
+/// partition that only lacks its preferred leader gets a step too, unless it is fixed in place.
 fn step(
     picture: &Picture,
     model: &Model,
@@ -313,6 +324,7 @@ fn step(
     let first = item.seats.first()?;
     let is_led = partition.leader == Some(model.hosts[first.host].id);
     let may_elect = elects && !item.is_fixed && first.is_in_sync;
+    // Disks are numbered across all hosts, so the same disk also means the same broker.
     let is_home = item
         .seats
         .iter()
@@ -355,10 +367,13 @@ fn step(
         directories,
         bytes: item.bytes,
         traffic: item.traffic,
+        // If later moves have brought all replicas back, only the leader changes, whatever the reason was.
         reason: item.reason.filter(|_| !is_home).unwrap_or(Reason::Leader),
     })
 }
 
+/// Returns each broker before and after the plan. The model has only the loads afterwards, so those before are summed
+/// up here, with the actual leaders in place of the preferred ones.
 fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
     let mut hosts = vec![Load::default(); model.hosts.len()];
     let mut disks = vec![Load::default(); model.disks.len()];
@@ -370,6 +385,7 @@ fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
         }
     }
 
+    let added_bytes = 0;
     let brokers = picture.brokers.values().zip(&model.hosts).zip(hosts);
     let change =
         |((broker, host), before): ((&super::picture::Broker, &super::model::Host), Load)| {
@@ -378,10 +394,12 @@ fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
                 path: directory.path.clone(),
                 before: disks[disk],
                 after: model.disks[disk].load,
-                percent_before: directory.volume.map(|volume| volume.percent_with(0)),
+                percent_before: directory
+                    .volume
+                    .map(|volume| volume.percent_with(added_bytes)),
                 percent_after: model.disks[disk]
                     .volume
-                    .map(|volume| volume.percent_with(0)),
+                    .map(|volume| volume.percent_with(added_bytes)),
             });
             let rack = broker.rack.clone();
             let directories = directories.collect();
@@ -397,6 +415,7 @@ fn changes(picture: &Picture, model: &Model) -> Vec<BrokerChange> {
     brokers.map(change).collect()
 }
 
+/// Returns the sentences of `Plan::notes`. The model is in its state after all steps.
 fn notes(picture: &Picture, model: &Model) -> Vec<String> {
     let mut notes = Vec::new();
     let replicas: u64 = model
@@ -424,6 +443,7 @@ fn notes(picture: &Picture, model: &Model) -> Vec<String> {
             State::Serving => None,
             State::Excluded => Some(format!("broker {id} is excluded, so it gets no replicas")),
             State::Cordoned => Some(format!("broker {id} is cordoned, so its partitions stay as they are")),
+            // The remaining brokers are silent, fenced or unregistered. A lost one has been away for too long.
             _ if held == 0 => None,
             _ if host.is_lost => Some(format!(
                 "{held} replicas of broker {id} are not rebuilt: their partitions are excluded, moving or \

@@ -1,5 +1,9 @@
 //! The moves that safety asks for, whatever they do to the balance: away from lost and draining brokers, full disks and
 //! crowded racks. Each function returns whether it has moved anything.
+//!
+//! The moves change only the model. There a host is a broker, a disk is a log directory, an item is a partition, and a
+//! seat is the place of a replica. A fixed item may be moved only by a drain, and a free one may be moved for any
+//! reason. A ceiling is the percentage to which a move may fill a disk.
 
 use super::bounds::{DISK_PERCENT_LAST, RELIEF_BYTES_MIN};
 use super::model::{Item, Model};
@@ -87,6 +91,8 @@ pub(super) fn relieve(model: &mut Model) -> bool {
     has_moved
 }
 
+/// Moves replicas off one disk until it is down to the ceiling, which is a margin below the limit. Each replica is
+/// tried once.
 fn relieve_disk(model: &mut Model, host: usize, disk: usize) -> bool {
     // The replica on a full disk may have left the ISR. Replacing it is safe if all others are in sync.
     let may_leave = |item: &Item| {
@@ -106,9 +112,10 @@ fn relieve_disk(model: &mut Model, host: usize, disk: usize) -> bool {
 
     let ceiling = model.ceiling();
     let mut has_moved = false;
+    let added_bytes = 0;
     while let Some(volume) = model.disks[disk]
         .volume
-        .filter(|volume| volume.percent_with(0) > ceiling)
+        .filter(|volume| volume.percent_with(added_bytes) > ceiling)
         && let Some(largest) = by_size.len().checked_sub(1)
     {
         // The smallest replica that removes the whole excess goes, or else the largest.
@@ -116,6 +123,7 @@ fn relieve_disk(model: &mut Model, host: usize, disk: usize) -> bool {
         let enough = by_size.partition_point(|&item| model.items[item].bytes < excess);
         let item = by_size.remove(enough.min(largest));
         let found = &model.items[item];
+        // `may_leave` has found a seat on this disk, so there always is one.
         let Some(position) = found.position_on(host) else {
             continue;
         };
@@ -136,7 +144,8 @@ fn relieve_disk(model: &mut Model, host: usize, disk: usize) -> bool {
 
 /// Moves a replica out of each rack that has two more of a partition than another rack.
 pub(super) fn spread_over_racks(model: &mut Model) -> bool {
-    // While racks are being named one broker at a time, the first named one would draw every partition.
+    // Rack 0 stands for no rack, and nothing moves while a serving broker has none. If racks are named one broker at a
+    // time, the first named one would otherwise draw every partition.
     let mut racks: Vec<_> = model.serving().map(|host| model.hosts[host].rack).collect();
     racks.sort_unstable();
     racks.dedup();
@@ -149,6 +158,7 @@ pub(super) fn spread_over_racks(model: &mut Model) -> bool {
         let found = &model.items[item];
         let crowd =
             |position: usize| model.in_rack(found, model.hosts[found.seats[position].host].rack);
+        // The replica to move is in the most crowded rack, and there on the broker with the most replicas.
         let burden = |&position: &usize| {
             (
                 crowd(position),
@@ -198,8 +208,10 @@ fn best_target(
             continue;
         }
 
+        // The replica that moves does not count in the rack that it leaves.
         let neighbours = model.in_rack(item, host.rack) - usize::from(host.rack == own_rack);
-        // Each load counts as much as this replica adds to it.
+        // For replicas and for bytes, the host's share of the cluster is multiplied by this replica's share. So a large
+        // replica goes to a host with few bytes, and a small one to a host with few replicas.
         let burden = host.load.replicas as f64 / (replicas as f64).powi(2)
             + host.load.bytes as f64 * item.bytes as f64 / (bytes as f64).powi(2);
         if best.is_none_or(|(rank, _)| (neighbours, burden) < rank)

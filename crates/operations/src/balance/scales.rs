@@ -1,6 +1,10 @@
 //! The brokers of a cluster, or the log directories of one broker, as pans between which load is shifted.
 //!
 //! It says which shifts are possible, which of them help, and what they cost.
+//!
+//! A host is a broker, a disk is a log directory, and an item is a partition. The measures of load sort from the most
+//! important on: replicas, bytes, traffic, leaders and leader traffic. A band is the loads within `width` of a pan's
+//! fair share, which is `even`. The excess is a load's distance from its band.
 
 use super::bounds::{AVERAGE_SHARE_MIN, CANDIDATES_MAX, EXCHANGE_SHARE_MIN, GAP_SHARE_MAX};
 use super::load::Band;
@@ -28,6 +32,7 @@ pub(super) struct Scales<'m> {
     pub(super) pans: Vec<Pan>,
     /// The pan of each host or disk.
     pan_of: Vec<Option<usize>>,
+    /// The load of an average replica.
     average: Weights,
 }
 
@@ -42,7 +47,8 @@ pub(super) struct Pan {
 }
 
 impl<'m> Scales<'m> {
-    /// `None` if all pans are even. `items` has at least all items that are on them.
+    /// Returns the scales for one measure; `None` if all pans are within their bands. `items` must include every item
+    /// that is on a pan.
     pub(super) fn if_uneven(
         model: &'m mut Model,
         way: Way,
@@ -56,7 +62,7 @@ impl<'m> Scales<'m> {
             measure,
             pans: Vec::new(),
             pan_of: Vec::new(),
-            average: [0.0; 5],
+            average: [0.0; Measure::ALL.len()],
         };
 
         let mut total = Load::default();
@@ -83,6 +89,7 @@ impl<'m> Scales<'m> {
 
         scales.average =
             Measure::ALL.map(|measure| total.of(measure) as f64 / total.replicas as f64);
+        // The model has at least one disk for each host, so this length fits both kinds of index.
         scales.pan_of = vec![None; scales.model.disks.len()];
         for (pan, &(place, _)) in shares.iter().enumerate() {
             scales.pan_of[place] = Some(pan);
@@ -254,30 +261,32 @@ impl<'m> Scales<'m> {
                 continue;
             }
 
-            let (giver, upper) = self.weighed(from, measure);
-            let (taker, lower) = self.weighed(to, measure);
+            let (giver, giver_band) = self.weighed(from, measure);
+            let (taker, taker_band) = self.weighed(to, measure);
             if measure <= self.measure {
                 let outside = |by: f64| {
-                    let over = upper.excess(giver - by);
-                    let under = lower.excess(taker + by);
+                    let over = giver_band.excess(giver - by);
+                    let under = taker_band.excess(taker + by);
                     over * over + under * under
                 };
                 let before = outside(0.0);
                 let after = outside(amount);
-                // Each plan ends because a pan that is outside must gain by every shift.
+                // If a pan is outside its band, a shift must strictly reduce the excess, so that planning ends.
                 if after > before || (measure == self.measure && before > 0.0 && after == before) {
                     return None;
                 }
             }
 
-            let gap = (giver - upper.even) - (taker - lower.even);
-            // Leaders can be evened out afterwards without a copy.
+            let gap = (giver - giver_band.even) - (taker - taker_band.even);
+            // Leaders count less, since they can be evened out afterwards without a copy.
             let importance = if measure > self.measure && measure >= Measure::Leaders {
                 0.25
             } else {
                 1.0
             };
-            gain += importance * amount * (gap - amount) / (upper.width * lower.width);
+            // `amount * (gap - amount)` is half the fall in the pans' squared distances from even. Dividing by the
+            // widths makes the measures comparable.
+            gain += importance * amount * (gap - amount) / (giver_band.width * taker_band.width);
         }
         Some(gain)
     }

@@ -26,6 +26,7 @@ const MARK: &str = "2147483647:2147483647";
 /// The names of the balancer's rates with commas between them, or [`NO_RATES`].
 const OWN_RATES: &str = "klamm.balance.replication.throttled.rates";
 const NO_RATES: &str = "none";
+/// Tells the cluster's next balancer that a wave has throttles to take off, even if balancing is off by then.
 const IN_FLIGHT: &str = "klamm.balance.in.flight";
 const LISTS: [&str; 2] = [
     "leader.replication.throttled.replicas",
@@ -49,13 +50,14 @@ type Changes = Vec<(ConfigResource, Vec<AlterConfig>)>;
 type Lists = BTreeMap<String, [Vec<String>; 2]>;
 
 /// Throttles the copies of these steps. It writes only what is missing, so it may be called again and again.
-/// `node` is the node of the continuous mode.
+/// `node` is the broker whose balancer runs the steps; `None` if a person's command does.
 pub(super) async fn set(
     admin: &Admin,
     steps: &[Step],
     rate: u64,
     node: Option<i32>,
 ) -> Result<(), Error> {
+    // The last three digits are replaced by a fixed ending, by which a balancer recognises its rates.
     let rate = balancer_rates::with_ending(rate).to_string();
     let wanted = entries(steps);
     let present_lists = lists(admin, wanted.keys().cloned().collect()).await?;
@@ -252,6 +254,7 @@ fn entries(steps: &[Step]) -> Lists {
 async fn lists(admin: &Admin, topics: BTreeSet<String>) -> Result<Lists, Error> {
     let mut lists = Lists::new();
     for topics in Vec::from_iter(topics).chunks(TOPICS_PER_REQUEST) {
+        // `Admin::describe_configs` would fetch all settings of each topic, and this request asks for only two.
         let resource = |topic: &String| DescribeConfigsResource {
             resource_type: TOPIC,
             resource_name: topic.clone().into(),
@@ -263,7 +266,14 @@ async fn lists(admin: &Admin, topics: BTreeSet<String>) -> Result<Lists, Error> 
             ..DescribeConfigsRequest::default()
         };
 
-        for result in admin.connection(None).await?.call(&request).await?.results {
+        let any_broker = None;
+        for result in admin
+            .connection(any_broker)
+            .await?
+            .call(&request)
+            .await?
+            .results
+        {
             let topic = result.resource_name.to_string();
             let code = result.error_code;
             if code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
@@ -300,8 +310,9 @@ async fn lists(admin: &Admin, topics: BTreeSet<String>) -> Result<Lists, Error> 
 /// Returns the resources that get the rates, with those that they have. One rate for the whole cluster can be
 /// taken off while a broker is down.
 async fn rates(admin: &Admin) -> Result<Vec<Rates>, Error> {
-    // The setting came with the declared extensions.
-    let keeps_record = offers(&admin.connection(None).await?, ApiKey::DescribeNode);
+    // Brokers that offer Klamm's request DescribeNode also know `OWN_RATES`.
+    let any_broker = None;
+    let keeps_record = offers(&admin.connection(any_broker).await?, ApiKey::DescribeNode);
     let newest = admin
         .describe_features()
         .await?
@@ -310,16 +321,22 @@ async fn rates(admin: &Admin) -> Result<Vec<Rates>, Error> {
         .map(|range| range.max);
 
     let holders = if newest.is_some_and(|level| level >= CLUSTER_RATES_SINCE) {
-        vec![ConfigResource::broker(None)]
+        let all_brokers = None;
+        vec![ConfigResource::broker(all_brokers)]
     } else {
-        let brokers = admin.describe_cluster(false).await?.brokers;
+        let include_fenced = false;
+        let brokers = admin.describe_cluster(include_fenced).await?.brokers;
         brokers
             .iter()
             .map(|node| ConfigResource::broker(Some(node.broker.id)))
             .collect()
     };
 
-    let described = all(admin.describe_configs(&holders, false).await?, name_of)?;
+    let include_documentation = false;
+    let outcomes = admin
+        .describe_configs(&holders, include_documentation)
+        .await?;
+    let described = all(outcomes, name_of)?;
     let present = |(holder, entries): (_, Vec<klamm_client::ConfigEntry>)| {
         let is_wanted =
             |name: &str| name == IN_FLIGHT || name == OWN_RATES || RATES.contains(&name);

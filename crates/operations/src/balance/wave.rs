@@ -1,4 +1,8 @@
 //! Steps that are under way at the same time: begins them, follows them, and cancels those that cannot end.
+//!
+//! A step changes the replicas, log directories or leader of one partition. Its copiers are the brokers that copy data
+//! for it. The overseer is the wave's caller, which can stop it or change its throttle at any time. `all` turns the
+//! refusals among a request's outcomes into one error.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +53,8 @@ impl<'w> Wave<'w> {
         }
     }
 
-    /// Begins the steps unless they are `adopted`, and waits for them. Returns how many were completed.
+    /// Begins the steps, waits for them, and returns how many were completed. An adopted wave was begun by an earlier
+    /// balancer.
     ///
     /// A wave that fails is cancelled and its throttles are taken off, as far as the cluster answers.
     pub(super) async fn run(
@@ -77,12 +82,17 @@ impl<'w> Wave<'w> {
         .await;
 
         if ended.is_err() {
+            // Another balancer will adopt the wave, so its moves and throttles stay. This returns the error.
             if overseer.order() == Order::HandOver {
                 return ended.map(|()| 0);
             }
             // The throttles stay on while a copy might go on. They also show a successor which
             // moves are the balancer's.
-            let under_way = self.admin.list_partition_reassignments(None).await?;
+            let all_partitions = None;
+            let under_way = self
+                .admin
+                .list_partition_reassignments(all_partitions)
+                .await?;
             self.cancel(&under_way, |_| true).await?;
             self.turn_back().await;
         }
@@ -102,6 +112,7 @@ impl<'w> Wave<'w> {
             .map(|(step, _)| step)
     }
 
+    /// Submits the reassignments. Steps that keep their replicas are left to `steer` and `elect`.
     async fn begin(&self) -> Result<(), Error> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for step in self.steps.iter().filter(|step| step.before != step.after) {
@@ -124,15 +135,16 @@ impl<'w> Wave<'w> {
             name: name.to_owned().into(),
             partitions,
         };
-        // A user may have added a replica since the picture was taken. The request is never repeated, since a
-        // repeat could undo a later reassignment.
+        // A user may have added a replica since the plan was checked, so the replication factor must not change. The
+        // request goes over a plain connection without retries, since a repeat could undo a later reassignment.
         let mut request = AlterPartitionReassignmentsRequest {
             topics: topics.into_iter().map(topic).collect(),
             allow_replication_factor_change: false,
             ..AlterPartitionReassignmentsRequest::default()
         };
 
-        let connection = self.admin.connection(None).await?;
+        let any_broker = None;
+        let connection = self.admin.connection(any_broker).await?;
         let mut answer = connection.call(&request).await;
 
         // An older version of the request cannot forbid the change. Nothing was sent then.
@@ -157,6 +169,7 @@ impl<'w> Wave<'w> {
                 )
             }));
         }
+        // A topic that was deleted meanwhile does not fail the wave.
         codes.retain(|(_, code, _)| {
             code.is_error() && *code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         });
@@ -173,6 +186,8 @@ impl<'w> Wave<'w> {
         all(refused.collect(), String::clone).map(drop)
     }
 
+    /// Polls the cluster until no step is open. Fails if the overseer stops the wave, or if neither the open steps nor
+    /// the bytes left have reached a new low for `STALL_TIME_MAX`.
     async fn follow(&mut self, overseer: &mut dyn Overseer) -> Result<(), Error> {
         let mut least_open = usize::MAX;
         let mut least_left = u64::MAX;
@@ -186,8 +201,13 @@ impl<'w> Wave<'w> {
                 return Err(Error::BalanceStopped);
             }
 
-            let under_way = self.admin.list_partition_reassignments(None).await?;
-            let serving = self.admin.describe_cluster(false).await?.brokers;
+            let all_partitions = None;
+            let under_way = self
+                .admin
+                .list_partition_reassignments(all_partitions)
+                .await?;
+            let include_fenced = false;
+            let serving = self.admin.describe_cluster(include_fenced).await?.brokers;
             let takes =
                 |id: i32| serving.iter().any(|node| node.broker.id == id) && !overseer.excludes(id);
             let hopeless: Vec<_> = self
@@ -199,6 +219,7 @@ impl<'w> Wave<'w> {
             self.cancel(&under_way, |step| hopeless.contains(&step.partition))
                 .await?;
 
+            // DescribeLogDirs makes a broker walk all its logs, so bytes are counted only at some looks.
             let counts = look.is_multiple_of(LOOKS_PER_COUNT);
             let listed = if counts || has_directories {
                 self.list().await
@@ -230,6 +251,7 @@ impl<'w> Wave<'w> {
                 let (first_sizes, since) =
                     first_count.get_or_insert_with(|| (sizes.clone(), Instant::now()));
                 let traffic = self.own_traffic(first_sizes, &sizes, since.elapsed().as_secs_f64());
+                // Each new rate is a change of settings, so differences of up to a tenth of the throttle are ignored.
                 if traffic.abs_diff(allowance) > overseer.throttle() / 10 {
                     allowance = traffic;
                 }
@@ -287,7 +309,8 @@ impl<'w> Wave<'w> {
         }
     }
 
-    /// A broker that does not answer lists nothing.
+    /// Returns the directories and sizes of the wave's replicas, from the brokers of the steps that copy data. A broker
+    /// that does not answer lists nothing.
     async fn list(&self) -> Listed {
         let steps = self.steps.iter().filter(|step| step.copies() > 0);
         let mut brokers: Vec<i32> = steps
@@ -338,10 +361,12 @@ impl<'w> Wave<'w> {
         for step in self.live() {
             for (&broker, path) in &step.directories {
                 let copy = listed.get(&(broker, step.partition.clone()));
+                // A replica that is not listed yet cannot be moved, and is seen at a later look.
                 let Some(copy) = copy.filter(|copy| copy.directory != *path) else {
                     continue;
                 };
                 astray.push(step.partition.clone());
+                // A future replica shows that the copy has begun already.
                 if copy.future_bytes.is_none() {
                     orders
                         .entry(broker)
@@ -353,6 +378,7 @@ impl<'w> Wave<'w> {
 
         for (broker, targets) in orders {
             let mut outcomes = self.admin.alter_replica_log_dirs(broker, &targets).await?;
+            // The replica is not ready yet, or was deleted. The next look asks again if it is still listed.
             let passing = [
                 ErrorCode::REPLICA_NOT_AVAILABLE,
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -418,6 +444,7 @@ impl<'w> Wave<'w> {
         topics.sort();
         topics.dedup();
 
+        // A deleted partition is not waited for.
         let has_arrived = |topic: &str, replicas: &Replicas| {
             let mut own = self.live().filter(|step| *step.partition.topic == *topic);
             own.all(|step| {
@@ -426,9 +453,11 @@ impl<'w> Wave<'w> {
                     .is_none_or(|present| *present == step.after)
             })
         };
-        // The next picture must not come from a broker that is behind.
+        // This waits a few seconds at most until every broker shows the new replicas, so that the next wave or plan
+        // does not rest on stale metadata.
         shown::by_every_broker(self.admin, &topics, &has_arrived).await;
 
+        // A step has not arrived if its topic is gone, or if a user has given its partition other replicas.
         let mut arrived = Vec::new();
         for topic in self
             .admin

@@ -1,4 +1,7 @@
 //! Has brokers check all their logs now, and follows the scrubs and the repairs that they cause.
+//!
+//! A round is one pass of a broker over its logs, and `Copies` is the broker's report on its replicas. A flaw is a
+//! range of offsets that a replica lacks or may lack. It is a suspect until it is repaired or known to be lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -133,6 +136,7 @@ impl Started {
         })
     }
 
+    /// Polls the brokers until each has ended its round, has restarted, or has been silent for too long.
     async fn follow_rounds(
         &mut self,
         admin: &Admin,
@@ -180,6 +184,7 @@ impl Started {
 
             progress(Progress::Reading {
                 done_bytes: latest.values().map(|round| round.done_bytes).sum(),
+                // The progress must not show more bytes done than there are in all.
                 total_bytes: latest
                     .values()
                     .map(|round| round.total_bytes.max(round.done_bytes))
@@ -189,6 +194,7 @@ impl Started {
         Ok(())
     }
 
+    /// Polls the brokers until no suspect is left, or the suspects have stopped changing.
     async fn follow_repairs(
         &mut self,
         admin: &Admin,
@@ -213,6 +219,7 @@ impl Started {
             self.outcome.survey = survey;
 
             let suspects = &self.outcome.survey.suspects;
+            // A waiting repair cannot go on until another broker or tiered storage answers.
             let patience = if suspects.iter().all(Flaw::is_waiting) {
                 WAITING_REPAIR_TIME_MAX
             } else {

@@ -1,4 +1,8 @@
 //! Prices a measurement. All of this is pure.
+//!
+//! The relay replicates a topic through an object store, which replaces traffic between racks by requests. A leader
+//! stores one object for all its relayed topics in each beat, which is a fixed interval. All counters here are rates
+//! per second, and `with` combines two sets of them field by field.
 
 use std::collections::BTreeMap;
 
@@ -232,6 +236,7 @@ impl Measurement {
             .values()
             .fold(Bytes::default(), |sum, topic| sum.with(topic.bytes, add));
         let requests_per_month = prices.of_requests(requests);
+        // Topics share the cost of the requests by their bytes through the store. `max` prevents a division by zero.
         let per_relayed_byte = requests_per_month / all.replicated.store.max(1.0);
         let cost = |topic: &TopicCounters| {
             self.cost(
@@ -335,6 +340,8 @@ impl Measurement {
             })
     }
 
+    /// Returns the monthly saving and the text of the advice on relaying one topic. A remark has the saving 0. `None`
+    /// if its direct replication between racks is too small to matter.
     fn advise_relay(&self, topic: &TopicCounters, prices: &Prices) -> Option<(f64, String)> {
         let Routes {
             other_rack: direct,
@@ -444,12 +451,14 @@ impl Measurement {
                         .sum()
                 };
 
+            // `now` and `then` are the broker's PUT requests per second, before and after the change.
             let now = puts_per_second(
                 broker,
                 sum(&|topic| topic.is_relayed, |bytes| bytes.produced.sum()),
             );
             let is_relayed_then = |topic: &TopicCounters| topic.is_relayed || is_added(topic);
             let then = puts_per_second(broker, sum(&is_relayed_then, |bytes| bytes.produced.sum()));
+            // The result is exactly 0 if the broker would still have too few bytes to use the relay.
             if then == 0.0 {
                 return 0.0;
             }
@@ -457,6 +466,7 @@ impl Measurement {
             // A topic that is relayed already goes directly while the broker has too few such bytes.
             let is_new =
                 |topic: &TopicCounters| is_added(topic) && (!topic.is_relayed || now == 0.0);
+            // The estimate is that every broker of another rack reads each object once.
             let readers = self
                 .brokers
                 .iter()

@@ -1,4 +1,6 @@
 //! The brokers' counters of bytes between racks, as rates.
+//!
+//! Public futures are boxed and never inlined, so that their machine code exists only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,10 +35,11 @@ pub struct Measurement {
     pub(super) gaps: Vec<String>,
 }
 
-/// A broker's fact `racks`.
+/// A broker's answer when it is asked for `facts::RACKS`.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub(super) struct Counters {
     pub(super) uptime_ms: i64,
+    /// When the counters began. It changes with a restart.
     pub(super) since_ms: i64,
     pub(super) rack: Option<String>,
     pub(super) subnet_racks: Vec<String>,
@@ -117,9 +120,11 @@ impl Counters {
         // The counters of a topic that was created again have fallen, and count from 0.
         let growth = |now: f64, before: f64| if now >= before { now - before } else { now };
         let less = |one: f64, other: f64| (one - other).max(0.0);
+        // `with` combines two values, so `x.with(x, rate)` only scales each field of `x`.
         let rate = |count: f64, _| count / seconds;
 
-        // A deletion moves bytes from one counter to another, so only the growth of their sum tells the new ones.
+        // `rest` begins as the growth of all bytes. Less the growth of each present topic, it is the new bytes of
+        // deleted topics. The growth of `deleted_topics` would not do, since a deletion adds a topic's old bytes too.
         let mut rest = self.all_bytes().with(earlier.all_bytes(), less);
         let before: BTreeMap<_, _> = earlier
             .topics
@@ -186,7 +191,12 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
             }
         }
 
-        let nodes = admin.describe_cluster(true).await?.brokers.into_iter();
+        let include_fenced = true;
+        let nodes = admin
+            .describe_cluster(include_fenced)
+            .await?
+            .brokers
+            .into_iter();
         let rack_of: BTreeMap<_, _> = nodes
             .filter_map(|node| Some((node.broker.id, node.broker.rack?)))
             .collect();
@@ -194,7 +204,8 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
         let is_strange = |rack: &String| !rack_of.values().any(|known| known == rack);
         let strange_racks = named_racks.into_iter().filter(is_strange).collect();
 
-        let topics = admin.list_topics(true).await?;
+        let include_internal = true;
+        let topics = admin.list_topics(include_internal).await?;
         // The traffic of topics that the user may not see still belongs to the sum.
         let visible: BTreeSet<_> = topics.iter().map(|topic| &*topic.name).collect();
         for counted in brokers.iter_mut().flat_map(|broker| &mut broker.topics) {

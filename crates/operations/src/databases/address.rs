@@ -65,6 +65,7 @@ impl Address {
                  and %40"
             )));
         }
+        // The options stay in the URL that `without_login` returns, which is shown to users.
         if query.to_lowercase().contains("password=") {
             return Err(InvalidCopy::new(
                 "a URL's options must not hold a password; give it in a file or a variable",

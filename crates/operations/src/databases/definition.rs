@@ -1,4 +1,6 @@
 //! A copy as a user describes it, and the settings of the connectors that follow from that.
+//!
+//! A copy of a database is a source connector that captures each table into a topic, and up to two sinks.
 
 use std::collections::BTreeMap;
 
@@ -95,6 +97,7 @@ impl CopyDefinition {
 
         let from = with_password(&self.from, &self.from_password)?;
         let mut connectors = BTreeMap::from([(Role::Source, source(name, &from)?)]);
+        // The target `topics` needs no sink, since the source writes the topics in any case.
         for url in self.to.iter().filter(|url| *url != "topics") {
             let (role, mut settings) = match url.strip_prefix(ICEBERG) {
                 Some(catalog) => (Role::Iceberg, iceberg(name, catalog)?),
@@ -269,8 +272,9 @@ fn format(name: &str, role: Role) -> Settings {
     all
 }
 
+/// Returns the settings of the source connector. Each table gets a compacted topic with one partition, whose segments
+/// roll daily so that they can be compacted.
 fn source(name: &str, from: &Address) -> Result<Settings, InvalidCopy> {
-    // Each record repeats its schema, which costs almost nothing in large compressed batches.
     let mut all = settings([
         ("connector.class", from.engine.source_class()),
         ("topic.prefix", &Role::Source.connector(name)),
@@ -280,10 +284,12 @@ fn source(name: &str, from: &Address) -> Result<Settings, InvalidCopy> {
         ("topic.creation.default.delete.retention.ms", CENTURY_MS),
         ("topic.creation.default.segment.ms", "86400000"),
         ("topic.creation.default.max.message.bytes", RECORD_BYTES_MAX),
+        // Each record repeats its schema, which costs almost nothing in large compressed batches.
         ("producer.override.compression.type", "zstd"),
         ("producer.override.batch.size", "1048576"),
         ("producer.override.linger.ms", "50"),
         ("producer.override.max.request.size", RECORD_BYTES_MAX),
+        // The buffer holds two records of the largest size.
         ("producer.override.buffer.memory", "134217728"),
     ]);
 
@@ -302,8 +308,10 @@ fn source(name: &str, from: &Address) -> Result<Settings, InvalidCopy> {
             all.extend(server(from)?);
             all.extend(settings([
                 ("database.include.list", escaped(&from.database).as_str()),
+                // A copy needs neither a topic of DDL statements, nor headers that name the connector.
                 ("include.schema.changes", "false"),
                 ("extended.headers.enabled", "false"),
+                // The defaults would change values: years below 100, unsigned numbers from 2^63, and invalid dates.
                 ("enable.time.adjuster", "false"),
                 ("bigint.unsigned.handling.mode", "precise"),
                 ("event.converting.failure.handling.mode", "fail"),
@@ -313,7 +321,9 @@ fn source(name: &str, from: &Address) -> Result<Settings, InvalidCopy> {
             ("mongodb.connection.string", from.without_login().as_str()),
             ("capture.scope", "database"),
             ("capture.target", &from.database),
+            // As JSON text, all documents have the same schema.
             ("document.format", "json"),
+            // A dropped or renamed collection must not halt the others.
             ("collection.drop.behavior", "warn"),
         ])),
     }
@@ -332,6 +342,7 @@ fn server(from: &Address) -> Result<Settings, InvalidCopy> {
     let (host, port) = from.host_and_port();
     let mut all = settings([
         ("database.hostname", host),
+        // A change that cannot be captured then stops only its table, and not the task.
         ("event.processing.failure.handling.mode", "warn"),
     ]);
     all.extend(settings(port.map(|port| ("database.port", port))));

@@ -2,6 +2,9 @@
 //!
 //! A table is current only with proof from every side: the source has read the database up to a
 //! moment ago, and each sink has written all of the table's topic.
+//!
+//! A copy of a database is a source connector and up to two sinks. Facts are JSON that Klamm's Connect adds to a task's
+//! status.
 
 use std::collections::BTreeMap;
 
@@ -263,6 +266,7 @@ impl DatabaseCopy {
                 self.name
             ));
         }
+        // A source is released only as one step of a command, so that command has not ended.
         if self.source.is_released() {
             problems.push("source: it has freed its slot and reads nothing; run the interrupted command again".to_owned());
         }
@@ -275,6 +279,7 @@ impl DatabaseCopy {
         let state = match worst {
             _ if !problems.is_empty() || has("FAILED") => "failed",
             _ if has("PAUSED") || has("STOPPED") => "paused",
+            // A source that runs but has not reported its tables yet is still starting.
             _ if has("UNASSIGNED") || has("RESTARTING") || !facts["tables"].is_array() => {
                 "starting"
             }

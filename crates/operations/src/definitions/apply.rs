@@ -1,4 +1,6 @@
 //! Carries a plan out. Neighbouring changes of one kind share a request.
+//!
+//! Public futures are boxed and never inlined, so that their machine code exists only once.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
@@ -32,14 +34,17 @@ impl Plan {
                 return Err(Error::Obstacles(self.obstacles.clone()));
             }
 
+            let validate_only = false;
             for batch in batches(&self.changes) {
-                make(cluster, batch, false).await?;
+                make(cluster, batch, validate_only).await?;
                 for change in batch {
                     done(change);
                 }
             }
 
-            // The next command may ask a broker that is behind.
+            // The next command may ask a broker that is behind. So this waits, for a few seconds at most, until every
+            // broker shows each topic with a number of partitions in its range. `Replicas` has an entry for each
+            // partition, and none for an unknown topic.
             let counts = self.changes.iter().filter_map(|change| match change {
                 Change::CreateTopic(name, _) => Some((name.clone(), 1..=usize::MAX)),
                 Change::AddPartitions(name, _, total) => {
@@ -83,6 +88,7 @@ pub(super) fn batches(changes: &[Change]) -> Vec<&[Change]> {
 }
 
 /// Makes the changes of one batch, or only has them checked where the cluster can do that.
+/// A batch comes from `batches`: it is not empty, and all its changes are of one kind.
 pub(super) async fn make(
     cluster: Cluster<'_>,
     batch: &[Change],
@@ -116,6 +122,7 @@ pub(super) async fn make(
             }
             Change::DeleteTopic(name) => names.push(name.clone()),
             Change::CreateAcl(entry) | Change::DeleteAcl(entry) => acls.push(acl(entry)?),
+            // A change of quotas or of the registry is alone in its batch, so there is nothing to collect.
             _ => {}
         }
     }
@@ -141,6 +148,7 @@ pub(super) async fn make(
             done(admin.delete_acls(&filters).await?, |_| "an ACL".to_owned())
         }
         Change::Quotas(entity, differences) => {
+            // `None` removes the quota.
             let value = |difference: &Difference| {
                 difference.new.as_ref().and_then(|text| text.parse().ok())
             };
@@ -170,10 +178,12 @@ async fn change_registry(cluster: Cluster<'_>, change: &Change) -> Result<(), Er
             registry::register(client, subject, version).await
         }
         Change::DeleteSchema(subject, number) => registry::delete(client, subject, *number).await,
+        // `make` handles all other changes itself.
         _ => Ok(()),
     };
     outcome.map_err(|error| failed(&error))?;
 
+    // Klamm's registry and Confluent's community edition accept a schema with rules and silently drop them.
     if let Change::RegisterSchema(subject, version) = change
         && has_rules(&version.schema)
     {
@@ -210,6 +220,7 @@ fn acl(entry: &AclEntry) -> Result<Acl, Error> {
         .ok_or_else(|| Error::Refused(vec![(format!("ACL {entry}"), refusal)]))
 }
 
+/// Fails if an item of a request was refused. `name` describes an item for the error.
 fn done<K, T>(outcomes: Outcomes<K, T>, name: fn(&K) -> String) -> Result<(), Error> {
     all(outcomes, name).map(drop)
 }

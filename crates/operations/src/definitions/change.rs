@@ -71,6 +71,7 @@ impl fmt::Display for Change {
         };
 
         match self {
+            // A rule for topics is stored as the broker settings `klamm.topic.rule.RULE.CLAUSE`, and shown as a rule.
             Self::Settings(_, differences) if let Some(rule) = self.topic_rule() => {
                 let clauses: Vec<_> = differences.iter().filter_map(of_clause).collect();
                 write!(f, "~ topic rule {rule}: {}", all(&clauses))

@@ -23,6 +23,7 @@ pub(super) fn read(node: &Node) -> Result<BTreeMap<String, CopyDefinition>> {
         .collect()
 }
 
+/// Reads one entry, and refuses unknown fields. `to` is one target or a list of them.
 fn copy(name: &str, node: &Node) -> Result<CopyDefinition> {
     let fields = node.fields(&FIELDS)?;
     let text = |node: &Node| node.text().map(str::to_owned);

@@ -1,4 +1,7 @@
 //! Reads definitions from the tree of a file.
+//!
+//! `Node::fields` returns a map's entries and refuses other keys than the given ones. `Node::items` takes a list or a
+//! single value, and `Node::count` reads a number from 1 on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -81,15 +84,19 @@ impl File {
                 .get("schemas")
                 .map(|node| schemas(node, load))
                 .transpose()?,
+            // Only definitions from a cluster can have parts that could not be read.
             unread: Vec::new(),
         };
 
+        // A queue stands for topics and groups, and adds them to those parts. If the file lacks one of the parts,
+        // pruning would then remove all other topics or groups, which the file was never meant to manage.
         let mut forbids_pruning = false;
         if let Some(node) = parts.get("queues") {
             forbids_pruning = definitions.topics.is_none() || definitions.groups.is_none();
             queues::add(node, &mut definitions)?;
         }
 
+        // Rules for topics are stored as settings of all brokers, so a file could give them in two places.
         let rules = parts.get("topic-rules");
         if let Some(node) = rules.filter(|_| !definitions.topic_rules().is_empty()) {
             return Err(node.error("rules for topics also stand under brokers; move those here"));
@@ -184,6 +191,8 @@ fn settings(scope: Scope, node: &Node) -> Result<Settings> {
     settings_of_scopes(&|_| scope, node)
 }
 
+/// Reads and checks a map of settings. `scope_of` returns the kind of resource that a name belongs to, since a queue
+/// mixes settings of topics and groups.
 pub(super) fn settings_of_scopes(
     scope_of: &dyn Fn(&str) -> Scope,
     node: &Node,
@@ -197,7 +206,8 @@ pub(super) fn settings_of_scopes(
             _ => table::find(scope, name),
         };
 
-        // Earlier releases exported this one during a wave. A plan leaves it out.
+        // Throttles and the like are refused. The balancer's flag `IN_FLIGHT` passes, because files that earlier
+        // releases exported may have it. A plan leaves it out.
         if !is_managed(name) && name != IN_FLIGHT {
             return Err(node.error(format!(
                 "{name} belongs to a running move, drain or mirror; leave it out"
@@ -208,7 +218,7 @@ pub(super) fn settings_of_scopes(
                 "{name} is a secret, which a cluster never shows; set it by a command"
             )));
         }
-        // A broker takes any name, and shows none that it does not know. Other kinds refuse it themselves.
+        // A broker accepts any name, so a likely typo is caught here. Other resources refuse unknown names themselves.
         if let Some(Name::Unknown(Some(nearest))) = of_broker {
             return Err(node.error(format!(
                 "there is no setting {name}; did you mean {nearest}?"
@@ -216,6 +226,7 @@ pub(super) fn settings_of_scopes(
         }
 
         let items: Vec<_> = node.items().iter().map(Node::text).collect::<Result<_>>()?;
+        // A value such as `7d` becomes the plain number that a broker takes.
         let value = without_unit(scope, name, items.join(",").trim());
         if let Some(setting) = known {
             setting
@@ -226,7 +237,9 @@ pub(super) fn settings_of_scopes(
     })
 }
 
+/// Reads the part `acls`. An entry stands for every combination of its principals, operations and resources.
 fn acls(node: &Node) -> Result<BTreeSet<AclEntry>> {
+    // Each type of resource has two keys, such as `topic` and `topic-prefix`. The only cluster needs no prefix.
     let kinds = AclResourceType::ALL.iter().flat_map(|kind| {
         [
             ("", PatternType::Literal),
@@ -329,6 +342,7 @@ fn operation(node: &Node) -> Result<AclOperation> {
     })
 }
 
+/// Reads the part `quotas`. Each key of an entry is either a part of its entity or a limit.
 fn quotas(node: &Node) -> Result<Vec<Quota>> {
     let keys = [
         &ENTITIES[..],
@@ -341,6 +355,7 @@ fn quotas(node: &Node) -> Result<Vec<Quota>> {
     for item in node.list()? {
         let mut quota = Quota::default();
         for (key, value) in item.fields(&keys)? {
+            // The default entity has no name. `default-user: false` is the same as leaving the key out.
             let (kind, name) = match key.strip_prefix("default-") {
                 Some(_) if !value.flag()? => continue,
                 Some(kind) => (kind, None),
@@ -411,6 +426,8 @@ fn subject_settings(node: Option<&Node>) -> Result<Settings> {
         .collect()
 }
 
+/// Reads one version of a subject. Without `type`, the file's extension gives the type, and a schema in the text itself
+/// is Avro.
 fn version(node: &Node, load: Loader<'_>) -> Result<Version> {
     let fields = node.fields(&[
         "version",

@@ -6,7 +6,8 @@ use super::parse::settings_of_scopes;
 use super::tree::Node;
 use crate::queues::NewQueue;
 
-/// Adds the parts of the queues to those that the file names itself.
+/// Adds each queue's topics and groups to those that the file names itself. A queue is a topic with a share group, a
+/// topic for dead letters, and perhaps an inbox for delayed jobs.
 pub(super) fn add(node: &Node, definitions: &mut Definitions) -> Result<()> {
     for (name, node) in node.entries()? {
         let queue = queue(name, node)?;

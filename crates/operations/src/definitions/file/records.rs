@@ -21,6 +21,8 @@ pub struct FirstRecord {
     pub partition: Option<i32>,
 }
 
+/// Reads the records of one topic. An entry with `file` gives a record for each line that is not blank, all with the
+/// entry's key, headers and partition. `load` returns a file's text.
 pub(super) fn read(node: &Node, load: Loader<'_>) -> Result<Vec<FirstRecord>> {
     let mut records = Vec::new();
     for item in node.list()? {

@@ -20,6 +20,8 @@ pub(super) fn read(node: &Node) -> Result<Settings> {
     Ok(settings)
 }
 
+/// Returns the text of each clause of a rule. A clause is one of `FIELDS`, such as `partitions`, or a bound on a
+/// topic's setting. The file nests the latter under `settings`, but both are stored side by side.
 fn clauses(rule: &str, node: &Node) -> Result<Settings> {
     let mut fields = node.fields(&[&FIELDS[..], &["settings"]].concat())?;
     if let Some(settings) = fields.remove("settings") {
@@ -39,7 +41,8 @@ fn clauses(rule: &str, node: &Node) -> Result<Settings> {
             .map(Node::text)
             .collect::<Result<_>>()?;
         let text = if PATTERN_FIELDS.contains(&clause) {
-            // Joined, the first pattern would decide for all whether a part of a name is enough.
+            // A pattern that begins with ^ need only match the start of a name, and any other the whole name. A list is
+            // joined into one pattern, so its first item would decide that for all.
             let prefixes = items.iter().filter(|item| item.starts_with('^')).count();
             if prefixes != 0 && prefixes != items.len() {
                 return Err(value.error("begin all patterns of a list with ^, or none"));
@@ -49,6 +52,7 @@ fn clauses(rule: &str, node: &Node) -> Result<Settings> {
             items.join(", ")
         };
 
+        // Values such as `7d` become plain numbers. A clause is stored as a broker's setting, hence the scope.
         let text = without_unit(Scope::Broker, &setting_name(rule, clause), text.trim());
         clauses.insert(clause.to_owned(), text);
     }

@@ -92,6 +92,7 @@ impl<'t> Builder<'t> {
         }
     }
 
+    /// Builds the node that begins with `event`, and reads the events of its children.
     fn node(&mut self, event: Event<'t>, line: usize, depth: usize) -> Result<Node> {
         let fail = |problem: &str| {
             Err(FileError {
@@ -124,6 +125,7 @@ impl<'t> Builder<'t> {
             Event::SequenceStart(anchor, _) => (Value::List(self.children(depth)?), anchor),
             Event::MappingStart(anchor, _) => (Value::Map(entries(self.children(depth)?)?), anchor),
             Event::Alias(anchor) => {
+                // The parser refuses unknown anchors, so a missing one belongs to a node that is still being built.
                 let Some(node) = self.anchors.get(&anchor).cloned() else {
                     return fail("an alias names itself");
                 };
@@ -134,6 +136,7 @@ impl<'t> Builder<'t> {
         };
 
         let node = Node { line, value };
+        // The parser numbers anchors from 1, and gives 0 for a node without one.
         if anchor != 0 {
             self.count_copy(&node, depth)?;
             self.anchors.insert(anchor, node.clone());
@@ -200,6 +203,7 @@ fn entries(children: Vec<Node>) -> Result<Vec<MapEntry>> {
         ));
     }
 
+    // Merged entries come last, so the map's own keys override them wherever `<<` stands.
     for (name, value) in merged {
         if keys.insert(name.clone()) {
             entries.push((name, value));
