@@ -37,11 +37,13 @@ fn main() -> ExitCode {
     if let Some(commit) = option_env!("KLAMM_BUILT_FROM") {
         klamm_broker::set_commit(commit);
     }
+    // A node's notices go to the terminal, and not to its log.
     klamm_node::notices::show_with(note);
     spare_users_the_invariants();
 
     let result = match kafka_tools::invocation(std::env::args_os().collect()) {
         Invocation::Own(arguments) => {
+            // `klamm -b HOST topic --describe --topic orders` is read as `klamm topic describe orders -b HOST`.
             let arguments = translation::translate(moved_behind_command(arguments));
             Cli::read(arguments).and_then(|cli| {
                 logging::start(cli.verbose);
@@ -50,9 +52,10 @@ fn main() -> ExitCode {
             })
         }
         Invocation::Tool(tool, arguments) => {
-            logging::start(0);
+            logging::start(/* verbose */ 0);
             tool.run(&arguments)
         }
+        // As the entry point of Bitnami's image, this process replaces itself with the program that it was given.
         Invocation::Other(words) => kafka_tools::hand_over(&words),
         Invocation::Refused(failure) => Err(failure),
     };
@@ -89,10 +92,12 @@ fn spare_users_the_invariants() {
     }
 }
 
+/// Runs one of Klamm's own commands. Those with `noting_delay` tell the waiting user if the cluster takes long.
 fn run(command: &Command, verbose: u8) -> Result<(), Failure> {
     match command {
         Command::Dev(command) => command.run(),
         Command::Start(command) => command.run(),
+        // The links are the paths of the scripts that this binary stands in for in an image.
         Command::Container(command) => command.run(kafka_tools::links),
         Command::Format(command) => command.run(),
         // A copy shows its own progress.
