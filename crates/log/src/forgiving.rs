@@ -31,12 +31,13 @@ impl<'a> Forgiving<'a> {
 
 impl File for Forgiving<'_> {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        // A shortage of descriptors or memory says nothing about the file, so it is never turned into zeros.
         match self.file.read_at(buffer, position) {
             Err(error) if !is_shortage(&error) => {}
             read => return read,
         }
 
-        // The caller goes on behind a short read, so only the first block is decided here.
+        // The caller goes on behind a short read, so only the first aligned block is tried again here.
         let length = buffer
             .len()
             .min(SCAN_BYTES - (position % SCAN_BYTES as u64) as usize);

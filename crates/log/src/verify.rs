@@ -41,7 +41,7 @@ pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<Vec<Finding>, StorageError>
         dir,
         findings: Vec::new(),
         batches: BTreeMap::new(),
-        // A damaged list explains nothing.
+        // The folder lists the offsets that no replica has any more. If that list is damaged, it excuses nothing.
         losses: stored_losses(disk, dir).unwrap_or_default(),
     };
     let entries = disk
@@ -50,11 +50,13 @@ pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<Vec<Finding>, StorageError>
     let files: Vec<(String, i64, FileKind)> = entries
         .into_iter()
         .filter_map(|entry| match parse_file_name(&entry.name)? {
+            // A file with a suffix such as `.deleted` or `.swap` is not part of the log.
             (offset, kind, "") => Some((entry.name.clone(), offset, kind)),
             _ => None,
         })
         .collect();
 
+    // The log files come first, since the other checks need their batches.
     for (name, base, _) in files.iter().filter(|(_, _, kind)| *kind == FileKind::Log) {
         verifier.check_log(name, *base)?;
     }
@@ -84,7 +86,7 @@ struct Verifier<'a> {
 }
 
 impl Verifier<'_> {
-    fn find(&mut self, file: &str, what: impl Into<String>) {
+    fn report(&mut self, file: &str, what: impl Into<String>) {
         self.findings.push(Finding {
             file: file.to_owned(),
             what: what.into(),
@@ -107,7 +109,7 @@ impl Verifier<'_> {
         match read {
             Ok(content) => Ok(Some(content)),
             Err(e) if e.kind() == io::ErrorKind::InvalidData => {
-                self.find(name, e.to_string());
+                self.report(name, e.to_string());
                 Ok(None)
             }
             Err(e) => Err(StorageError::new("read", &self.dir.join(name), e)),
@@ -120,14 +122,14 @@ impl Verifier<'_> {
             .size()
             .map_err(|e| StorageError::new("look at", &self.dir.join(name), e))?;
 
-        let mut walk = Batches::new(&*file, 0, size);
+        let mut walk = Batches::new(&*file, /* position */ 0, size);
         let mut batches: Vec<BatchEntry> = Vec::new();
         loop {
             match walk.next_batch() {
                 Ok(Some((batch, _))) => batches.push(batch),
                 Ok(None) => break,
                 Err(e @ ScanError::Malformed { .. }) => {
-                    self.find(name, e.to_string());
+                    self.report(name, e.to_string());
                     break;
                 }
                 Err(ScanError::Read { source, .. }) => {
@@ -145,7 +147,7 @@ impl Verifier<'_> {
                     batch.base_offset,
                     next_offset - 1
                 );
-                self.find(name, what);
+                self.report(name, what);
             }
             next_offset = batch.next_offset();
         }
@@ -169,6 +171,7 @@ impl Verifier<'_> {
             }
 
             for batch in batches {
+                // A message set of magic 0 or 1 has no header, and so no epoch.
                 let epoch = batch
                     .header
                     .map_or(-1, |header| header.partition_leader_epoch);
@@ -199,7 +202,7 @@ impl Verifier<'_> {
             .windows(2)
             .any(|pair| pair[0].offset >= pair[1].offset || pair[0].position >= pair[1].position)
         {
-            self.find(name, "entries do not ascend");
+            self.report(name, "entries do not ascend");
         }
 
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
@@ -209,7 +212,7 @@ impl Verifier<'_> {
                 batches[at].base_offset <= entry.offset && entry.offset >= batches[at].last_offset
             }) {
                 let what = format!("offset {} is not at byte {}", entry.offset, entry.position);
-                self.find(name, what);
+                self.report(name, what);
             }
         }
         Ok(())
@@ -225,7 +228,7 @@ impl Verifier<'_> {
             .windows(2)
             .any(|pair| pair[0].offset > pair[1].offset || pair[0].timestamp >= pair[1].timestamp)
         {
-            self.find(name, "entries do not ascend");
+            self.report(name, "entries do not ascend");
         }
 
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
@@ -237,7 +240,7 @@ impl Verifier<'_> {
             if largest != entry.timestamp {
                 let timestamp = entry.timestamp;
                 let offset = entry.offset;
-                self.find(
+                self.report(
                     name,
                     format!("the largest timestamp up to {offset} is {largest}, not {timestamp}"),
                 );
@@ -256,7 +259,7 @@ impl Verifier<'_> {
             .windows(2)
             .any(|pair| pair[0].last_offset >= pair[1].last_offset)
         {
-            self.find(name, "entries do not ascend");
+            self.report(name, "entries do not ascend");
         }
 
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
@@ -276,7 +279,7 @@ impl Verifier<'_> {
                     "no marker of producer {} at {}",
                     entry.producer_id, entry.last_offset
                 );
-                self.find(name, what);
+                self.report(name, what);
             }
         }
         Ok(())
@@ -288,7 +291,7 @@ impl Verifier<'_> {
             return Ok(());
         };
         if let Err(error) = read_snapshot(&bytes) {
-            self.find(name, error.to_string());
+            self.report(name, error.to_string());
         }
         Ok(())
     }
@@ -297,7 +300,7 @@ impl Verifier<'_> {
         let name = dump::LEADER_EPOCH_CHECKPOINT;
         let epochs = match dump::read_epochs(self.disk, &self.dir.join(name)) {
             Err(e) if e.is_damage() => {
-                self.find(name, e.to_string());
+                self.report(name, e.to_string());
                 return Ok(());
             }
             other => other?.unwrap_or_default(),
@@ -306,18 +309,19 @@ impl Verifier<'_> {
         if epochs.windows(2).any(|pair| {
             pair[0].epoch >= pair[1].epoch || pair[0].start_offset > pair[1].start_offset
         }) {
-            self.find(name, "epochs do not ascend");
+            self.report(name, "epochs do not ascend");
         }
 
-        let of = |offset: i64| {
+        let entry_for = |offset: i64| {
             epochs
                 .iter()
                 .rfind(|entry: &&EpochStart| entry.start_offset <= offset)
         };
         let all = self.batches.values().flatten();
         let wrong = all.filter_map(|batch| {
+            // Batches from before Kafka 0.11 have no epoch, and those below the log start may have no entry.
             let epoch = batch.header?.partition_leader_epoch;
-            let known = of(batch.base_offset)?;
+            let known = entry_for(batch.base_offset)?;
             // The checkpoint may lack the newest epochs after an unclean stop, until recovery found them.
             (epoch >= 0
                 && known.epoch != epoch
@@ -331,7 +335,7 @@ impl Verifier<'_> {
         });
         let wrong: Vec<String> = wrong.collect();
         for what in wrong {
-            self.find(name, what);
+            self.report(name, what);
         }
         Ok(())
     }

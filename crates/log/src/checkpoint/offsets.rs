@@ -49,6 +49,7 @@ impl OffsetTable {
     /// Reads a checkpoint; empty when there is no such file.
     pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Self, StorageError> {
         let mut table = Self::default();
+        // A bad sector counts as damage to this file, and not as a failure of the whole disk.
         let Some(text) = read_replaceable_text(disk, path)? else {
             return Ok(table);
         };

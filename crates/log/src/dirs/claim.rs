@@ -11,6 +11,9 @@
 //! | nothing | a new log |
 //!
 //! Invariant: no folder is cut or removed here unless another one has all its records.
+//!
+//! The copy of a move is the future log in another log directory (KIP-113). A stray is a folder in the trash that only
+//! a person removes.
 
 use std::sync::Arc;
 
@@ -66,6 +69,7 @@ impl LogDirs {
     /// Returns the partition's replica, as the table at the head of `claim.rs` decides.
     pub fn claim(&self, claim: &Claim, now_ms: i64) -> Result<Replica, CreateError> {
         let partition = &claim.partition;
+        // If loading has found folders of several topics with this name, the one with this id becomes the replica.
         self.choose(partition, claim.topic_id);
         let is_offline = |replica: Replica| !replica.directory.is_online();
         if self.get(partition).is_some_and(is_offline) {
@@ -73,6 +77,7 @@ impl LogDirs {
         }
         self.restore_topic_id(claim)?;
         self.set_unusable_aside(claim, now_ms)?;
+        // If the partition's folder is gone, its high watermark is kept, so that the new log knows what it lacks.
         self.claim_vanished(partition, claim.topic_id);
 
         let replica = match (self.get(partition), self.future(partition)) {
@@ -82,11 +87,15 @@ impl LogDirs {
             (None, None) => self.undelete_or_create(claim, now_ms)?,
         };
 
+        // The folder has no id, or a damaged one. Its records can be served even if the write fails.
         if replica.topic_id != Some(claim.topic_id)
             && let Err(error) = self.assign_topic_id(partition, claim.topic_id)
         {
             tracing::error!("cannot write the topic id: {error}");
         }
+
+        // The log has lost committed records at its end, and has no source for them. It goes on behind their offsets,
+        // or a group that has committed those would skip new records. The listener learns of the missing offsets.
         if claim.is_alone && !claim.is_mirrored && replica.log.is_short() {
             if let Err(error) = replica.log.pass_lost_end(now_ms) {
                 tracing::warn!("{partition}: new records get the offsets of lost ones: {error}");
@@ -144,11 +153,13 @@ impl LogDirs {
     ) -> Result<Replica, CreateError> {
         let partition = &claim.partition;
         let is_elsewhere = !Arc::ptr_eq(&current.directory, &future.directory);
+        // A copy in an offline directory cannot be touched. One that the replica continues stays, and its move goes on.
         if !future.directory.is_online() || is_elsewhere && is_prefix(&future.log, &current.log) {
             return Ok(current);
         }
 
-        // An earlier release has made an empty replica beside the copy, whose original is gone.
+        // An earlier release has made an empty replica beside the copy, whose original is gone. The empty one goes to
+        // the trash, and loses its entries in the checkpoints.
         if current.log.log_end_offset() == 0 && future.log.size() > 0 && claim.may_adopt(&future) {
             self.contents.write().replicas.remove(partition);
             self.retire(partition, &current, now_ms)?;
@@ -156,6 +167,8 @@ impl LogDirs {
             return self.adopt(partition, future);
         }
 
+        // The copy has diverged, or lies in the replica's own directory. It goes to the trash, as a stray if it has
+        // records that the replica lacks. A move to another directory starts over.
         self.contents.write().futures.remove(partition);
         let reason = "it is the copy of a move, and has records that the replica lacks";
         self.dismiss(partition, &future, Some(&current), reason, now_ms)?;

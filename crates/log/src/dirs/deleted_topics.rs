@@ -3,6 +3,8 @@
 //! The file `.klamm-deleted-ID` in a log directory has the topic's description, which the broker makes. The file
 //! `.klamm-offsets` in each replica's folder has the entries that the checkpoints had of it. Neither is synced: a
 //! deletion must not wait for the disk, and their checksums show a loss.
+//!
+//! `self.on` passes a result on, and takes the directory offline if the error shows a broken disk.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -159,8 +161,8 @@ impl LogDirs {
         description: &[u8],
     ) -> Result<(), StorageError> {
         let is_known = |kept: &KeptTopic| kept.topic.metadata_offset == topic.metadata_offset;
-        let topics = &self.trash.contents;
-        if topics
+        let trash = &self.trash.contents;
+        if trash
             .lock()
             .topics
             .get(&topic.topic_id)
@@ -168,6 +170,7 @@ impl LogDirs {
         {
             return Ok(());
         }
+        // A description with another offset is that of another deletion of the same topic.
         self.forget_deleted_topic(topic.topic_id);
 
         let lines = [
@@ -179,6 +182,7 @@ impl LogDirs {
             hexadecimal(description),
         ];
 
+        // One file is enough, so the loop ends at the first directory in which the write succeeds.
         let name = format!("{TOPIC_FILE_PREFIX}{}", topic.topic_id);
         let mut outcome = Ok(());
         for directory in self.online() {
@@ -186,12 +190,13 @@ impl LogDirs {
             outcome = summed::create(&*self.disk, &path, lines.clone());
             if outcome.is_ok() {
                 let topic = topic.clone();
-                let mut contents = topics.lock();
+                let mut contents = trash.lock();
                 contents
                     .topics
                     .insert(topic.topic_id, KeptTopic { topic, path });
                 break;
             }
+            // The failed write may have left a part of the file.
             let _ = self.disk.remove(&path);
         }
         outcome
@@ -374,11 +379,14 @@ impl LogDirs {
         now_ms: i64,
     ) -> Result<Arc<Log>, StorageError> {
         match &folder.log {
+            // An earlier call has opened it.
             Some(log) if !log.has_left() => return Ok(Arc::clone(log)),
+            // This is the log from before the deletion, which takes no appends. It has to close its files first.
             Some(former) => former.release(),
             None => {}
         }
 
+        // Without the file all offsets are 0, so the whole log is verified.
         let offsets = Offsets::read(&*self.disk, &key.path).unwrap_or_default();
         let opening = LogOpening {
             dir: key.path.clone(),
@@ -387,8 +395,11 @@ impl LogDirs {
             recovery_point: offsets.recovery_point,
             high_watermark: offsets.high_watermark,
             compacted_to: offsets.compacted_to,
+            // Klamm has deleted the log, so its own files in the folder are up to date.
             is_own: true,
+            // The deletion has not flushed the log.
             was_clean: false,
+            // Compaction may have left gaps between the segments.
             is_contiguous: false,
             now_ms,
         };
@@ -396,6 +407,7 @@ impl LogDirs {
         if !report.is_empty() {
             tracing::warn!("{} was recovered: {report}", key.path.display());
         }
+        // Opening uses these two offsets only to find losses, and leaves both at the log start.
         log.set_high_watermark(offsets.high_watermark);
         log.set_compacted_to(offsets.compacted_to);
 
@@ -419,6 +431,7 @@ impl LogDirs {
             return Ok(None);
         }
 
+        // The folder is looked up again, since it may have gone during the wait for the lock.
         let _reopening = self.trash.reopening.lock();
         let Some((key, folder)) = self.deleted_replica(claim.topic_id, index) else {
             return Ok(None);
@@ -441,6 +454,7 @@ impl LogDirs {
 
         let log = match self.reopen(&key, &folder, &claim.config, now_ms) {
             Ok(log) => log,
+            // The only replica is never given up, and a lack of space, descriptors or memory is temporary.
             Err(error) if claim.is_alone || error.is_full() || error.is_shortage() => {
                 return Err(error.into());
             }
@@ -481,6 +495,8 @@ impl LogDirs {
     /// Gives a reopened log the partition's name.
     fn bring_back(&self, partition: &TopicPartition, replica: &Replica) -> Result<(), CreateError> {
         let Replica { log, directory, .. } = replica;
+
+        // No log or folder may have the name, and the checkpoints must lose the entries of the log that had it.
         self.contents.read().check_unused(partition)?;
         self.check_place(directory, partition)?;
         self.free_name(directory, partition)?;
@@ -495,10 +511,11 @@ impl LogDirs {
             self.on(directory, checkpoints.log_starts.write(&*self.disk, starts))?;
         }
 
-        let name = folder_name(partition, FolderKind::Current, 0);
+        let name = folder_name(partition, FolderKind::Current, /* unique */ 0);
         self.on(directory, log.rename(&directory.path().join(name)))?;
         {
             let mut contents = self.contents.write();
+            // A start may have noted the partition's folder as lost.
             contents.vanished.remove(partition);
             contents.replicas.insert(partition.clone(), replica.clone());
         }
@@ -509,6 +526,8 @@ impl LogDirs {
         if self.on(directory, log.sync_names()).is_ok() {
             let _ = self.disk.remove(&log.dir().join(OFFSETS_FILE));
         }
+
+        // The log lacks or doubts records that another replica may have, which the broker has to know.
         if log.is_suspect() {
             self.flaw_listener.tell();
         }

@@ -59,6 +59,7 @@ impl LogDirs {
             });
 
             let futures = futures.iter().filter(is_here).map(|(partition, future)| {
+                // A future log whose current replica is gone shows no lag.
                 let end = self
                     .get(partition)
                     .map_or(0, |current| current.log.log_end_offset());

@@ -1,4 +1,6 @@
 //! Loading all partitions on start.
+//!
+//! `self.on` and `self.note` take a directory offline if an error shows that its disk is broken.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -104,12 +106,14 @@ impl LogDirs {
         let mut directories: Vec<_> = self.online().collect();
         directories.sort_by_key(|directory| directory.path());
         let mut report = LoadReport::default();
+        // This has a sentence for each partition that the replay of a journal has changed or left out.
         let mut replayed = BTreeMap::new();
         for directory in directories {
             if !self.replay_journal(directory, &mut replayed)? {
                 continue;
             }
             let found = self.folders_of(directory, loading);
+            // A directory that cannot be read adds no folders, and does not keep the others from being loaded.
             folders.extend(self.on(directory, found).unwrap_or_default());
         }
 
@@ -137,7 +141,7 @@ impl LogDirs {
         }
 
         for directory in shorter {
-            // An error takes the directory offline.
+            // This lowers the checkpointed recovery points. A broken disk takes the directory offline.
             let _ = self.on(&directory, self.write_checkpoints(&directory));
         }
         Ok(report)
@@ -218,12 +222,15 @@ impl LogDirs {
         }
     }
 
+    /// Returns the folders of a directory that have to be loaded, and takes note of its trash.
     fn folders_of(
         &self,
         directory: &Arc<LogDirectory>,
         &Loading { except, now_ms, .. }: &Loading<'_>,
     ) -> Result<Vec<Folder>, StorageError> {
+        // This sets the marker of the last clean stop aside, before a recovery changes any log.
         directory.begin(&*self.disk)?;
+        // A clean stop may have left a summary of each log, from which it opens without reading its files.
         let mut summaries = self.take_summaries(directory, now_ms)?;
 
         let names = directory.folders(&*self.disk)?.into_iter();
@@ -240,6 +247,7 @@ impl LogDirs {
             let path = directory.path().join(&name);
             match kind {
                 FolderKind::Deleted => self.find_in_trash(directory, &name, partition.partition),
+                // A stray stays untouched until a person removes it.
                 FolderKind::Stray => {}
                 FolderKind::Current | FolderKind::Future if partition != *except => {
                     let directory = Arc::clone(directory);
@@ -268,6 +276,7 @@ impl LogDirs {
         names: &[((TopicPartition, FolderKind), String)],
         except: &TopicPartition,
     ) -> Result<Offsets, StorageError> {
+        // The table serves as a compact set of names. Its offsets mean nothing.
         let mut current = OffsetTable::default();
         for ((name, _), _) in names
             .iter()
@@ -282,10 +291,12 @@ impl LogDirs {
             .names()
             .filter(|name| name != except && current.get(name).is_none())
             .collect();
+        // A partition with committed records and no folder, not even in the trash, was lost and not deleted. It keeps
+        // its high watermark, from which its next log learns what it lacks.
         checkpoints.vanished = self.note_vanished(directory, &checkpoints.deleted, &offsets, names);
 
         match checkpoints.forget_deleted(&*self.disk) {
-            // They are removed before a new log takes one of the names.
+            // The entries are still removed before a new log takes one of the names.
             Err(error) if error.is_full() => {
                 tracing::warn!(%error, "the disk is full: checkpoints keep entries of deleted partitions")
             }
@@ -307,13 +318,14 @@ impl LogDirs {
         );
 
         if folder.kind == FolderKind::Future {
-            // The checkpoints are about the current replica.
+            // The checkpoints are about the current replica. 0 stands for no entry.
             opening.recovery_point = 0;
             opening.log_start_offset = 0;
             opening.high_watermark = 0;
         }
 
         let (mut replica, report) = self.open_folder(folder, opening)?;
+        // Opening leaves these two offsets at the log start.
         if let Some(high_watermark) = folder.offsets.high_watermarks.get(partition) {
             replica.log.set_high_watermark(high_watermark);
         }
@@ -321,7 +333,7 @@ impl LogDirs {
             replica.log.set_compacted_to(compacted_to);
         }
 
-        // Without records it does not matter whose folder it was.
+        // `Uuid::ZERO` stands for an id that was lost. Without records it does not matter whose folder it was.
         replica.topic_id = replica
             .topic_id
             .filter(|id| *id != Uuid::ZERO || replica.log.size() > 0);
@@ -393,8 +405,9 @@ impl LogDirs {
         None
     }
 
-    /// A stop in the middle of a move leaves two folders of a partition, both whole; one is enough. A disk that comes
-    /// back may bring a copy with other records, which stays.
+    /// Puts the worse of two folders of one replica into the trash. A stop in the middle of a move leaves such a pair,
+    /// and the surplus folder then expires. A disk that comes back may bring a copy with other records, which stays in
+    /// the trash until a person removes it.
     fn drop_copy(
         &self,
         partition: &TopicPartition,
@@ -403,6 +416,7 @@ impl LogDirs {
         now_ms: i64,
         report: &mut LoadReport,
     ) {
+        // `add_loaded` has counted both folders.
         report.loaded -= 1;
         let dir = surplus.log.dir();
         let reason = format!(
@@ -411,6 +425,7 @@ impl LogDirs {
         );
 
         let mut outcome = self.dismiss(partition, surplus, Some(kept), &reason, now_ms);
+        // The surplus folder loses its entries in the checkpoints. A future log has none.
         if kind == FolderKind::Current {
             let directories = [Arc::clone(&surplus.directory)];
             outcome = outcome.and_then(|()| self.forget(&directories, |gone| gone == partition));

@@ -6,6 +6,8 @@
 //!
 //! The map of partitions is for finding a log, not for the hot path: the broker keeps the `Arc<Log>` of its
 //! partitions.
+//!
+//! `self.on` passes a result on, and takes the directory offline if the error shows a broken disk.
 
 mod checkpoints;
 mod claim;
@@ -234,6 +236,7 @@ impl LogDirs {
         open_files_max: usize,
     ) -> Result<Self, DirsError> {
         let files = OpenFiles::new(open_files_max);
+        // If no file descriptor is left, this disk closes log files and tries again.
         let disk: Arc<dyn Disk> = SparingDisk::new(disk, files.clone());
         let mut directories = Vec::new();
         for path in paths {
@@ -252,6 +255,7 @@ impl LogDirs {
             return Err(DirsError::None);
         }
 
+        // Offline directories are logged only if another one is usable. Otherwise the error above names the cause.
         for directory in &directories {
             directory.tell_offline();
         }
@@ -361,6 +365,7 @@ impl LogDirs {
         config: Arc<LogConfig>,
         now_ms: i64,
     ) -> Result<Replica, CreateError> {
+        // The folders of earlier topics with this name go to the trash.
         if self.get(partition).is_none() {
             self.set_namesakes_aside(partition, now_ms);
         }
@@ -373,17 +378,20 @@ impl LogDirs {
         };
         let directory = Arc::clone(directory.ok_or(CreateError::NoDirectory)?);
 
-        // Checkpoints are locked before the contents.
+        // The new log must not inherit the checkpoint entries of a deleted one. They are removed first, because the
+        // checkpoints are locked before the contents.
         self.free_name(&directory, partition)?;
         let mut contents = self.contents.write();
         // Another thread may have taken the name since the first check.
         contents.check_unused(partition)?;
-        let name = folder_name(partition, FolderKind::Current, 0);
-        let replica = self.make_folder(directory, &name, topic_id, config, 0, now_ms)?;
+        let name = folder_name(partition, FolderKind::Current, /* unique */ 0);
+        let start_offset = 0;
+        let replica = self.make_folder(directory, &name, topic_id, config, start_offset, now_ms)?;
         contents.replicas.insert(partition.clone(), replica.clone());
 
         let vanished = contents.vanished.remove(partition);
         drop(contents);
+        // The new log replaces a lost one, so it is marked as lacking that one's committed records.
         if let Some(vanished) = vanished {
             self.note_replacement(partition, &replica, &vanished);
         }
@@ -415,6 +423,7 @@ impl LogDirs {
             PartitionMetadata { topic_id }.write(&*self.disk, &dir, /* sync */ false)?;
         }
 
+        // An empty log has nothing to recover, no gaps, and no files of another broker.
         let opening = LogOpening {
             dir,
             config,
@@ -503,15 +512,19 @@ impl LogDirs {
         let offsets = directory.checkpoints().load(&*self.disk)?;
         let opening = offsets.opening(partition, dir, config, directory.was_clean(), now_ms);
         let opening = LogOpening {
+            // Without compaction, offsets that are missing between segments are lost ones.
             is_contiguous: true,
+            // Klamm keeps a list of the expected segments only for the logs of partitions.
             is_own: false,
             ..opening
         };
         let (log, report) = Log::open(Arc::clone(&self.disk), Arc::clone(&self.files), opening)?;
 
+        // The recovery has changed the log, so the last stop no longer counts as clean.
         if !report.is_empty() {
             self.begin(directory)?;
         }
+        // The folder may have been created above, so the next flush syncs its name too.
         log.folder_is_new();
         // A log that was cut right before a crash may end before what its checkpoint says is on the device.
         directory.checkpoints().recovery_points.lower(

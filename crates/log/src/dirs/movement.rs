@@ -1,5 +1,7 @@
 //! Moving a replica from one log directory to another (KIP-113): a future log is filled from the current one,
 //! then takes its place.
+//!
+//! `self.on` passes a result on, and takes the directory offline if the error shows a broken disk.
 
 use std::sync::Arc;
 
@@ -85,6 +87,7 @@ impl LogDirs {
         let target = self.online().find(|target| target.id() == Some(directory));
         let target = Arc::clone(target.ok_or(MoveError::NoDirectory)?);
 
+        // A move to this directory is running already, unless the future log is that of another topic with this name.
         let earlier = self
             .future(partition)
             .filter(|future| future.topic_id == current.topic_id);
@@ -92,6 +95,7 @@ impl LogDirs {
             return Ok(true);
         }
 
+        // Any other future log goes to the trash.
         let earlier = self.contents.write().futures.remove(partition);
         if let Some(earlier) = earlier {
             self.retire(partition, &earlier, now_ms)?;
@@ -200,20 +204,23 @@ impl LogDirs {
         } = moving;
         self.check_place(&future.directory, partition)?;
 
+        // Appends have ended, so this copies the last records.
         cut_where_they_part(&current.log, &future.log, now_ms)?;
         copy_up_to(i64::MAX, &current.log, &future.log, now_ms)?;
         future
             .log
             .advance_high_watermark(current.log.high_watermark());
         future.log.advance_log_start(current.log.log_start_offset());
+        // The batches show neither which offsets are lost, nor up to where compaction has removed tombstones.
         future.log.take_flaws_of(&current.log)?;
         future
             .log
             .raise_purged_offset(current.log.purged_offset())?;
         future.log.flush(i64::MAX)?;
 
+        // The log must not inherit the checkpoint entries of a deleted one with its name.
         self.free_name(&future.directory, partition)?;
-        let name = folder_name(partition, FolderKind::Current, 0);
+        let name = folder_name(partition, FolderKind::Current, /* unique */ 0);
         self.on(
             &future.directory,
             future.log.rename(&future.directory.path().join(name)),
@@ -319,14 +326,16 @@ fn copy(current: &Log, future: &Log, bytes_max: usize, now_ms: i64) -> Result<us
     }
 }
 
+/// Copies the next batches, and returns their bytes. 0 if there are none, or if they have to be read again.
 fn copy_once(
     current: &Log,
     future: &Log,
     bytes_max: usize,
     now_ms: i64,
 ) -> Result<usize, MoveError> {
-    // A copy has no place for a hole, and must not pass over one that is filled meanwhile.
+    // This count changes whenever committed records are truncated or repaired, which outdates the read below.
     let withdrawals = current.withdrawals();
+    // The future log cannot take missing records later, so the move waits for their repair.
     if current.first_suspect_offset().is_some() {
         return Err(MoveError::Suspect);
     }
@@ -334,15 +343,16 @@ fn copy_once(
     cut_where_they_part(current, future, now_ms)?;
     let offset = future.log_end_offset();
     let active_base_offset = current.active_base_offset();
+    // `Log::read` may take the log's lock, which `copy` holds in its second attempt.
     let slice = current.read_unguarded(
         offset,
-        i64::MAX,
+        /* end_offset */ i64::MAX,
         bytes_max,
         /* min_one_batch */ true,
-        None,
+        /* hint */ None,
     )?;
     let Some(data) = slice.data else {
-        // The last offsets are lost, or compacted away.
+        // The last offsets are lost, or compacted away. An empty segment moves the future log's end past them.
         if active_base_offset > offset && current.withdrawals() == withdrawals {
             future.begin_segment(active_base_offset, now_ms)?;
         }

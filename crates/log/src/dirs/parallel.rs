@@ -14,7 +14,8 @@ pub(super) fn in_parallel<T: Sync, R: Send>(
 
     let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
     // Small pieces even out logs of different sizes; single items would have threads wait for the queue.
-    let piece = items.len() / (threads * 256) + 1;
+    let pieces_per_thread = 256;
+    let piece = items.len() / (threads * pieces_per_thread) + 1;
     let queue = Mutex::new(items.chunks(piece).zip(results.chunks_mut(piece)));
     let next = || {
         queue

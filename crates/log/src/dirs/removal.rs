@@ -164,6 +164,7 @@ impl LogDirs {
         taken
     }
 
+    /// Puts the folders into the trash, each with the time at which it expires. Returns the first error.
     fn expire(
         &self,
         partition: &TopicPartition,
@@ -189,10 +190,12 @@ impl LogDirs {
             let expiry = expiry_of(&replica.log.config());
             outcome = outcome.and(self.move_to_trash(partition, replica, expiry));
         }
+        // An undelete needs no future log, so that expires early whatever the cause is.
         if let Some(future) = &taken.future {
             outcome = outcome.and(self.retire(partition, future, now_ms));
         }
         if let Some(failed) = &taken.failed {
+            // A folder that could not be loaded has no settings of its own.
             let expiry = expiry_of(&LogConfig::default());
             outcome = outcome.and(self.move_failed_to_trash(partition, failed, expiry));
         }

@@ -68,6 +68,7 @@ impl LogDirs {
         removed
     }
 
+    /// Removes the indexes of closed segments until the disk has room. Returns the number of files removed.
     fn remove_indexes(
         &self,
         directory: &LogDirectory,
@@ -91,6 +92,7 @@ impl LogDirs {
                 // The offset index goes first, because its absence makes a start rebuild both.
                 for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
                     let path = dir.join(file_name(base_offset, kind));
+                    // An earlier start may have removed it already.
                     if self.disk.remove(&path).is_ok() {
                         count += 1;
                     }

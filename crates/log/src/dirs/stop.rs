@@ -1,4 +1,7 @@
 //! Checkpoints while running, and the clean stop.
+//!
+//! `self.on` passes a result on, and takes the directory offline if the error shows a broken disk. A flaw is a log's
+//! note of offsets that it lacks or doubts, which it stores in its folder.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -130,6 +133,8 @@ impl LogDirs {
     /// Why it could not be written: the directory may have been offline before.
     pub fn checkpoint_cut(&self, log: &Log) -> Result<(), StorageError> {
         let dir = log.dir();
+        // Offline directories count too, since the caller must get their error. A log outside of all directories has no
+        // checkpoint here.
         let Some(directory) = self
             .directories
             .iter()
@@ -143,6 +148,7 @@ impl LogDirs {
             .and_then(|name| TopicPartition::parse(name.to_str()?));
         let written = match directory.error() {
             Some(error) => Err(error),
+            // The checkpoints are mostly still true, because a follower drops only its newest records.
             None if name
                 .as_ref()
                 .is_some_and(|name| directory.checkpoints().hold_for(name, log)) =>
@@ -152,6 +158,7 @@ impl LogDirs {
             None => self
                 .on(directory, self.write_checkpoints(directory))
                 .or_else(|error| {
+                    // This removes the checkpoints of recovery points and of compaction, which needs no room.
                     let is_withdrawn =
                         |name| directory.checkpoints().withdraw(&*self.disk, &name, log);
                     if error.is_full() && name.is_some_and(is_withdrawn) {
@@ -257,15 +264,19 @@ impl LogDirs {
 
         let volume = self.volume(directory);
         let are_many = logs.len() >= self.disk.many_logs();
+        // The journal, which makes the records of many logs durable with one sync, takes no more of them.
         let journal = volume.journal.get().inspect(|journal| journal.stop());
         let changed = logs.iter().filter(|log| log.is_changed()).count();
-        let together =
+        // One sync of the volume can replace those of all files only on a system where it reports lost writes.
+        let syncs_volume =
             (are_many || changed >= CHANGED_LOGS_FOR_VOLUME_SYNC) && volume.reports_errors();
         // Closing raises the recovery points before the volume is synced: no checkpoint may record them yet.
         let checkpoints = directory.checkpoints();
 
-        let closed = in_parallel(&logs, threads, |log| log.close(!together).map(drop));
-        if together {
+        let closed = in_parallel(&logs, threads, |log| {
+            log.close(/* sync */ !syncs_volume).map(drop)
+        });
+        if syncs_volume {
             self.on(directory, volume.sync(&*self.disk))?;
         }
         closed.into_iter().collect::<Result<(), _>>()?;
@@ -274,8 +285,9 @@ impl LogDirs {
         self.write_checkpoints(directory)?;
         self.write_high_watermarks(directory)?;
 
-        // The next start has to look at a log that failed, since what it has on the disk contradicts itself,
-        // at one that misses records, and at one that has not been recovered since a crash.
+        // The stop is not marked as clean if the next start has to recover a log. That holds for a failed log, whose
+        // files may contradict each other, for one that misses records, and for one that was not recovered since a
+        // crash. The summaries go too, since a start opens logs from them without reading their files.
         let has_unrecovered = !directory.was_clean() && !self.failed_in(directory).is_empty();
         if has_unrecovered
             || logs
@@ -285,12 +297,14 @@ impl LogDirs {
             return self.remove_summaries(directory);
         }
 
+        // All logs are synced, so the journal is not needed any more.
         if let Some(journal) = journal {
             journal.remove(&*self.disk)?;
         }
+        // This writes the marker of a clean stop.
         directory.end(&*self.disk, broker_epoch)?;
         // A summary also vouches for `partition.metadata`, which only the sync of the volume covers.
-        if are_many && together {
+        if are_many && syncs_volume {
             self.write_summaries(directory, broker_epoch, threads);
         }
         Ok(())
@@ -353,6 +367,7 @@ impl LogDirs {
     }
 
     fn write_high_watermarks(&self, directory: &Arc<LogDirectory>) -> Result<(), StorageError> {
+        // This updates the directory's list of topic ids, which stands in for a destroyed `partition.metadata`.
         self.save_topic_ids(directory);
 
         let Checkpoints {
@@ -360,7 +375,8 @@ impl LogDirs {
             vanished,
             ..
         } = &mut *directory.checkpoints();
-        // Until a short log has stored its flaw, only its entry tells another start.
+        // A log that has lost committed records at its end keeps its former high watermark here until it has stored
+        // that flaw. Nothing else would tell the next start.
         let committed_end = |log: &Log| log.unsaved_short_end().or(Some(log.high_watermark()));
         let mut offsets = self.offsets_in(directory, committed_end);
 
@@ -370,14 +386,19 @@ impl LogDirs {
                 offsets.insert(&name.topic, name.partition, failed.high_watermark);
             }
         }
+        // A partition whose folder is gone keeps its entry for the same reason.
         for name in vanished.iter() {
             if let Some(offset) = checkpoint.read(&*self.disk)?.get(name) {
                 offsets.insert(&name.topic, name.partition, offset);
             }
         }
+
+        // Other brokers drop this entry, so it shows the next start that Klamm's own files are up to date. Its value is
+        // never read.
         let (own_name, own_index) = OWN_ENTRY;
         offsets.insert(own_name, own_index, 1);
 
+        // A small file is cheap enough to write each time, which also shows a failed disk.
         if offsets.len() >= self.disk.many_logs() {
             checkpoint.write_if_changed(&*self.disk, offsets)
         } else {

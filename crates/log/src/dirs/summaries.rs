@@ -100,12 +100,14 @@ impl LogDirs {
         let bytes = disk::read_file(&*self.disk, &path, SUMMARIES_BYTES_MAX).unwrap_or_default();
         let boot = self.disk.boot_id().map(Validity::Boot);
 
+        // The process was killed and the machine has not rebooted, so the file of the last start counts, and stays.
         if !directory.was_clean()
             && let Some(summaries) = boot.and_then(|boot| decode(&bytes, boot))
         {
             return Ok(summaries);
         }
 
+        // The file of a clean stop counts for this start only.
         self.remove_summaries(directory)?;
         let stop = directory
             .previous_broker_epoch()

@@ -309,6 +309,7 @@ impl LogDirs {
             return Ok(());
         };
 
+        // This waits until nothing writes to the folder, and closes the log's files.
         if let Some(log) = folder.log.take() {
             log.release();
         }
@@ -316,6 +317,7 @@ impl LogDirs {
             return Ok(());
         };
 
+        // The folder goes back into the list for another attempt. Only its first failure is logged.
         if folder.error.replace(error.clone()).is_none() {
             tracing::warn!("{error}; it is tried again each minute, and `klamm trash list` has it");
         }
@@ -381,7 +383,8 @@ impl LogDirs {
         Ok(TrashListing { folders, omitted })
     }
 
-    /// `None` if the folder has gone meanwhile.
+    /// Describes a `-delete` folder, or a `-stray` folder if `expiring` is `None`. Returns `None` if the folder has
+    /// gone meanwhile.
     fn describe_trashed(&self, path: PathBuf, expiring: Option<Expiring>) -> Option<TrashedFolder> {
         let (partition, _) = parse_folder_name(path.file_name()?.to_str()?)?;
         let modified_ms = self.disk.metadata(&path).ok()?.modified_ms;
@@ -426,6 +429,7 @@ impl LogDirs {
                 let reason_file = folder.path.join(REASON_FILE);
                 let reason = disk::read_file(&*self.disk, &reason_file, REASON_BYTES_MAX);
                 folder.reason = String::from_utf8_lossy(&reason.unwrap_or_default()).into_owned();
+                // Only the segments that a truncation or a repair has set aside have this suffix.
                 if entries.iter().any(|file| file.name.ends_with(KEPT_SUFFIX)) {
                     folder.kind = TrashKind::Cut;
                 }

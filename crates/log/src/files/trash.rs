@@ -38,11 +38,13 @@ impl Home {
         // The name follows from the offsets, so that a truncation that is tried again keeps one folder.
         let unique = u128::from(offsets.start as u64) << 64 | u128::from(offsets.end as u64);
         let folder = own.with_file_name(folder_name(&partition, FolderKind::Stray, unique));
+        // An error names this operation, from which a truncation knows that the log is still unchanged.
         self.on(KEEP_IN_TRASH, &folder, |disk| {
             disk.create_dir(&folder)?;
             for &base_offset in base_offsets {
                 let name = file_name(base_offset, FileKind::Log);
                 let kept = folder.join(format!("{name}{KEPT_SUFFIX}"));
+                // An earlier attempt may have made the link.
                 if disk.metadata(&kept).is_err() {
                     disk.link(&own.join(name), &kept)?;
                 }
@@ -51,6 +53,7 @@ impl Home {
             let note = disk.open(&folder.join(REASON_FILE), Access::Create)?;
             disk::write_all_at(&*note, &mut [IoSlice::new(reason.as_bytes())], 0)?;
             disk.sync_dir(&folder)?;
+            // The sync of the log directory makes the new folder's name durable.
             disk.sync_dir(self.volume.path())
         })?;
         Ok(Some(folder))

@@ -272,6 +272,8 @@ impl OffsetIndex {
         bound: i64,
         key: Key,
     ) -> Result<(u32, Option<OffsetPosition>), StorageError> {
+        // The entries before `low` have keys of at most `bound`, and those from `high` on have greater ones. `below`
+        // and `above` are the keys at both ends of the range between, for the interpolation.
         let mut low = 0;
         let mut high = count;
         let mut found = None;
@@ -279,17 +281,20 @@ impl OffsetIndex {
         let mut above = match above {
             Some(above) => above,
             None if count > ENTRIES_READ_AT_ONCE => key(&self.entry(count - 1)?),
+            // One read takes all entries, so the guess does not matter.
             None => i64::MAX,
         };
 
-        let mut halves = false;
+        let mut bisects = false;
         while low < high {
-            let part = if halves {
+            let part = if bisects {
                 (1, 2)
             } else {
                 (bound.saturating_sub(below), above.saturating_sub(below))
             };
             let guess = low + share_of(high - low, part);
+
+            // One read takes the entries around the guess, shifted to lie within the range.
             let last_from = high.saturating_sub(ENTRIES_READ_AT_ONCE).max(low);
             let from = guess
                 .saturating_sub(ENTRIES_READ_AT_ONCE / 2)
@@ -297,18 +302,19 @@ impl OffsetIndex {
             let to = (from + ENTRIES_READ_AT_ONCE).min(high);
             let entries = self.read_entries(from, to)?;
 
-            let lows = entries.count_up_to(bound, key);
-            if let Some(last) = lows.checked_sub(1) {
+            // If the entries lie on both sides of the bound, `low` and `high` meet, and the search ends.
+            let count_within_bound = entries.count_up_to(bound, key);
+            if let Some(last) = count_within_bound.checked_sub(1) {
                 let entry = entries.get(last);
-                low = from + lows;
+                low = from + count_within_bound;
                 below = key(&entry);
                 found = Some(entry);
             }
-            if from + lows < to {
-                high = from + lows;
-                above = key(&entries.get(lows));
+            if from + count_within_bound < to {
+                high = from + count_within_bound;
+                above = key(&entries.get(count_within_bound));
             }
-            halves = !halves;
+            bisects = !bisects;
         }
         Ok((low, found))
     }

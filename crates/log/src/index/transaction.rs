@@ -217,6 +217,7 @@ impl TransactionIndex {
     ) -> Result<ControlFlow<()>, StorageError> {
         let count = self.length()? / ENTRY_BYTES as u64;
 
+        // The bisection ends once a single read covers the rest. The filter below drops the early entries among those.
         let mut low = 0;
         let mut high = count;
         while high - low > TRANSACTIONS_READ_MAX {

@@ -186,13 +186,17 @@ impl Journal {
     pub(crate) fn commit(&self, sequence: Sequence) -> Result<(), StorageError> {
         let mut files = self.files.lock();
         let mut state = self.state.lock();
-        // Without files the journal was removed, after all of its logs had been synced.
+        // The write that this thread has waited for may have covered the entry. Without files the journal was removed,
+        // after all of its logs had been synced.
         let Some(files) = files.as_mut().filter(|_| state.durable < sequence) else {
             return Ok(());
         };
 
         let mut entries = std::mem::take(&mut state.pending);
         let last = state.added;
+
+        // An empty file takes a write of any size, since the other file is no larger. While the other file is not free,
+        // this one grows beyond its size.
         let fits = files.position == 0 || files.position + entries.len() as u64 <= self.file_bytes;
         if !fits && state.older == OlderFile::Free {
             files.begin_generation();

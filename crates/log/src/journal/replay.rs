@@ -2,6 +2,10 @@
 //!
 //! The journal is removed only after the segments are synced, so a replay that is interrupted can be repeated. It
 //! creates no file: a segment's name is durable before its first entry, so one that is missing was deleted.
+//!
+//! A journal writes its generations into two files in turn: the even ones into file 0, and the odd ones into file 1. A
+//! `Retired` entry says that the logs have synced all records of the generation before. A `Void` entry cancels the
+//! earlier entries of one folder.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -59,13 +63,14 @@ pub(crate) fn run(
     let readable = [read(disk, &paths[0])?, read(disk, &paths[1])?];
     let [first, second] = [0, 1].map(|number| parse(&paths[number], &readable[number].bytes));
     let mut contents = [first?, second?];
+    // `Content::bytes` is the length of a file's valid entries. Damage behind them matters only for a replay.
     let damaged_at = [0, 1].map(|number| {
         let is_damaged =
             !was_clean && ends_at_damage(&readable[number], &contents[number], &contents);
         is_damaged.then_some(contents[number].bytes)
     });
 
-    // This gives a full disk the room for the replay.
+    // Cutting off what the replay does not need gives a full disk the room for it.
     for (number, content) in contents.iter().enumerate() {
         let other = &contents[1 - number];
         let is_retired =
@@ -83,6 +88,7 @@ pub(crate) fn run(
     contents.sort_by_key(|content| content.generation);
     let mut notes = Vec::new();
     let by_folder = live_records(&contents);
+    // Klamm's clean stop removes the journal, so another broker has stopped here since, and may have changed the logs.
     if was_clean && !by_folder.is_empty() {
         tracing::warn!(
             "the journal of {} is dropped, since Apache Kafka or an older Klamm has used that directory without it; \
@@ -92,7 +98,7 @@ pub(crate) fn run(
     }
 
     for (folder, entries) in by_folder.into_iter().filter(|_| !was_clean) {
-        // A folder that was renamed has no such name, and neither has a path.
+        // Only a folder with a partition's plain name is restored. A name with a slash would lead to another place.
         let Some(partition) = TopicPartition::parse(folder).filter(|_| !folder.contains('/'))
         else {
             continue;
@@ -102,7 +108,8 @@ pub(crate) fn run(
         );
     }
 
-    // The older file goes first, since it may have entries that the newer one voids.
+    // The older file goes first, since it may have entries that the newer one voids. It is the file that the next
+    // generation would use.
     let newest_generation = contents[1].generation;
     let mut losses = Vec::new();
     for generation in [newest_generation + 1, newest_generation] {
@@ -142,6 +149,7 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Readable, StorageError> {
         return Err(error);
     }
 
+    // The file is read again block by block, to get the entries before the bad sector.
     let file = disk
         .open(path, Access::Read)
         .map_err(|e| StorageError::new("open", path, e))?;
@@ -198,17 +206,21 @@ fn live_records<'a>([older, newer]: &[Content<'a>; 2]) -> BTreeMap<&'a str, Vec<
     by_folder
 }
 
+/// Puts the entries of one folder back, and syncs their segments. Returns a sentence if there is something to report.
 fn restore_log(
     disk: &dyn Disk,
     folder: &Path,
     entries: &[Records<'_>],
 ) -> Result<Option<String>, StorageError> {
+    // Entries with another id are those of an earlier topic with this name. A folder whose id is damaged, zeroed or
+    // missing takes all entries, so that it loses no records.
     let topic_id = match PartitionMetadata::read(disk, folder) {
-        // Loading the folder fails for this reason too, and the records are not lost meanwhile.
+        // Whether such a folder is trusted is decided after it is loaded.
         Err(error) if error.is_damage() => None,
         read => match read? {
             Some(metadata) => Some(metadata.topic_id).filter(|id| !id.is_zero()),
             None if disk.metadata(folder).is_ok() => None,
+            // The folder was deleted.
             None => return Ok(None),
         },
     };
@@ -242,6 +254,7 @@ fn restore_log(
 
         let mut conflict = None;
         for records in of_segment {
+            // A bad sector reads as zeros here, so it is written again like a lost block.
             match restore(&Forgiving::new(&*file), records, end_offset)
                 .map_err(|e| StorageError::new(RESTORE, &path, e))?
             {
@@ -267,7 +280,8 @@ fn restore_log(
         .then(|| format!("{restored_bytes} bytes were restored from the journal")))
 }
 
-/// `end_offset` is the base offset of the next segment.
+/// Writes one entry's batches at their position, unless the segment has other records there. `end_offset` is the base
+/// offset of the next segment.
 fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Result<Restored> {
     if file.size()? < records.position {
         return Ok(Restored::Conflict);
@@ -277,7 +291,8 @@ fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Resul
     let mut present = vec![0; records.batches.len()];
     let count = disk::read_up_to_at(file, &mut present, records.position)?;
     if count == present.len() && present == records.batches {
-        // After a failed write-back, Linux keeps the lost bytes in its cache as if they were on the device.
+        // Equal bytes are written too. After a failed write-back, Linux keeps the lost bytes in its cache as if they
+        // were on the device.
         disk::write_all_at(file, &mut [IoSlice::new(records.batches)], records.position)?;
         return Ok(Restored::Bytes(0));
     }
@@ -289,6 +304,7 @@ fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Resul
         return Ok(Restored::Conflict);
     }
 
+    // Torn or damaged batches may be overwritten. An intact one with other bytes was written by another program.
     let mut at = 0;
     while let Some(length) =
         batch_length(&records.batches[at..]).filter(|length| at + length <= present.len())

@@ -319,13 +319,13 @@ impl Log {
 
         // A full disk has to refuse an abort's index entry before its marker is written.
         let aborts = staged.aborts();
-        let index = if aborts > 0 {
+        let transaction_index_file = if aborts > 0 {
             Some(segment.transaction_index().make_room(aborts)?)
         } else {
             None
         };
         if let Err(error) = batches.write(&segment, &mut state.appender, &self.config.load()) {
-            if let Some(file) = &index {
+            if let Some(file) = &transaction_index_file {
                 segment.transaction_index().give_room_back(file)?;
             }
             return Err(error.into());
@@ -342,7 +342,7 @@ impl Log {
         // could pass the first batch of a transaction.
         self.commit(
             state,
-            index
+            transaction_index_file
                 .as_ref()
                 .map(|file| (segment.transaction_index(), file)),
             staged,
@@ -359,6 +359,7 @@ impl Log {
         // Without followers the append is committed now. If it must be flushed first, the flush
         // commits it.
         if state.is_alone && !matches!(flush_due, FlushDue::BeforeAnswer(_)) {
+            // This raises the high watermark.
             self.advance_locked(state, next_offset);
         }
 
@@ -477,17 +478,21 @@ impl Log {
         let next = self.prepare_segment(state, base_offset)?;
 
         let mut rolled = Vec::clone(&segments);
-        // An empty segment is replaced, unless it marks where missing offsets begin or end.
+        // An empty segment is replaced, unless it marks where missing offsets begin or end. With the same base offset,
+        // the new segment takes over its files.
         let is_needed =
             active.base_offset() != base_offset && self.borders_hole(active.base_offset());
         if active.size() == 0 && !is_needed {
             rolled.pop();
             if active.base_offset() != base_offset {
+                // Klamm's list of the segments and its mark of the first one are changed first. Otherwise the next
+                // start would take the removed segment for a lost one.
                 self.unlist(state, active.base_offset()..i64::MAX)?;
                 start_mark::remove(&self.home, active.base_offset())?;
                 active.remove_files()?;
             }
         } else if segments.len() == 1 {
+            // From now on the first segment could be lost unnoticed, so an empty file marks where the log begins.
             start_mark::set(&self.home, active.base_offset());
         }
         rolled.push(next);

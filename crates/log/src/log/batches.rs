@@ -249,7 +249,7 @@ impl<'a> Batches<'a> {
 }
 
 impl<'a> OneBatch<'a> {
-    /// A copy that continues the log.
+    /// Returns a batch with the offsets that it has. Fails if they lie below the log end, or are impossible.
     fn copied(batch: AnyBatch<'a>, log_end_offset: i64) -> Result<Self, AppendError> {
         let unexpected = |found| {
             Err(AppendError::UnexpectedOffset {
@@ -273,7 +273,7 @@ impl<'a> OneBatch<'a> {
             AnyBatch::Legacy(message_set) => Ok(Self {
                 header: None,
                 body: batch.bytes(),
-                // A compressed set says where it ends only.
+                // A compressed message set names only its last offset, so the log end serves as a lower bound.
                 base_offset: log_end_offset,
                 last_offset: message_set.offset,
                 max_timestamp: message_set.timestamp,

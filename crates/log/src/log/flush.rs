@@ -94,6 +94,7 @@ impl Log {
         // sync, because later appends may miss it.
         let (segment, end, end_offset) = self.active_with_ends();
         match self.sync_range(self.recovery_point(), end_offset) {
+            // The folder has gone to the trash during the sync, which is no failure of the disk.
             Err(error) if error.is_not_found() && self.has_left() => {
                 return Ok(done(self.recovery_point()));
             }
@@ -101,6 +102,7 @@ impl Log {
         }
 
         exclusion.set_recovery_point(end_offset);
+        // The directory's journal, which can stand in for later flushes, needs only the bytes behind this end.
         self.journaled.note_flush(&segment, end);
         Ok(Flushed {
             recovery_point: end_offset,
@@ -155,8 +157,10 @@ impl Log {
         if is_changed {
             self.active().finish(&mut state.appender)?;
         }
+        // This stores a checksum of the last segment's transaction index, so that the next start notices its damage.
         self.list_active(state)?;
-        // Among many logs, a tiny one without producers gets no snapshot: its batches are read as quickly.
+        // A stop with many logs closes them without `sync`. A tiny log without producers then gets no snapshot, since
+        // its batches are read as quickly.
         if sync || state.producers.len() > 0 || self.size() > SCAN_BYTES as u64 {
             state.snapshots.take(&self.home, &state.producers)?;
         }

@@ -1,4 +1,8 @@
 //! Judges a doubted segment: keeps its intact batches, notes the offsets that are missing, and rebuilds its indexes.
+//!
+//! A flaw is a range of offsets that a log lacks or doubts. A segment is doubted after a read in it has failed, and a
+//! hole is a range between two segments that another replica may fill. The inventory is a file that lists the log's
+//! segments, each with a seal: the checksum of its transaction index. `cuts` counts the log's truncations.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,6 +33,8 @@ impl Log {
         let Some(doubt) = self.flaws().into_iter().find(is_doubt) else {
             return Ok(None);
         };
+
+        // Compaction and repairs write files of the same names.
         let _rewriting = self.rewriting.lock();
         let cuts = self.cuts.load(Ordering::Acquire);
         let start = doubt.offsets.start.max(self.local_log_start_offset());
@@ -39,6 +45,7 @@ impl Log {
         let around = Surroundings {
             end_offset: Some(end_offset),
             epoch_at: &|offset| self.epoch_for_offset(offset),
+            // Only a log's last batch needs this test. Here the next segment shows a base offset that is too high.
             is_misplaced: &|_, _| false,
         };
         // An open descriptor would hide that the file is gone.
@@ -53,7 +60,8 @@ impl Log {
             self.save_flaws()?;
         }
 
-        // Without its transaction index, the aborts of the segment are found again without the missing records.
+        // Without its transaction index, the aborts of the segment are found again without the missing records. A `Gap`
+        // is a hole whose repair has to build the aborts and the producer state again.
         let kind = if aborted.is_some() {
             FlawKind::Missing
         } else {
@@ -87,7 +95,8 @@ impl Log {
             self.index_transactions(&mut state, segment.base_offset()..end_offset, now_ms)?;
         }
         self.change_flaws(&state, |flaws| {
-            // The doubt may cover further segments, if the log has rolled between two findings.
+            // The doubt may cover further segments, if the log has rolled between two findings, and stays for those. A
+            // doubt that ends at or before `start` is emptied, and so dropped.
             for flaw in flaws
                 .0
                 .iter_mut()
@@ -170,6 +179,7 @@ impl Log {
     ) -> Result<bool, StorageError> {
         // Neither a truncation nor a flush meets the files half-way.
         let exclusion = self.flush.exclude();
+        // The directory's journal must not replay old bytes into the new files after a crash.
         self.leave_journal(&exclusion)?;
         let mut state = self.lock();
         if !self.is_uncut(&state, cuts) || old.iter().any(|old| !self.has_segment(old)) {
@@ -182,15 +192,19 @@ impl Log {
                 flaws.add(hole.clone());
             }
         })?;
+        // The inventory loses the old segments first, or a start would take their replacement for damage.
         if let (Some(first), Some(last)) = (old.first(), old.last()) {
             self.unlist_for_rewrite(&mut state, first.base_offset()..last.base_offset() + 1)?;
         }
 
+        // Reads that overlap with the life of this guard start again.
         let _withdrawal = self.begin_withdrawal();
+        // `commit` renames the new files to `.swap`, from which a start can finish the replacement.
         let retired = replacements
             .commit(&self.home)
             .and_then(|()| self.retire_segments(&mut state, old, now_ms));
         if let Err(error) = retired {
+            // The old files may be gone already, so the new ones are left to the next start.
             replacements.abandon();
             self.fail();
             return Err(error);

@@ -4,6 +4,8 @@
 //! The file may lag behind the log, and may be missing. It never lists a segment that the log has removed or cut:
 //! an entry goes first. Apache Kafka and earlier releases do not keep that rule, so the file counts only while
 //! [`LogOpening::is_own`](super::LogOpening::is_own).
+//!
+//! A flaw is a range of offsets that a log lacks or doubts. Flaws are stored in a file of their own.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -206,22 +208,22 @@ impl Log {
 
     fn list_closed(&self) -> Result<(), StorageError> {
         let segments = self.segments.load_full();
-        let durable =
+        let durable_count =
             segments[1..].partition_point(|next| next.base_offset() <= self.recovery_point());
         // An entry is the evidence of a flaw, so it stays until the flaw is stored.
-        if durable == 0 || self.has_unsaved_flaws() || self.first_suspect_offset().is_some() {
+        if durable_count == 0 || self.has_unsaved_flaws() || self.first_suspect_offset().is_some() {
             return Ok(());
         }
 
         let known = self.lock().inventory.clone();
-        if known.iter().filter(|entry| entry.is_closed).count() == durable {
+        if known.iter().filter(|entry| entry.is_closed).count() == durable_count {
             return Ok(());
         }
 
-        // This reads the files of segments that an earlier release has written, so it needs no lock.
-        let mut listed = Vec::with_capacity(durable);
+        // This may have to read the files of segments, so it runs without the lock.
+        let mut listed = Vec::with_capacity(durable_count);
         let mut unexplained = Vec::new();
-        for pair in segments.windows(2).take(durable) {
+        for pair in segments.windows(2).take(durable_count) {
             match find(&known, pair[0].base_offset()) {
                 Some(entry) if entry.is_closed => listed.push(entry.clone()),
                 _ => {
@@ -232,18 +234,21 @@ impl Log {
         }
 
         let mut state = self.lock();
+        // If the segments have changed meanwhile, the next call lists them.
         if state.is_closed || !Arc::ptr_eq(&segments, &self.segments.load()) {
             return Ok(());
         }
 
-        // A gap that a follower has copied is no loss, which only the entries on both of its sides can say.
-        let mut later = segments[durable].base_offset()..self.compacted_to();
-        if self.config.load().compact && segments[durable - 1].end().next_offset < later.start {
+        // A follower copies the gaps that its leader's compaction has left. A start takes such a gap for a possible
+        // loss unless the segments on both sides are listed, so the next one gets an entry too.
+        let mut later = segments[durable_count].base_offset()..self.compacted_to();
+        if self.config.load().compact && segments[durable_count - 1].end().next_offset < later.start
+        {
             listed.push(Listed::beginning_at(later.start));
             later.start += 1;
         }
 
-        // Compaction also lists segments above the recovery point.
+        // Compaction also lists segments above the recovery point, and those entries have to stay.
         let compacted = state
             .inventory
             .iter()

@@ -4,6 +4,9 @@
 //! join, and one that is left out or interrupted is not repeated.
 //!
 //! Invariant: a joined segment has every offset up to the next one, so a join hides no gap.
+//!
+//! A log has left when its folder has gone to the trash. `cuts` counts its truncations, and `floor` returns the index
+//! of the segment that holds an offset.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,6 +28,7 @@ impl Log {
             return Ok(());
         }
 
+        // Compaction and repairs write files of the same names.
         let _rewriting = self.rewriting.lock();
         if self.has_left() {
             return Ok(());
@@ -33,6 +37,7 @@ impl Log {
         let cuts = self.cuts.load(Ordering::Acquire);
         let segments = self.segments.load_full();
         let closed_count = segments.len() - 1;
+        // The segment at `end` is not joined. It only shows where the one before it ends.
         let end = closed_count.min(floor(&segments, offsets.end) + 1);
 
         let mut first = floor(&segments, offsets.start - 1);
@@ -124,6 +129,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Option<Replacements>, StorageError> {
         let mut next_offset = group[0].base_offset();
+        // Dropping this removes the new files, so an early return leaves nothing behind.
         let mut replacements = Replacements::default();
         let joined = replacements.add(&self.home, next_offset)?;
         let mut writer = SegmentWriter::new(&joined, self.config(), now_ms)?;
@@ -133,11 +139,12 @@ impl Log {
         for segment in group {
             let end = segment.end();
             let file = segment.handle()?;
-            let mut batches = Batches::new(&*file, 0, end.size);
+            let mut batches = Batches::new(&*file, /* position */ 0, end.size);
             let mut previous = None;
             while let Some((entry, bytes)) =
                 batches.next_batch().map_err(|e| segment.scan_error(e))?
             {
+                // The CRC covers neither a batch's base offset nor its leader epoch.
                 segment.check_order(previous.as_ref(), &entry, end, epoch_max)?;
                 if entry.base_offset != next_offset || self.has_left() {
                     return Ok(None);

@@ -164,19 +164,23 @@ impl Log {
 
     /// `None` if the log has to be flushed by itself. That flush meets any error of the disk again, and reports it.
     fn add_to_journal(self: &Arc<Self>) -> Option<Added<'_>> {
+        // `prepare` creates the journal's files at their first use, and returns whether they are there.
         let journal = self
             .journal()
             .filter(|journal| !self.is_failed() && journal.prepare(self.home.disk()))?;
 
+        // No flush or truncation may change the position or the bytes until the entry is added.
         let _exclusion = self.flush.exclude();
         let (segment, end, end_offset) = self.active_with_ends();
-        // In this order, a rename either finds the identity or has taken the position away.
+        // The identity is stored before the position is read. So `leave_journal_for_rename` either finds the identity
+        // and waits for the exclusion, or has cleared the position, and no entry is added.
         let Identity { folder, topic_id } = self.identity()?;
         let position = self.journal_position(&segment, end)?;
 
         let mut batches = vec![0; end.size.checked_sub(position)? as usize];
         let file = segment.handle().ok()?;
-        // The next entry's bytes then come from memory, also on a follower, whose file has no other readers.
+        // This has the file keep its latest bytes in memory for the next entry, also on a follower, whose file has no
+        // other readers.
         file.expect_reads();
         disk::read_exact_at(&*file, &mut batches, position).ok()?;
 

@@ -25,9 +25,9 @@ pub(super) struct Listing {
     /// Base offsets of segments that have a transaction index.
     pub(super) with_aborts: BTreeSet<i64>,
     pub(super) snapshots: BTreeSet<i64>,
-    /// The offsets of the second copies of snapshots.
+    /// The offsets of the second copies of producer snapshots. A tiered log keeps one for its first local segment.
     pub(super) snapshot_copies: BTreeSet<i64>,
-    /// The offsets of the marks of the log's start. Only other software leaves more than one.
+    /// The offsets in the names of the empty files that mark the log's start. Only other software leaves more than one.
     pub(super) start_marks: BTreeSet<i64>,
     /// Whether it has one of Klamm's own files.
     pub(super) has_own_files: bool,
@@ -60,6 +60,7 @@ impl Listing {
         };
         let mut indexes = BTreeSet::new();
         for name in &names {
+            // Only the files of segments and producer snapshots have such names.
             let Some((offset, kind, suffix)) = parse_file_name(name) else {
                 continue;
             };
@@ -150,6 +151,7 @@ fn finish_swaps(
         .min()
         .unwrap_or(i64::MAX);
 
+    // The finished log files replace the segments from their lowest base offset up to their highest end offset.
     let mut replaced: Option<(i64, i64)> = None;
     for (name, (offset, kind, suffix)) in &parsed {
         if *suffix == CLEANED_SUFFIX || *suffix == SWAP_SUFFIX && *offset >= unfinished_from {
@@ -171,7 +173,7 @@ fn finish_swaps(
     // The old segments are removed before the new ones are renamed. After a crash in between, the
     // swap files are still there, and the next start finishes the job.
     for (name, (offset, kind, suffix)) in &parsed {
-        // The first snapshot is of earlier batches, which may be evicted.
+        // The first producer snapshot describes earlier batches, which may be only in tiered storage by now.
         let stays = *offset == from && *kind == FileKind::Snapshot;
         if suffix.is_empty() && (from..to).contains(offset) && !stays {
             home.remove_file(name)?;
@@ -185,6 +187,7 @@ fn finish_swaps(
             home.on("rename", &old, |disk| disk.rename(&old, &new))?;
         }
     }
+    // The next flush syncs the folder.
     home.name_changed();
     Ok(())
 }
@@ -197,12 +200,14 @@ fn finish_renames(
     unfinished_from: i64,
     report: &mut RecoveryReport,
 ) -> Result<(), StorageError> {
-    let is_left = |offset: i64, suffix: &str| suffix == SWAP_SUFFIX && offset < unfinished_from;
+    let is_finished_swap =
+        |offset: i64, suffix: &str| suffix == SWAP_SUFFIX && offset < unfinished_from;
     for (name, (offset, kind, _)) in parsed
         .iter()
-        .filter(|(_, (offset, _, suffix))| is_left(*offset, suffix))
+        .filter(|(_, (offset, _, suffix))| is_finished_swap(*offset, suffix))
     {
         let in_use = file_name(*offset, *kind);
+        // A file without a suffix is in use.
         let has_log = parsed
             .iter()
             .any(|(_, file)| *file == (*offset, FileKind::Log, ""));
@@ -221,6 +226,7 @@ fn finish_renames(
             home.remove_file(name)?;
         }
     }
+    // The next flush syncs the folder.
     home.name_changed();
     Ok(())
 }

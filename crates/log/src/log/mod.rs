@@ -474,6 +474,7 @@ impl Log {
                 .all(|pair| pair[0].end().next_offset <= pair[1].base_offset()),
             "segments overlap"
         );
+        // Before its first leader epoch a log keeps its remote records, since its settings may come from old metadata.
         let may_be_remote = self.config.load().is_tiered || state.leader_epoch < 0;
         assert!(
             segments[0].base_offset() <= start || may_be_remote,

@@ -1,4 +1,8 @@
 //! Opening a partition's folder, whatever state the last stop left it in.
+//!
+//! A flaw is a range of offsets that a log lacks or doubts. The inventory is a file that lists the segments which it
+//! must have. Below the purged offset, compaction has removed tombstones or markers. `Evidence` has all three as they
+//! were stored, and adds what the recovery finds.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -134,7 +138,8 @@ impl Log {
         let mut listing = Listing::read(&home, &mut report)?;
         let mut evidence = Evidence::read(&home, &listing, &mut opening, &mut report)?;
 
-        // Each rescue rewrites or reindexes one segment for good, so this ends.
+        // A rescue rewrites or reindexes the damaged segment at which the recovery has failed, and returns any other
+        // error. Each segment gets only one rescue, so this ends.
         let mut opened = loop {
             match recover(&home, &listing, &opening, &mut evidence, &mut report) {
                 Ok(opened) => break opened,
@@ -149,16 +154,19 @@ impl Log {
             home.topic_id_changed();
         }
         if !opening.was_clean {
+            // These snapshots may be only in the page cache, so the next flush syncs them.
             opened.snapshots.unsynced_from(opening.recovery_point);
         }
 
-        let is_news = evidence.conclude(&home, &opening, &mut opened)?;
+        let have_flaws_changed = evidence.conclude(&home, &opening, &mut opened)?;
         mark_start(&home, &listing, &opened.segments)?;
+        // If the stored offset is damaged or outdated, all that is compacted counts as purged. Otherwise this is 0.
         let purged_offset = evidence.assumed_purged_offset;
         let log = Self::assemble(home, opening, opened);
-        if is_news {
+        if have_flaws_changed {
             log.note_unsaved_flaws();
         }
+        // A tiered log keeps its first producer snapshot twice. This restores either file from the other.
         log.reconcile_first_snapshot();
 
         // A full disk must not keep the node from starting. The flaws are stored later.
@@ -204,12 +212,13 @@ impl Log {
         } = opened;
 
         let end_offset = producers.end_offset();
-        let base_offset = if opening.config.is_tiered {
+        // A tiered log may start below its first local segment.
+        let start_offset_min = if opening.config.is_tiered {
             0
         } else {
             segments[0].base_offset()
         };
-        let log_start_offset = opening.log_start_offset.max(base_offset);
+        let log_start_offset = opening.log_start_offset.max(start_offset_min);
 
         let mut epochs = epochs.unwrap_or_default();
         // The checkpoint may have epochs of records that were lost or deleted since it was written.
@@ -239,6 +248,7 @@ impl Log {
                 is_inventory_unsynced: false,
                 is_changed: false,
                 is_closed: false,
+                // The replica has begun no epoch yet.
                 leader_epoch: -1,
                 is_alone: false,
                 doubted: Vec::new(),
@@ -253,9 +263,11 @@ impl Log {
             purged_offset: AtomicI64::new(purged_offset),
             rewriting: Mutex::default(),
             damage: Mutex::new(None),
+            // No segment has had a warning about timestamps in the future yet.
             kept_by_future: AtomicI64::new(-1),
             is_failed: AtomicBool::new(false),
         };
+        // This also publishes the last stable offset, and raises the high watermark to the first local offset.
         log.set_high_watermark(log_start_offset);
         log
     }

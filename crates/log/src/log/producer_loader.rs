@@ -57,8 +57,10 @@ impl ProducerLoader<'_> {
     ) -> Result<(ProducerStates, Vec<AbortedTransaction>), StorageError> {
         let start = self.log_start_offset.min(offset);
         let mut states = ProducerStates::starting_at(start);
+        // No snapshot is taken at or below the offset that the state is loaded from, since it would add nothing.
         snapshots.set_last_offset(start);
 
+        // The newest snapshot above the log start is tried first. One that is damaged or gone gives way to the next.
         while let Some(at) = snapshots.latest_in(self.log_start_offset, offset) {
             match snapshots::read(self.home, at) {
                 Ok(producers) => {
@@ -76,12 +78,15 @@ impl ProducerLoader<'_> {
 
         let mut aborted = Vec::new();
         let offsets = states.end_offset()..offset;
+        // `floor` returns the index of the segment that holds an offset.
         if !offsets.is_empty() && !self.segments.is_empty() {
             let concerned = self.segments[floor(self.segments, offsets.start)..].iter();
             for segment in concerned.take_while(|segment| segment.base_offset() < offset) {
                 self.replay_segment(segment, offsets.clone(), &mut states, &mut aborted)?;
             }
         }
+
+        // Only the batches of producers have moved the end so far.
         states.set_end_offset(offset);
         Ok((states, aborted))
     }

@@ -1,4 +1,8 @@
 //! Reading: from an offset to a range of a file, without copying and without a lock.
+//!
+//! A flaw is a range of offsets that a log lacks or doubts. Such offsets are suspect while they await a repair, and
+//! `check_whole` fails for them. They are lost if no replica has them, and reads then pass over them. `floor` returns
+//! the index of the segment that holds an offset.
 
 use std::io;
 use std::sync::Arc;
@@ -25,7 +29,8 @@ pub struct Slice {
     /// Whether there are more batches below the bound than this slice has: they did not fit, or are in the
     /// next segment.
     pub has_more: bool,
-    /// The log's count of withdrawals at the time of the read.
+    /// The log's count of withdrawals, which `Log::read` fills in. It rises before and after committed records are
+    /// truncated or repaired, so it is odd meanwhile.
     withdrawals: u64,
 }
 
@@ -164,6 +169,7 @@ impl Log {
             .map_err(|e| self.read_error(segment, offset, e))
     }
 
+    /// Reads from the segments that the log has at this moment.
     fn read_present(
         &self,
         offset: i64,
@@ -181,6 +187,7 @@ impl Log {
 
         let end_offset = end_offset.min(log_end_offset);
         let segments = self.segments.load();
+        // The offset is only in tiered storage, or retention has just deleted its segment.
         if offset < segments[0].base_offset() {
             return Err(self.out_of_range(offset));
         }
@@ -189,6 +196,7 @@ impl Log {
             if offset >= end_offset {
                 break;
             }
+            // Neither the offset nor a gap between it and this segment may be suspect.
             self.check_whole(offset..offset.max(segment.base_offset()) + 1)?;
             let read = read_segment(segment, offset, end_offset, bytes_max, min_one_batch, hint)
                 .and_then(|slice| self.check_read(segment, offset, hint, slice));
@@ -329,6 +337,7 @@ impl Segment {
     }
 }
 
+/// Reads from one segment. `None` if it has no batch at or behind `offset`.
 fn read_segment(
     segment: &Arc<Segment>,
     offset: i64,
@@ -362,6 +371,7 @@ fn read_segment(
             .map_or(size, |batch| batch.position)
     };
     let bound = position.saturating_add(bytes_max as u64);
+    // This is the position and the offset behind the last batch that fits. `None` if not even the first one does.
     let fitting = if bound >= limit {
         Some((limit, end_offset.min(next_offset)))
     } else {
@@ -388,10 +398,11 @@ fn read_segment(
     };
 
     let length = end.saturating_sub(position) as usize;
+    // The first batch reaches `end_offset`, so the reader may not see it yet.
     if length == 0 {
         return Ok(Some(Slice::empty(
             slice_end_offset,
-            None,
+            /* next */ None,
             /* has_more */ false,
         )));
     }

@@ -6,6 +6,11 @@
 //! partition's log, compaction may have left the hole, under current or earlier settings, and the
 //! files do not tell. Truncating there could destroy flushed records, so the records behind the
 //! hole are kept, as in Kafka.
+//!
+//! The metadata log is the one that is opened with `is_contiguous`. A seal is the stored checksum of a segment's
+//! transaction index, and `Evidence::seal` has the index checked against it at its first use. If the recovery returns
+//! an error of damage, the caller rescues that segment: it keeps the intact batches, and starts the recovery again.
+//! Each segment of a partition's log gets at most one rescue.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -83,6 +88,7 @@ impl<'a> Recovery<'a> {
         mut segments: Segments,
         listing: &Listing,
     ) -> Result<(Segments, ProducerStates), StorageError> {
+        // A tiered log has a second copy of its first producer snapshot, which counts even if the original is gone.
         self.snapshots
             .adopt_copies(self.home, &listing.snapshot_copies, &segments)?;
         self.remove_orphaned_snapshots(&segments)?;
@@ -119,6 +125,7 @@ impl<'a> Recovery<'a> {
             Some(_) => {}
         }
 
+        // Only the snapshots at the segments' base offsets and the newest one stay.
         let base_offsets: Vec<i64> = segments
             .iter()
             .map(|segment| segment.base_offset())
@@ -292,14 +299,21 @@ impl<'a> Recovery<'a> {
         let needs_indexes = last.size() > 0
             && (listing.without_index.contains(&last.base_offset())
                 || self.lacks_seal(last, listing));
+        // The metadata log is never verified after a clean stop, since a verification would cut it at any damage.
         if self.opening.was_clean && (self.opening.is_contiguous || !needs_indexes) {
             match self.end_after_clean_stop(last) {
                 Ok(next_offset) => {
+                    // The listing has left the last segment's end offset open.
                     let end = SegmentEnd {
                         next_offset,
                         size: last.size(),
                     };
-                    let last = Segment::existing(self.home, last.base_offset(), end, None);
+                    let last = Segment::existing(
+                        self.home,
+                        last.base_offset(),
+                        end,
+                        /* largest */ None,
+                    );
                     self.evidence.seal(&last);
                     segments.pop();
                     segments.push(Arc::new(last));
@@ -387,6 +401,7 @@ impl<'a> Recovery<'a> {
         trusted_to: i64,
     ) -> Result<ProducerStates, StorageError> {
         let (start, mut states) = self.starting_point(segments, first, trusted_to)?;
+        // The producer state is built without the records of any hole from here on, so their repair must rebuild it.
         self.evidence
             .note_verification_from(segments[first].base_offset());
 
@@ -394,11 +409,11 @@ impl<'a> Recovery<'a> {
         // written again at each segment's start. The one that a clean stop left at the recovery
         // point stays if the log has been idle since.
         let last_base_offset = segments[segments.len() - 1].base_offset();
-        let of_stop = self
+        let stop_snapshot = self
             .snapshots
             .latest_in(start.offset.max(last_base_offset), trusted_to);
         self.snapshots.retain(self.home, |offset| {
-            offset <= start.offset || Some(offset) == of_stop
+            offset <= start.offset || Some(offset) == stop_snapshot
         })?;
 
         let mut order = EpochOrder::behind(self.epochs.epoch_for_offset(start.offset - 1));
@@ -412,7 +427,8 @@ impl<'a> Recovery<'a> {
 
             if let Some(reason) = self.hole(&segments[first..number], &segment) {
                 let lost = segments.split_off(number);
-                self.cut(&lost, segments[number - 1].end().next_offset, 0, reason)?;
+                let end_offset = segments[number - 1].end().next_offset;
+                self.cut(&lost, end_offset, /* bytes */ 0, reason)?;
                 break;
             }
             self.note_gap(&segments[first..number], &segment);
@@ -438,8 +454,10 @@ impl<'a> Recovery<'a> {
 
         let end_offset = segments.last().map_or(0, |last| last.end().next_offset);
         states.set_end_offset(end_offset);
+
+        // The snapshot of the clean stop goes too if the log ends elsewhere now, or if it cannot be read.
         if let Some(offset) =
-            of_stop.filter(|at| *at != end_offset || snapshots::read(self.home, *at).is_err())
+            stop_snapshot.filter(|at| *at != end_offset || snapshots::read(self.home, *at).is_err())
         {
             self.snapshots.remove(self.home, offset)?;
         }
@@ -507,11 +525,13 @@ impl<'a> Recovery<'a> {
         states: &mut ProducerStates,
         order: &mut EpochOrder,
     ) -> Result<Option<Cut>, StorageError> {
+        // On a full disk the segment gets no offset and time index.
         let index_interval_bytes = self
             .has_room()
             .then_some(self.opening.config.index_interval_bytes);
         let epochs = &mut *self.epochs;
         let verified = segment.verify(start, index_interval_bytes, |batch, bytes| {
+            // A message set of magic 0 or 1 has neither a leader epoch nor a producer.
             let Some(header) = &batch.header else {
                 return Ok(());
             };
@@ -525,6 +545,7 @@ impl<'a> Recovery<'a> {
                 epochs.assign(header.partition_leader_epoch, header.base_offset);
             }
 
+            // The producer state includes the batches below its end already.
             if !header.has_producer_id() || header.base_offset < states.end_offset() {
                 return Ok(());
             }
@@ -550,6 +571,8 @@ impl<'a> Recovery<'a> {
         if let Some(what) = self.damage_in(segment, &verified, next_base) {
             return Err(StorageError::damaged("read", &segment.file().path(), what));
         }
+
+        // Any bad bytes that remain count as a torn write, and `finish_recovery` cuts them off.
         let cut = verified.reason.clone().map(|reason| Cut {
             bytes: verified.bad_bytes,
             reason,
@@ -572,12 +595,15 @@ impl<'a> Recovery<'a> {
             return None;
         }
 
-        // A base offset that is too high makes the next batch look bad, and the log look long.
+        // A base offset that is too high makes the next batch look bad, and the log look long. `last` is the last
+        // verified batch, and `expected` is the offset behind the one before it.
         let misplaced = verified.last.filter(|(expected, last)| {
             let is_contradicted = match next_base {
                 Some(next_base) => last.next_offset() > next_base,
+                // No segment follows, so this asks whether one flipped bit explains the jump.
                 None => self.evidence.is_misplaced(*expected, last, self.opening),
             };
+            // A message set of magic 0 or 1 has no header and names only its last offset, so it may seem to jump.
             last.header.is_some()
                 && last.base_offset > *expected
                 && (is_contradicted || verified.reason.is_some())
@@ -589,6 +615,7 @@ impl<'a> Recovery<'a> {
             ));
         }
 
+        // The records below `durable_end` were committed or flushed, so a bad one there is no torn write.
         let is_below_end = verified.next_offset() < self.evidence.durable_end;
         verified.reason.clone().filter(|_| is_below_end)
     }
@@ -644,6 +671,7 @@ impl<'a> Recovery<'a> {
     ///
     /// No checksum covers a batch's epoch, so the log's last two batches must both contradict the checkpoint.
     fn are_epochs_outdated(&self, segments: &Segments) -> bool {
+        // This gets the base offset and the epoch of the last two batches, which may lie in two segments.
         let mut latest = Vec::new();
         for segment in segments
             .iter()
@@ -654,7 +682,7 @@ impl<'a> Recovery<'a> {
             let mut batches = Vec::new();
             let position = segment.indexed_position(segment.end().next_offset - 1, segment.size());
             let read = position.and_then(|position| {
-                // The last entry of the index may lead to the last batch alone.
+                // The last entry of the index may lead to the last batch alone, so the walk begins one entry earlier.
                 let first = segment.batch_at(position, segment.size())?;
                 let before = first
                     .map_or(0, |batch| batch.base_offset - 1)
@@ -667,7 +695,7 @@ impl<'a> Recovery<'a> {
                     },
                 )
             });
-            // The first read of a damaged segment has it repaired.
+            // A damaged segment proves nothing here. Its first read by a fetch has it repaired.
             if read.is_err() {
                 return false;
             }

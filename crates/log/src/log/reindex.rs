@@ -1,4 +1,6 @@
 //! Rebuilds the transaction indexes and the producer state of an open log from its batches.
+//!
+//! A hole is a range of offsets that the log lacks, and that another replica may fill.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -92,6 +94,8 @@ impl Log {
         let loader = self.loader(&segments, now_ms);
         let concerned = &segments[floor(&segments, offset)..];
         let first = concerned[0].base_offset();
+
+        // The later snapshots were made without the repaired records. The loop writes them again.
         state.snapshots.retain(&self.home, |at| at <= first)?;
         let mut producers = load_at(&loader, state, &concerned[0])?;
 
@@ -108,6 +112,7 @@ impl Log {
         // Transactions that a coordinator is verifying now are in no batch.
         std::mem::swap(producers.verifications(), state.producers.verifications());
         state.producers = producers;
+        // The high watermark stays. Setting it publishes the last stable offset of the new state.
         self.set_high_watermark_locked(state, self.high_watermark());
         self.home.sync_names()
     }

@@ -2,6 +2,13 @@
 //!
 //! Replicas roll and compact on their own, so they exchange offsets and not files. The batches become a segment
 //! between the two that surround the hole.
+//!
+//! A flaw is a range of offsets that a log lacks or doubts. A hole is a flaw that another replica may fill, and it
+//! becomes a loss once it is given up. A hole of the kind `Gap` was there when the producer state was built. Below a
+//! log's purged offset, compaction has removed tombstones or markers.
+//!
+//! The `rewriting` lock keeps compaction and other repairs out. A log has left when its folder has gone to the trash.
+//! `cuts` counts its truncations. Reads that overlap with the life of a withdrawal start again.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -118,7 +125,7 @@ impl Log {
             offsets.end,
             bytes_max,
             /* min_one_batch */ true,
-            None,
+            /* hint */ None,
         )?;
         if let Some(data) = &slice.data {
             offer.batches.resize(data.length, 0);
@@ -126,7 +133,7 @@ impl Log {
                 .map_err(|error| segment.file().error("read", error))?;
         }
 
-        // An empty slice means that no batch lies in the range.
+        // An empty slice means that no batch lies in the range, as far as this log reaches.
         offer.end_offset = match slice.data {
             Some(_) => slice.end_offset,
             None => offsets.end.min(offer.witness_offset + 1),
@@ -142,14 +149,14 @@ impl Log {
     /// Ends an offer at the first lost offset that it has no record for. The other replica would take that offset for
     /// one that compaction has removed, and neither ask a third replica nor name a loss.
     fn end_at_loss(&self, offer: &mut Offer, start_offset: i64) {
-        let mut length = 0;
+        let mut kept_bytes = 0;
         let mut next_offset = start_offset;
         let mut lost = None;
         for batch in any_batches(&offer.batches).map_while(Result::ok) {
-            let Ok(entry) = BatchEntry::parse(0, batch.bytes()) else {
+            let Ok(entry) = BatchEntry::parse(/* position */ 0, batch.bytes()) else {
                 break;
             };
-            // The empty batch that ends a loss stands for no record.
+            // The empty batch with which `give_up_offsets` ends a loss stands for no record.
             let is_empty = entry.header.is_some_and(|header| header.count == 0);
             let gap_end = if is_empty && entry.base_offset == entry.last_offset {
                 entry.next_offset()
@@ -160,17 +167,18 @@ impl Log {
             if lost.is_some() {
                 break;
             }
-            length += batch.bytes().len();
+            kept_bytes += batch.bytes().len();
             next_offset = entry.next_offset();
         }
         let Some(lost) = lost.or_else(|| self.first_lost_in(next_offset..offer.end_offset)) else {
             return;
         };
 
-        // Only compaction can account for offsets between the start and the loss that no batch has.
+        // An offer without batches says that compaction has removed the offsets before the loss. If there are no such
+        // offsets, or the log is not compacted, this replica lacks everything up to the end of the loss.
         let is_compacted = self.config.load().compact || offer.compacted_to > start_offset;
-        offer.batches.truncate(length);
-        offer.is_lacking = length == 0 && (lost.start == start_offset || !is_compacted);
+        offer.batches.truncate(kept_bytes);
+        offer.is_lacking = kept_bytes == 0 && (lost.start == start_offset || !is_compacted);
         offer.end_offset = if offer.is_lacking {
             lost.end
         } else {
@@ -235,6 +243,7 @@ impl Log {
         if self.has_left() || !self.holes().contains(hole) {
             return Ok(Filled::Outdated);
         }
+        // Without batches, compaction has removed all these records from the other replica, and only the flaw changes.
         if !batches.is_empty() && !self.insert(hole, &batches, now_ms)? {
             return Ok(Filled::Outdated);
         }
@@ -247,6 +256,7 @@ impl Log {
         {
             let _withdrawal = self.begin_withdrawal();
             self.merge_epochs(&batches, filled.clone());
+            // The segment before the hole gives up the aborts that `insert` has copied into the new one.
             self.drop_later_aborts(&mut state, filled.start)?;
             if hole.kind == FlawKind::Gap {
                 self.rebuild_producers(&mut state, filled.start, now_ms)?;
@@ -256,12 +266,13 @@ impl Log {
         }
         self.save_epochs(/* sync */ true)?;
 
+        // The hole shrinks last, when its records are durable. It is dropped once it is empty.
         self.change_flaws(&state, |flaws| {
-            let is_it = |kind: FlawKind, start| kind.is_hole() && start == filled.start;
+            let is_this_hole = |kind: FlawKind, start| kind.is_hole() && start == filled.start;
             for flaw in flaws
                 .0
                 .iter_mut()
-                .filter(|flaw| is_it(flaw.kind, flaw.offsets.start))
+                .filter(|flaw| is_this_hole(flaw.kind, flaw.offsets.start))
             {
                 flaw.offsets.start = filled.end;
             }
@@ -301,7 +312,8 @@ impl Log {
             let bytes = BatchBuilder::new(last_offset)
                 .partition_leader_epoch(self.epoch_for_offset(last_offset).unwrap_or(-1))
                 .build();
-            let entry = BatchEntry::parse(0, &bytes).expect("the builder makes a valid batch");
+            let entry = BatchEntry::parse(/* position */ 0, &bytes)
+                .expect("the builder makes a valid batch");
             if self.insert(&hole, &[(entry, &bytes)], now_ms)? {
                 // The new segment has taken over the aborts whose markers are lost.
                 let mut state = self.lock();
@@ -360,16 +372,20 @@ impl Log {
         let mut batches = Vec::new();
         let mut end_offset = hole.offsets.start;
         for batch in any_batches(&offer.batches) {
+            // A damaged offer says nothing about what the other replica has, so it only counts as outdated.
             let batch = batch
                 .ok()
                 .filter(|batch| batch.check_crc().is_ok())
                 .ok_or(Filled::Outdated)?;
-            let entry = BatchEntry::parse(0, batch.bytes()).map_err(|_| Filled::Outdated)?;
+            let entry =
+                BatchEntry::parse(/* position */ 0, batch.bytes()).map_err(|_| Filled::Outdated)?;
+            // Replicas with the same history have the same batch boundaries.
             if entry.base_offset < hole.base_offset {
                 return Err(Filled::Diverged);
             }
 
-            // Without compaction, offsets that the other replica skips are records that it lacks too.
+            // Without compaction, offsets that the other replica skips are records that it lacks too. A message set of
+            // magic 0 or 1 has no header and names only its last offset, so it shows no skip.
             let skips = entry.header.is_some() && entry.base_offset > end_offset && !may_skip;
             if skips && batches.is_empty() {
                 return Err(Filled::Lacking(entry.base_offset));
@@ -381,6 +397,7 @@ impl Log {
             batches.push((entry, batch.bytes()));
         }
 
+        // Compaction has removed the offsets behind the last batch, unless the high watermark has cut the offer short.
         if may_skip && limit == offer.end_offset.min(hole.offsets.end) {
             end_offset = limit;
         }

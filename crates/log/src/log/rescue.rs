@@ -3,6 +3,15 @@
 //! A bad batch at the end of a log is a torn write, and recovery cuts it off. A bad batch among committed or flushed
 //! ones is damage, and a cut would destroy the intact batches behind it. Such a segment is rewritten without the
 //! damage, and the recovery starts again.
+//!
+//! The evidence comes from three files of Klamm. The flaws are the ranges of offsets that the log lacks or doubts. The
+//! inventory lists the segments that it must have, each with a seal: the checksum of its transaction index. A bare
+//! entry only says that a segment begins there. Below the purged offset, compaction has removed tombstones or markers.
+//! Without `is_own`, another broker has used the folder, and the last two files may be outdated.
+//!
+//! A hole is a flaw between two segments, and ends at the later one's base offset. It is a `Gap` if the producer state
+//! was built without its records. A `Short` flaw lies behind the log's end. A survey divides a segment into runs of
+//! intact batches. The metadata log is the one that is opened with `is_contiguous`.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -53,11 +62,13 @@ impl Evidence {
             durable_end: opening.high_watermark.max(opening.recovery_point),
             ..Self::default()
         };
+        // This is 0 without a file, and `None` if the file is damaged.
         let mut purged_offset = Some(0);
 
         if listing.has_own_files {
             match FlawList::read(home) {
                 Ok(flaws) => evidence.stored_flaws = Some(flaws),
+                // A lack of descriptors or memory must not pass for a damaged file.
                 Err(error) if error.is_shortage() => return Err(error),
                 Err(error) => {
                     report
@@ -66,7 +77,8 @@ impl Evidence {
                     evidence.stored_flaws = None;
                 }
             }
-            // Segments that are not listed are checked for missing offsets when they are listed again.
+            // The inventory is dropped if the flaws are lost. Its segments are then checked for missing offsets when
+            // they are listed again.
             evidence.inventory =
                 inventory::read(home, opening.is_own && evidence.stored_flaws.is_some())?;
             purged_offset = purged::read(home)?;
@@ -74,6 +86,7 @@ impl Evidence {
 
         evidence.flaws = evidence.stored_flaws.clone().unwrap_or_default();
         evidence.purged_offset = purged_offset.unwrap_or(0);
+        // Without a reliable file, compaction may have removed tombstones wherever it has been.
         if purged_offset.is_none() || !opening.is_own {
             evidence.assumed_purged_offset = opening.compacted_to;
         }
@@ -100,6 +113,7 @@ impl Evidence {
             }
         }
 
+        // A listed segment without a file is lost, unless it lies below the log start or had no records.
         for entry in &self.inventory {
             let start = entry.offsets.start;
             let is_deleted = entry.offsets.end <= opening.log_start_offset;
@@ -327,6 +341,7 @@ impl Evidence {
         for (offsets, cause) in survey.holes(end_offset) {
             self.flaws.add(Flaw::new(FlawKind::Gap, offsets, cause));
         }
+        // Damage at the end of the last segment leaves no hole. `conclude` names it if committed records are missing.
         if end_offset.is_none() {
             self.cause_of_end = survey.runs.last().and_then(|run| run.damage.clone());
         }
@@ -352,6 +367,7 @@ impl Evidence {
             rewritten => rewritten?,
         }
 
+        // The verification builds the unreadable index again.
         if kind == FileKind::TransactionIndex {
             home.remove_file(&file_name(base_offset, kind))?;
         }
@@ -367,6 +383,7 @@ impl Evidence {
         end_offset: Option<i64>,
         opening: &LogOpening,
     ) -> Result<Survey, StorageError> {
+        // The checkpoint only helps to correct a batch's wrong epoch, so the survey can do without it.
         let epochs = LeaderEpochs::load(home.disk(), &home.join(LEADER_EPOCH_CHECKPOINT));
         let epochs = epochs.ok().flatten().unwrap_or_default();
         let around = Surroundings {
@@ -383,8 +400,8 @@ impl Evidence {
         };
         let mut survey = segment.survey(home, &around)?;
 
-        // Damage at the end of the log may be a torn write. A producer sends those batches again, and they must not
-        // follow the later ones.
+        // Damage from `durable_end` on may be a torn write, so the runs behind it are dropped. A producer sends the
+        // torn batches again, and they must not follow the later ones.
         if end_offset.is_none() {
             let torn = survey
                 .runs
@@ -411,6 +428,7 @@ impl Evidence {
                 .iter()
                 .any(|segment| segment.base_offset() == offset)
         };
+        // The recovery may have cut off a doubted segment, or the segment at which a hole ends.
         self.flaws.0.retain(|flaw| match flaw.kind {
             FlawKind::Doubted => flaw.offsets.start < end_offset,
             kind => !kind.is_hole() || has_segment_at(flaw.offsets.end),
@@ -449,16 +467,19 @@ impl Evidence {
             let segment = &segments[floor(segments, entry.offsets.start)];
             (segment.base_offset() == entry.offsets.start).then_some(segment)
         };
-        let is_true =
+        let matches_segment =
             |entry: &Listed| segment_of(entry).is_some_and(|segment| segment.size() >= entry.size);
-        if self.rescued.is_empty() && self.inventory.iter().all(is_true) {
+        if self.rescued.is_empty() && self.inventory.iter().all(matches_segment) {
             return Ok(());
         }
 
         // The recovery may have rebuilt any index from the recovery point on. The seals below it still hold.
         let mut kept = Vec::new();
         for entry in &self.inventory {
-            if is_true(entry) && entry.is_closed && entry.offsets.end <= opening.recovery_point {
+            if matches_segment(entry)
+                && entry.is_closed
+                && entry.offsets.end <= opening.recovery_point
+            {
                 kept.push(entry.clone());
             } else if segment_of(entry).is_some() {
                 kept.push(entry.bare());
@@ -523,6 +544,8 @@ fn rewrite(
     report: &mut RecoveryReport,
 ) -> Result<(), StorageError> {
     let base_offset = segment.base_offset();
+    // A single run begins at the file's start, so cutting off the rest is enough. It still needs a copy if it has a
+    // wrong leader epoch or unreadable bytes.
     if let [only] = &survey.runs[..]
         && !survey.needs_copy()
     {
@@ -540,7 +563,10 @@ fn rewrite(
     }
 
     // The recovery that follows builds the transaction indexes.
-    let replacements = segment.salvage(home, survey, &[], &opening.config, opening.now_ms)?;
+    let aborted = &[];
+    let replacements = segment.salvage(home, survey, aborted, &opening.config, opening.now_ms)?;
+
+    // The damaged file is kept for a person to look at. The rescue goes on even if that fails.
     let damage = survey.runs[0].damage.as_deref();
     let reason = damage.unwrap_or("it has a wrong leader epoch, or bytes that cannot be read");
     let offsets = base_offset..survey.runs[survey.runs.len() - 1].offsets.end;
@@ -548,6 +574,8 @@ fn rewrite(
         report.repairs.push(error.to_string());
     }
 
+    // `commit` renames the new files to `.swap`. The old ones may be gone after an error, so `abandon` leaves the new
+    // ones to the next start, which finishes the replacement.
     if let Err(error) = replacements
         .commit(home)
         .and_then(|()| segment.remove_files())

@@ -1,4 +1,7 @@
 //! Moving the log start and deleting segments: by age, by size, and below the log start.
+//!
+//! A flaw is a range of offsets that a log lacks or doubts. It is a hole while another replica may still fill it, and
+//! `Lost` if none can.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -83,8 +86,10 @@ impl Log {
         for (number, segment) in segments.iter().enumerate() {
             let next_base = segments.get(number + 1).map(|next| next.base_offset());
             let size = segment.size() as i64;
-            let is_needed = high_watermark < next_base.unwrap_or_else(|| self.log_end_offset());
-            if is_needed || next_base.is_none() && size == 0 {
+            let has_uncommitted =
+                high_watermark < next_base.unwrap_or_else(|| self.log_end_offset());
+            // An empty active segment would only be replaced by an equal one.
+            if has_uncommitted || next_base.is_none() && size == 0 {
                 break;
             }
 
@@ -105,7 +110,8 @@ impl Log {
             count += 1;
         }
 
-        // Missing records may be younger than the segment before them. They expire with the one behind them.
+        // Missing records may be younger than the segment before them. So that segment stays, and keeps the log start
+        // below them, until the segment behind them expires too.
         let new_start = segments.get(count).map(|kept| kept.base_offset());
         let would_pass_flaw = self.flaws().iter().any(|flaw| {
             (flaw.kind.is_hole() || flaw.kind == FlawKind::Lost)
@@ -151,6 +157,8 @@ impl Log {
         Ok(now_ms.saturating_sub(modified_ms))
     }
 
+    /// Takes the oldest `count` segments out of the log. With `stay_remote` their records are in tiered storage, so the
+    /// log start stays.
     pub(super) fn delete_first(
         &self,
         state: &mut LockedState,
@@ -179,6 +187,8 @@ impl Log {
                 // After a crash, the first epoch tells deleted records from remote ones.
                 self.save_epochs(/* sync */ true)?;
             }
+            // Klamm's list of the segments and its mark of the first one are changed first. Otherwise the next start
+            // would take the deleted segments for lost ones.
             self.unlist(state, i64::MIN..kept[0].base_offset())?;
             start_mark::raise(&self.home, deleted[0].base_offset(), kept[0].base_offset())?;
             self.segments.store(Arc::new(kept.to_vec()));

@@ -49,12 +49,16 @@ impl Log {
     /// Checks about `bytes_max` bytes of one segment. It leaves the page cache as it found it.
     pub fn scrub(&self, at: ScrubPosition, bytes_max: u64) -> Scrubbed {
         let segments = self.segments.load_full();
+        // This is the segment that holds the offset, or the first one if retention has passed it.
         let number = floor(&segments, at.base_offset);
         let segment = &segments[number];
         let next_segment = segments.get(number + 1).map(|next| ScrubPosition {
             base_offset: next.base_offset(),
             progress: None,
         });
+
+        // The small files are checked once in each pass. The first call is for a tiered log, which keeps its first
+        // producer snapshot twice, and restores either file from the other.
         if number == 0 && at.progress.is_none() {
             self.reconcile_first_snapshot();
             self.remove_damaged_snapshots();
@@ -65,11 +69,9 @@ impl Log {
         let version = self.version_of(segment);
         let progress = at.progress.filter(|progress| progress.version == version);
         let start = progress.as_ref().map_or(0, |progress| progress.position);
+        let is_closed = next_segment.is_some();
         let checked = progress
-            .map_or_else(
-                || self.begin_scrub(segment, version, next_segment.is_some()),
-                Ok,
-            )
+            .map_or_else(|| self.begin_scrub(segment, version, is_closed), Ok)
             .and_then(|progress| self.scrub_step(segment, progress, bytes_max));
 
         match checked {
@@ -82,7 +84,8 @@ impl Log {
                 error: None,
             },
             ended => {
-                // A truncation or a deletion during the read explains any error.
+                // A truncation or a deletion during the read explains any error. The test runs under the log's lock,
+                // and so waits for one that is under way.
                 let is_unchanged =
                     || self.has_segment(segment) && self.version_of(segment) == version;
                 Scrubbed {
@@ -165,6 +168,7 @@ impl Log {
         let is_wrong = || match LeaderEpochs::load(self.home.disk(), &path) {
             Ok(stored) => {
                 let epochs = self.epochs.read();
+                // The file may differ while any change of the epochs is unsaved.
                 epochs.is_saved_below(i64::MAX)
                     && stored.unwrap_or_default().entries() != epochs.entries()
             }
@@ -187,6 +191,7 @@ impl Log {
             return;
         }
 
+        // `save` writes only if something is unsaved.
         epochs.note_unsaved();
         match epochs.save(self.home.disk(), &path, /* sync */ true) {
             Ok(()) => tracing::warn!("{} was damaged, and is written again", path.display()),

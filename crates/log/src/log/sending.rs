@@ -22,11 +22,13 @@ impl Log {
         hint: Option<ReadHint>,
     ) -> Result<Slice, ReadError> {
         let read = || self.read(offset, end_offset, bytes_max, min_one_batch, hint);
+        // The reader is caught up, so there is nothing to load.
         if offset >= end_offset {
             return read();
         }
 
-        // The cache is asked before the read, which would bring in the pages of the headers.
+        // The cache is asked for the range that the read may touch. That comes before the read, which would bring in
+        // the pages of the headers.
         let expected = match self.bytes_to_read(offset, bytes_max, hint) {
             Err(ReadError::Storage(error)) if error.would_wait() => return Err(error.into()),
             // The read meets any other error too, and knows what it means.
@@ -40,7 +42,8 @@ impl Log {
             return Ok(slice);
         };
 
-        // A first batch may be larger than `bytes_max`, and a read from a gap goes on in the next segment.
+        // A first batch may be larger than `bytes_max`, and a read from a gap goes on in the next segment. If such a
+        // slice is not cached, a second read checks and loads it. Its last offset names its segment.
         let is_expected = expected.is_some_and(|part| covers(&part, data));
         if !is_expected && self.begin_to_load(slice.end_offset - 1, data)? {
             return read();

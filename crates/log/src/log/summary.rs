@@ -2,6 +2,9 @@
 //!
 //! A summary is only a cache. It counts while the folder and the last segment have the modification times and
 //! the size that they had at the stop; otherwise the log is opened from its files.
+//!
+//! The inventory is the list of the segments that a log must have, with the checksums of their transaction indexes.
+//! Below the purged offset, compaction has removed tombstones or markers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,6 +33,9 @@ type Stamp = (i64, i64);
 /// The modification time of a segment that has no file yet.
 const NO_FILE: i64 = -1;
 
+/// Lengths are varints, as in the flexible versions of Kafka's protocol.
+const FLEXIBLE: bool = true;
+
 impl Log {
     /// Appends the summary of this log, which is closed and durable. `None` if the next start has work to do
     /// in the folder, or the folder cannot be read.
@@ -57,8 +63,9 @@ impl Log {
     }
 
     fn write_state(&self, state: &LockedState, out: &mut Writer) -> Result<(), EncodeError> {
-        out.array(true, &self.segments.load(), |out, segment| {
+        out.array(FLEXIBLE, &self.segments.load(), |out, segment| {
             let SegmentEnd { next_offset, size } = segment.end();
+            // This reads no file. A timestamp that was never looked up is stored as unknown, and comes back so.
             let largest = segment.max_timestamp_in_memory();
             for field in [
                 segment.base_offset(),
@@ -71,15 +78,15 @@ impl Log {
             }
             Ok(())
         })?;
-        out.array(true, self.epochs.read().entries(), |out, entry| {
+        out.array(FLEXIBLE, self.epochs.read().entries(), |out, entry| {
             out.varint(entry.epoch);
             out.varlong(entry.start_offset);
             Ok(())
         })?;
-        out.fixed_array(true, &state.snapshots.offsets())?;
-        out.bytes(true, &snapshot::write(&state.producers))?;
+        out.fixed_array(FLEXIBLE, &state.snapshots.offsets())?;
+        out.bytes(FLEXIBLE, &snapshot::write(&state.producers))?;
 
-        // Release 0.2.0 stops reading here.
+        // New fields come last, because release 0.2.0 stops reading here.
         out.varlong(self.purged_offset());
         out.varlong(state.inventory.len() as i64);
         for entry in &state.inventory {
@@ -100,6 +107,7 @@ impl Log {
         opening: LogOpening,
         summary: &mut Reader<'_>,
     ) -> Option<Self> {
+        // The last broker in this directory was Apache Kafka or an early Klamm, which keep no inventory.
         if !opening.is_own {
             return None;
         }
@@ -108,10 +116,11 @@ impl Log {
         let expected = (summary.varlong().ok()?, summary.varlong().ok()?);
 
         let mut segments = summary
-            .array(true, |reader| read_segment(&home, reader))
+            .array(FLEXIBLE, |reader| read_segment(&home, reader))
             .ok()?;
         let last = segments.last_mut()?;
         let end_offset = last.end().next_offset;
+        // A log that ends below its start needs a recovery, which empties it.
         if stamp(&home, last)? != expected || end_offset < opening.log_start_offset {
             return None;
         }
@@ -120,23 +129,25 @@ impl Log {
             *last = Arc::new(Segment::empty(&home, last.base_offset()));
         }
 
-        let epochs = summary.array(true, |reader| {
+        let epochs = summary.array(FLEXIBLE, |reader| {
             Ok(EpochStart {
                 epoch: reader.varint()?,
                 start_offset: reader.varlong()?,
             })
         });
+        // Closing the log may not have checkpointed an epoch that has no records yet.
         let epochs = Some(LeaderEpochs::saved_below(end_offset, epochs.ok()?));
 
-        let mut snapshots =
-            Snapshots::new(summary.fixed_array::<i64>(true).ok()?.into_iter().collect());
+        let snapshot_offsets = summary.fixed_array::<i64>(FLEXIBLE).ok()?;
+        let mut snapshots = Snapshots::new(snapshot_offsets.into_iter().collect());
+        // The next snapshot is taken only above the latest one, or above the log start if there is none.
         snapshots.set_last_offset(
             snapshots
-                .latest_in(-1, end_offset)
+                .latest_in(/* above */ -1, end_offset)
                 .unwrap_or(opening.log_start_offset),
         );
 
-        let producers = read_snapshot(&summary.bytes(true).ok()?).ok()?;
+        let producers = read_snapshot(&summary.bytes(FLEXIBLE).ok()?).ok()?;
         let expired_before_ms = opening
             .now_ms
             .saturating_sub(opening.config.producer_id_expiration_ms);
@@ -146,6 +157,7 @@ impl Log {
         let inventory: Vec<Listed> = (0..summary.varlong().ok()?)
             .map(|_| Listed::decode(summary))
             .collect::<Option<_>>()?;
+        // Each transaction index is compared with its checksum at its first use.
         for segment in &segments {
             inventory::seal(&inventory, segment);
         }

@@ -2,6 +2,9 @@
 //! starts behind the records that are in the store.
 //!
 //! The log start and the leader epochs of a tiered log cover its remote records too.
+//!
+//! A log's `cuts` count its truncations, and `is_uncut` says that it is open and has had no further one. A flaw is a
+//! range of offsets that a log lacks or doubts. A gap is a flaw whose records the producer state lacks too.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -167,6 +170,7 @@ impl Log {
 
     /// Describes the local segments. Waits for the disk.
     pub fn local_segments(&self, now_ms: i64) -> Result<LocalSegments, StorageError> {
+        // Only this part holds the log's lock. The loop below may wait for the disk.
         let (segments, end_offset, mut local) = self.while_unchanged(|| {
             let log_start_offset = self.log_start_offset();
             let cuts = self.cuts.load(Ordering::Acquire);
@@ -187,6 +191,7 @@ impl Log {
         for (segment, end) in segments.iter().zip(ends) {
             let bytes = segment.size();
             let timestamp = segment.max_timestamp()?.timestamp;
+            // An empty segment may have no file to ask.
             let written_ms = if bytes == 0 || (0..=now_ms).contains(&timestamp) {
                 timestamp
             } else {
@@ -244,6 +249,7 @@ impl Log {
             .partition_point(|entry| entry.start_offset < offsets.end);
         let epochs = Bytes::from(checkpoint::text(&seen.epochs[..below]));
 
+        // The zeros stand for the three indexes, which follow the log file in `Segment::files`.
         let mut sizes = [
             segment.size() as u32,
             0,
@@ -364,6 +370,7 @@ impl Log {
         };
         while let Some(next) = second_base_offset().filter(|next| *next <= offset) {
             self.restore_snapshot(next, seen)?;
+            // That snapshot cannot be rebuilt after the eviction, so it gets a second copy.
             match self.reconcile_snapshot(next) {
                 // Eviction is what frees a full disk. The next scrub or start makes the copy.
                 Err(error) if error.is_full() => {
@@ -386,7 +393,9 @@ impl Log {
             }
 
             evicted.bytes += self
-                .delete_first(&mut state, 1, /* stay_remote */ true, now_ms)
+                .delete_first(
+                    &mut state, /* count */ 1, /* stay_remote */ true, now_ms,
+                )
                 .map_err(|e| self.failed(e))?
                 .bytes;
             evicted.count += 1;
@@ -460,6 +469,9 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), StorageError> {
         let log_start_offset = start.log_start_offset.min(start.offset);
+
+        // Klamm's list of the segments goes first, or a start would take them for lost. They are removed from the last
+        // one on, so that a crash in between leaves no hole.
         self.unlist_all(state)?;
         self.segments
             .load()
@@ -470,11 +482,14 @@ impl Log {
         self.home.sync_names()?;
         self.home.sync_topic_id()?;
 
+        let expired_before_ms = i64::MIN;
         state.producers =
-            ProducerStates::from_snapshot(start.offset, start.producers.clone(), i64::MIN);
+            ProducerStates::from_snapshot(start.offset, start.producers.clone(), expired_before_ms);
+        // `take` writes only above the offset of the last snapshot, so that offset is reset.
         state.snapshots.set_last_offset(-1);
         state.snapshots.take(&self.home, &state.producers)?;
         snapshots::sync(&self.home, start.offset)?;
+        // No local batches could rebuild this snapshot, so it gets a second copy.
         if let Some(copy) = snapshot_copy::reconcile(&self.home, start.offset)? {
             snapshots::sync_file(&self.home, &copy)?;
         }
@@ -498,6 +513,7 @@ impl Log {
         self.log_start_offset
             .store(log_start_offset, Ordering::Release);
         state.appender = Appender::new(now_ms);
+        // The flaws of all removed segments end with them.
         self.truncate_flaws(state, i64::MIN);
         self.set_high_watermark_locked(state, start.offset);
         self.home.sync_names()

@@ -4,6 +4,10 @@
 //! the high watermark, so a truncation below it leaves the old file to them and continues in a
 //! copy. Above it the file is cut in place. That happens at most changes of leader, and only
 //! followers read there, which verify the checksum, offset and epoch of every batch.
+//!
+//! A flaw is a range of offsets that a log lacks or doubts, and a hole is one between two segments. `unlist` takes
+//! segments off the stored list of those that the log must have. It comes before their removal, or a start would take
+//! them for lost. `floor` returns the index of the segment that holds an offset.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -66,6 +70,7 @@ impl Log {
         let wanted_offset = offset;
         let offset = self.before_hole(offset)?;
         if offset < self.log_end_offset() {
+            // The directory's journal must not replay the removed records after a crash.
             self.leave_journal(&exclusion)?;
         }
 
@@ -94,16 +99,19 @@ impl Log {
         };
         self.compacted_to.fetch_min(offset, Ordering::AcqRel);
         if offset >= self.log_end_offset() {
+            // No record goes, but an epoch that has begun at the log end does.
             self.epochs.write().truncate_from_end(self.log_end_offset());
             return Ok(false);
         }
 
         self.check_room_for_epochs(offset)?;
+        // An error here is marked as one that has changed nothing, so the caller may try again.
         let producers = self
             .read_for_cut(&mut state, offset, now_ms)
             .map_err(|error| error.before_truncation())?;
         let committed_end = self.high_watermark().min(wanted_offset);
 
+        // This makes a running compaction, repair or upload give up.
         self.cuts.fetch_add(1, Ordering::AcqRel);
         // The recovery point is lowered before any file changes, since what is appended above it
         // later is not flushed.
@@ -125,13 +133,15 @@ impl Log {
         result.map_err(|error| self.failed(error))?;
 
         self.truncate_flaws(&state, offset);
+        // The cut was lowered, and has taken committed records that were meant to stay. The log counts as short of them
+        // until it has fetched them again.
         if offset < committed_end {
             let short = Flaw::new(
                 FlawKind::Short,
                 offset..committed_end,
                 "a truncation has met missing offsets",
             );
-            // `save_flaws` tries again.
+            // After an error the flaw holds in memory, and `save_flaws` stores it later.
             let _ = self.change_flaws(&state, |flaws| flaws.add(short));
         }
         Ok(true)
@@ -290,6 +300,7 @@ impl Log {
             .map_err(|error| self.failed(error))
     }
 
+    /// Truncates the log at an offset within its local segments. `producers` is the state at that offset.
     fn cut(
         &self,
         state: &mut LockedState,
@@ -298,7 +309,7 @@ impl Log {
         producers: ProducerStates,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        // The file may be cut in place, which is durable at once.
+        // A cut in place is durable at once, so the changed list has to be durable before it.
         if self.unlist(state, offset..i64::MAX)? {
             self.home.sync_names()?;
         }
@@ -313,6 +324,8 @@ impl Log {
             .iter()
             .rev()
             .try_for_each(|segment| segment.remove_files())?;
+        // `kept` always ends with the segment that holds the offset. Readers keep the old object, so the log gets a new
+        // one for the same files.
         if let Some(cut) = kept.pop() {
             let (end, largest) = cut.truncate_to(offset, copy)?;
             kept.push(Arc::new(Segment::existing(
@@ -377,6 +390,7 @@ impl Log {
         }
     }
 
+    /// Removes all segments, and leaves the log empty at `offset`.
     pub(super) fn start_at(
         &self,
         state: &mut LockedState,
@@ -385,6 +399,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), StorageError> {
         self.unlist_all(state)?;
+        // The last segment is removed first, so that a crash in between leaves no hole.
         let removed = self.segments.load_full();
         removed
             .iter()
@@ -403,10 +418,12 @@ impl Log {
             .store(log_start_offset, Ordering::Release);
 
         state.snapshots.retain(&self.home, |_| false)?;
+        // The empty producer state needs no snapshot, so the next one is taken above this offset.
         state.snapshots.set_last_offset(offset);
         state.producers = ProducerStates::starting_at(offset);
         state.appender = Appender::new(now_ms);
         self.set_high_watermark_locked(state, offset);
+        // The flaws of all removed segments end with them.
         self.truncate_flaws(state, i64::MIN);
 
         self.epochs.write().clear();

@@ -234,6 +234,8 @@ impl ProducerStates {
         let producer = &mut staged.producers[number];
         check_epoch(&producer.state, header, rules, /* is_marker */ false)?;
         if rules.origin == AppendOrigin::Client {
+            // While a transaction is verified with its coordinator, no later batch may overtake its first one. The
+            // second check compares the batch with the log.
             self.verifications.check_sequence(header, &producer.state)?;
             check_sequence(&producer.state, header)?;
         }
@@ -289,8 +291,10 @@ impl ProducerStates {
             });
         }
 
+        // After the write, these two decide whether the producer's verification guard is used up.
         producer.is_transactional = true;
         producer.is_marker = true;
+        // A repeated marker, or one of a transaction without records here, completes nothing.
         if let Some(first_offset) = producer.state.current_transaction_start {
             staged.completed.push(CompletedTransaction {
                 producer_id: header.producer_id,

@@ -176,6 +176,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         start_offset: i64,
         run: impl Fn(BatchSearch) -> F,
     ) -> Result<Option<RecordPosition>, StoreError> {
+        // An entry of the time index has a timestamp in 8 bytes, and then an offset relative to the segment's start.
         let is_low = |entry: &[u8]| number(&entry[..8]) <= timestamp;
         let (_, entry) = self
             .bisect(RemoteFile::TimeIndex, TIME_ENTRY_BYTES, is_low)
@@ -262,6 +263,8 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
         let Range { start, end } = self.objects.offsets;
         let offsets = self.whole(RemoteFile::OffsetIndex).await?;
         let times = self.whole(RemoteFile::TimeIndex).await?;
+        // The last 4 bytes of an entry are its value. The offset index maps a relative offset to a position, and the
+        // time index maps a timestamp to a relative offset.
         let entries = |index: &Bytes, size: u64| {
             let set = index
                 .chunks_exact(size as usize)
@@ -291,8 +294,8 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             offsets.pop_front_if(|(offset, at)| {
                 *at == position as i64 && *offset >= batch.base_offset - start
             });
-            times.pop_front_if(|(at, offset)| {
-                *at == max_timestamp && *offset <= batch.last_offset - start
+            times.pop_front_if(|(timestamp, offset)| {
+                *timestamp == max_timestamp && *offset <= batch.last_offset - start
             });
             position = batch.end();
             next_offset = batch.next_offset();
@@ -311,6 +314,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             }
         }
 
+        // The transaction index, the leader epochs and the producer snapshot only have to parse.
         let _ = self
             .collect_aborted(start..end, i64::MAX, &mut Vec::new())
             .await?;

@@ -83,6 +83,7 @@ impl Segment {
             appender.has_unclean_tail = file.set_size(start).is_err();
             return Err(self.log.error("append to", e));
         }
+        // The next flush syncs only the files that are noted as changed.
         self.log.note_change();
 
         let mut position = start;
@@ -103,6 +104,7 @@ impl Segment {
             appender.bytes_since_index_entry += batch.size;
         }
 
+        // A segment that had batches already reads its first timestamp from the file when it needs it.
         if appender.first_timestamp.is_none() && start == 0 {
             appender.first_timestamp = batches.first().map(|batch| batch.max_timestamp);
         }

@@ -120,6 +120,7 @@ impl Segment {
         let mut position = bytes.start;
 
         while position - bytes.start < bytes_max {
+            // `skip_batch` verifies the CRC without keeping the batch's bytes.
             let Some(batch) = batches.skip_batch().map_err(|e| self.scan_error(e))? else {
                 break;
             };
@@ -134,6 +135,7 @@ impl Segment {
         let next = Headers::new(&*file, position, end.size).next_batch();
         match next.map_err(|e| self.scan_error(e)) {
             Ok(Some(next)) => self.check_order(previous.as_ref(), &next, end, epoch_max)?,
+            // This thread must not wait for the disk, so the check has to be repeated on another one.
             Err(error) if error.would_wait() => return Err(error),
             Ok(None) | Err(_) => {}
         }

@@ -54,6 +54,7 @@ impl Segment {
     /// and the batch that they name is really there. Otherwise the whole segment is verified.
     pub(crate) fn recovery_start(&self, offset: i64) -> RecoveryStart {
         let from_index = || {
+            // A look-up that finds no entry returns position 0.
             let entry = self
                 .offset_index
                 .lookup(offset - 1)
@@ -120,6 +121,7 @@ impl Segment {
                             break;
                         }
                         last = Some((kept.next_offset, batch));
+                        // No batch reaches the interval `u64::MAX`, so none gets an index entry then.
                         self.keep(&batch, &mut kept, index_interval_bytes.unwrap_or(u64::MAX));
                         visit(&batch, bytes)?;
                     }

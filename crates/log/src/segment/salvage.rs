@@ -69,7 +69,8 @@ impl Drop for Replacements {
 }
 
 impl Segment {
-    /// Writes a segment for each run of the survey. Each gets its share of the `aborted` transactions.
+    /// Writes a segment for each run of the survey, which is a stretch of intact batches. Each gets its share of the
+    /// `aborted` transactions.
     pub(crate) fn salvage(
         &self,
         home: &Arc<Home>,
@@ -95,6 +96,7 @@ impl Segment {
                 .runs
                 .get(number + 1)
                 .map_or(i64::MAX, |next| next.offsets.start);
+            // The first run may be empty. It gets no segment if the next one would have the same name.
             if next_base == run.offsets.start {
                 continue;
             }

@@ -167,6 +167,7 @@ impl Segment {
             if found.is_some() {
                 return Ok(found);
             }
+            // The batch's records with such a timestamp may all lie before `start_offset`, so the search goes on.
             start = batch.end();
         }
     }

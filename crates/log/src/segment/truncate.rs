@@ -41,8 +41,8 @@ impl Drop for ShortenedCopy {
 }
 
 impl Segment {
-    /// Copies the batches before the one that holds `offset`; `None` if there is no such batch. The segment
-    /// stays as it is, also after an error.
+    /// Copies the batches before the one that holds `offset`. `None` if all batches end below `offset`, so that nothing
+    /// is cut off. The segment stays as it is, also after an error.
     pub(crate) fn copy_below(
         &self,
         home: &Arc<Home>,
@@ -57,6 +57,7 @@ impl Segment {
 
         let name = file_name(self.base_offset, FileKind::Log) + SHORTENED_SUFFIX;
         let path = home.join(&name);
+        // An earlier attempt may have left a file with this name.
         home.remove_file(&name)?;
         // A copy that cannot fit would fill the disk for other partitions at each attempt.
         if home
@@ -71,6 +72,7 @@ impl Segment {
             ));
         }
 
+        // This exists before the file does, so that an error below removes the partial copy.
         let copy = ShortenedCopy {
             home: Arc::clone(home),
             segment_id: self.id,
@@ -114,6 +116,7 @@ impl Segment {
         let SegmentEnd { next_offset, size } = self.end();
         let position = self.position_of_cut(offset)?.unwrap_or(size);
 
+        // Clearing reads no entry, so a damaged index cannot stop a cut at the segment's start.
         if position == 0 {
             self.offset_index.clear()?;
             self.time_index.clear()?;
@@ -124,7 +127,8 @@ impl Segment {
         self.transaction_index.truncate_to(offset)?;
         let largest = self.largest_timestamp_in(position)?;
 
-        // This comes last: after a failure behind it, appends would go to a file without a name.
+        // This comes last: after a failure behind it, appends would go to a file without a name. A copy was made
+        // without the log's lock, and counts only if it is of this very segment.
         match copy.filter(|copy| copy.segment_id == self.id) {
             Some(copy) => copy
                 .home

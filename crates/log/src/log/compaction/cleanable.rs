@@ -22,7 +22,7 @@ pub struct Cleanable {
     pub is_overdue: bool,
     /// Tombstones and markers from here on stay, however old they are.
     pub(super) replicated_offset: i64,
-    /// How often the log had been cut.
+    /// The log's count of truncations and other interruptions. A round is abandoned if that has changed since.
     pub(super) cuts: u64,
 }
 
@@ -56,18 +56,21 @@ impl Log {
     /// # Errors
     /// When an index cannot be read.
     pub fn cleanable(&self, now_ms: i64) -> Result<Cleanable, StorageError> {
+        // The count is read first, so that a truncation during this call outdates the result.
         let cuts = self.cuts.load(Ordering::Acquire);
         let segments = self.segments.load_full();
 
         let log_start = self.log_start_offset();
         let log_end = self.log_end_offset();
         let compacted_to = self.compacted_to();
+        // Retention may have moved the log start beyond the compacted part.
         let is_known = (log_start..=log_end).contains(&compacted_to);
         let first_dirty_offset = if is_known { compacted_to } else { log_start };
 
         let (active, finished) = segments
             .split_last()
             .unwrap_or_else(|| unreachable!("a log has a segment"));
+        // `floor` returns the index of the segment that holds an offset.
         let dirty = &finished[floor(&segments, first_dirty_offset).min(finished.len())..];
 
         let lagging = self.first_lagging(dirty, now_ms)?;
@@ -76,6 +79,7 @@ impl Log {
             .min(active.base_offset())
             .min(lagging)
             .max(first_dirty_offset);
+        // Segments are compacted whole, so the range ends before the one that holds the bound.
         let first_uncleanable = finished
             .get(floor(&segments, bound))
             .unwrap_or(active)
@@ -94,6 +98,7 @@ impl Log {
             clean_bytes: bytes(&finished[..finished.len() - dirty.len()], i64::MAX),
             cleanable_bytes: bytes(dirty, first_uncleanable),
             is_overdue: self.is_overdue(dirty, now_ms)?,
+            // There is no such limit unless the caller sets one with `replicated_below`.
             replicated_offset: i64::MAX,
             cuts,
         })

@@ -78,6 +78,7 @@ impl Retention<'_> {
         let is_replicated = header.next_offset() <= self.replicated_offset;
         let is_past =
             is_replicated && horizon_ms.is_some_and(|horizon_ms| horizon_ms <= self.now_ms);
+        // The batch may lose its tombstones or its marker below.
         if is_past && (is_obsolete || !is_control) {
             self.purged_offset
                 .set(self.purged_offset.get().max(header.next_offset()));
@@ -90,10 +91,12 @@ impl Retention<'_> {
         } else {
             is_obsolete || self.map.are_all_replaced(offsets)
         };
-        let stays_empty =
+        // A batch stays even without records if it has its producer's last sequence number or epoch, or if consumers
+        // need its offsets to reach the high watermark.
+        let keeps_header =
             self.is_last_of_producer(header) || header.next_offset() == self.high_watermark;
         if drops_all {
-            return Ok(if stays_empty {
+            return Ok(if keeps_header {
                 rewritten(BatchBuilder::rewriting(header))
             } else {
                 Filtered::Nothing
@@ -102,22 +105,24 @@ impl Retention<'_> {
 
         let stays = |record: &Record<'_>| is_control || self.stays(record, is_past);
         let survey = survey(AnyBatch::V2(*batch), stays, limits)?;
-        let starts_waiting =
+        // The first round that keeps a tombstone or an obsolete marker starts its `delete.retention.ms`.
+        let needs_horizon =
             horizon_ms.is_none() && (survey.has_tombstones || is_obsolete && is_control);
         if survey.first_kept.is_none() {
-            return Ok(if stays_empty {
+            return Ok(if keeps_header {
                 rewritten(BatchBuilder::rewriting(header))
             } else {
                 Filtered::Nothing
             });
         }
-        if !survey.stays.contains(&false) && !starts_waiting {
+        if !survey.stays.contains(&false) && !needs_horizon {
             return Ok(Filtered::Original);
         }
 
         let mut builder = BatchBuilder::rewriting(header);
-        let starting = starts_waiting.then(|| self.now_ms.saturating_add(self.delete_retention_ms));
-        if let Some(horizon_ms) = horizon_ms.or(starting) {
+        let new_horizon_ms =
+            needs_horizon.then(|| self.now_ms.saturating_add(self.delete_retention_ms));
+        if let Some(horizon_ms) = horizon_ms.or(new_horizon_ms) {
             builder = builder.delete_horizon_ms(horizon_ms);
         }
         retain(AnyBatch::V2(*batch), &survey, &mut builder, limits)?;

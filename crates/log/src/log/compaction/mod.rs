@@ -16,6 +16,9 @@
 //! - What producers need to go on is kept: the last batch of each that is remembered stays, without records
 //!   if need be.
 //! - A stop at any moment leaves either the old segments or the new ones.
+//!
+//! A log's `cuts` count its truncations and other interruptions. A round is abandoned once the count differs from the
+//! one that it was planned with, or the log is closed. `is_uncut` checks both.
 
 mod cleanable;
 mod filter;
@@ -180,6 +183,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Compacted, CompactionError> {
         let map = self.newest_offsets(cleanable, round)?;
+        // The map ends early if it is full, and at −1 if it has met no batch.
         let end_offset = map.end_offset().max(cleanable.first_dirty_offset);
         let segments = self.segments.load_full();
         let last = segments.partition_point(|segment| segment.base_offset() < end_offset);
@@ -218,11 +222,12 @@ impl Log {
 
         // The last bytes count too, or many small logs would escape the throttle.
         round.pace()?;
+        // The list of the segments is stored first. Without it, a lost one would look like the work of compaction.
         self.list_compacted(end_offset)?;
 
         let _state = self.lock();
         if self.cuts.load(Ordering::Acquire) != cleanable.cuts {
-            // What comes in place of what was cut is not compacted.
+            // The records that replace the truncated ones must not count as compacted.
             return Err(CompactionError::Interrupted);
         }
         self.compacted_to.store(end_offset, Ordering::Release);
@@ -239,6 +244,7 @@ impl Log {
         let start = cleanable.first_dirty_offset;
         let end = cleanable.first_uncleanable_offset;
         let mut map = OffsetMap::new(round.limits.map_bytes, round.limits.load_factor, start..end);
+        // An aborted record must not replace an older one of its key.
         let mut transactions = Transactions::default();
         transactions.add_aborted(self.aborted_transactions(start, end)?);
 
@@ -247,7 +253,8 @@ impl Log {
             .iter()
             .filter(|segment| segment.base_offset() < end);
         for segment in dirty {
-            // No search finds the first dirty batch, since it would pass over one whose offset is damaged.
+            // The walk begins at the segment's start. A search for the first dirty batch would pass over one whose
+            // offset is damaged.
             let walked = round.walk(segment, 0..segment.size(), |entry, batch| {
                 if entry.last_offset < start {
                     return Ok(ControlFlow::Continue(()));
@@ -259,6 +266,7 @@ impl Log {
                     }
                 })
             })?;
+            // The map is full, and the rest is left to the next round.
             if walked.is_break() {
                 break;
             }
@@ -274,6 +282,7 @@ impl Log {
     ) -> Result<Vec<&'s [Arc<Segment>]>, StorageError> {
         const TIME_ENTRY_BYTES: u64 = 12;
         let config = self.config();
+        // Each entry of the offset index may come with one of the time index, which is larger and so sets the limit.
         let entries_max = config.index_bytes_max / TIME_ENTRY_BYTES;
 
         let mut groups = Vec::new();
@@ -285,6 +294,7 @@ impl Log {
                 .get(number + 1)
                 .map_or(end_offset, |next| next.base_offset());
             let own_entries = u64::from(segment.offset_index().len()?);
+            // The last condition is for the indexes, which store an offset as 31 bits above the base offset.
             let fits = size + segment.size() <= config.segment_bytes
                 && entries + own_entries <= entries_max
                 && next_base - 1 - segments[first].base_offset() <= i64::from(i32::MAX);

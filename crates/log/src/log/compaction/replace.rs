@@ -1,4 +1,7 @@
 //! Putting a compacted segment in the place of those it was made from.
+//!
+//! The inventory is a file that lists a log's segments with their sizes, so that a start notices a lost or shortened
+//! one. `self.failed` returns its error, and ends all changes to the log unless the cause is temporary.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,13 +25,16 @@ impl Log {
         cleaned: &Arc<Segment>,
         retention: &Retention<'_>,
     ) -> Result<(), CompactionError> {
+        // The log stores up to where tombstones and markers are removed, before any of them is gone.
         self.raise_purged_offset(retention.purged_offset.get())?;
 
         // Neither a truncation nor a flush meets the files half-way.
         let exclusion = self.flush.exclude();
         self.check_unchanged(&self.lock(), group, retention.cuts)?;
+        // The directory's journal must not replay old bytes into the new file after a crash.
         self.leave_journal(&exclusion)?;
 
+        // The inventory loses the old segments first, or a start would take their replacement for damage.
         let last_base_offset = group[group.len() - 1].base_offset();
         self.unlist_for_rewrite(
             &mut self.lock(),
@@ -78,6 +84,8 @@ impl Log {
         }
     }
 
+    /// Renames the old files to `.deleted`, gives the new ones their final names, and publishes the new list of
+    /// segments.
     fn swap(
         &self,
         state: &mut LockedState,
@@ -88,12 +96,12 @@ impl Log {
     ) -> Result<(), crate::StorageError> {
         let due_ms = now_ms.saturating_add(self.config().file_delete_delay_ms);
         // A file that waits under the same name is replaced by the rename.
-        let replaced = |deletion: &Deletion| {
+        let is_overwritten = |deletion: &Deletion| {
             group
                 .iter()
                 .any(|segment| segment.base_offset() == deletion.segment.base_offset())
         };
-        state.deletions.retain(|deletion| !replaced(deletion));
+        state.deletions.retain(|deletion| !is_overwritten(deletion));
 
         for segment in group {
             segment.mark_deleted()?;
@@ -102,6 +110,7 @@ impl Log {
                 segment: Arc::clone(segment),
             });
         }
+        // A producer snapshot belongs to a segment's base offset, and only the first of those remains.
         for segment in &group[1..] {
             state.snapshots.remove(&self.home, segment.base_offset())?;
         }

@@ -23,6 +23,7 @@ impl Log {
         retention: &Retention<'_>,
         transactions: &mut Transactions,
     ) -> Result<u64, CompactionError> {
+        // The caller makes no empty group.
         let Some(first) = group.first() else {
             return Ok(0);
         };
@@ -65,6 +66,7 @@ impl Log {
             SegmentWriter::new(cleaned, self.config(), retention.now_ms)
                 .map(|writer| writer.writing_at_a_time(round.limits.buffer_bytes))
         };
+        // Several segments are always merged. A single one gets a writer only at its first batch that changes.
         let mut writer = (group.len() > 1).then(begin_writing).transpose()?;
         // The aborted transactions that still have batches.
         let mut aborted = Vec::new();
@@ -74,6 +76,7 @@ impl Log {
             transactions
                 .add_aborted(self.aborted_transactions(segment.base_offset(), end.next_offset)?);
 
+            // The result only says whether the closure has ended the walk early, which it never does.
             let _ = round.walk(segment, 0..end.size, |entry, batch| {
                 let filtered =
                     filter(&batch, retention, transactions, &mut aborted).map_err(|source| {
@@ -97,6 +100,7 @@ impl Log {
         let Some(writer) = writer else {
             return Ok(false);
         };
+        // This completes the indexes, with `aborted` as the transaction index, and syncs the files.
         writer.finish(&aborted)?;
         Ok(true)
     }
