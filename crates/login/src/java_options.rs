@@ -89,6 +89,7 @@ impl JavaOptions {
         Ok(())
     }
 
+    /// Returns the mechanism's modules in a JAAS file as one. `None` if the section has none, or is missing.
     fn module(
         &self,
         text: &str,
@@ -102,6 +103,7 @@ impl JavaOptions {
             Mechanism::Gssapi => "Krb5LoginModule",
         };
 
+        // Some editors begin a file with a byte order mark.
         let mut file = jaas::parse_file(text.trim_start_matches('\u{feff}'))
             .map_err(|error| error.to_string())?;
         let section = sections

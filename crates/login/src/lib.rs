@@ -79,6 +79,7 @@ pub fn login_module(settings: &SecuritySettings) -> Result<LoginModule, SettingE
 
 fn authenticator(settings: &SecuritySettings) -> Result<Arc<dyn Authenticator>, SettingError> {
     const NAME: &str = "sasl.mechanism";
+    // `sasl.mechanisms` and `sasl.username` are librdkafka's names.
     let name = settings
         .get(NAME)
         .or(settings.get("sasl.mechanisms"))
@@ -92,18 +93,23 @@ fn authenticator(settings: &SecuritySettings) -> Result<Arc<dyn Authenticator>, 
     })?;
 
     let mut settings = settings.clone();
+    // Without credentials in the settings, the login module comes from the JAAS file that `KAFKA_OPTS` names.
     if settings.get_even_empty(JAAS).is_none() && settings.get("sasl.username").is_none() {
         JavaOptions::of_process().complete(&mut settings, &["KafkaClient"], mechanism)?;
     }
     if mechanism == Mechanism::OauthBearer {
+        // This turns the `oauth.*` options of Strimzi's login into Kafka's settings.
         strimzi::translate(&mut settings)?;
     }
 
     let settings = &settings;
+    // This refuses a Java plugin, which Klamm cannot load.
     built_in_class(settings, "sasl.login.callback.handler.class")?;
     let module = login_module(settings)?;
     Ok(match mechanism {
-        Mechanism::Plain => Arc::new(password::Password::new(None, settings, &module)?),
+        Mechanism::Plain => Arc::new(password::Password::new(
+            /* hash */ None, settings, &module,
+        )?),
         Mechanism::Scram(hash) => Arc::new(password::Password::new(Some(hash), settings, &module)?),
         Mechanism::OauthBearer => Arc::new(token::Tokens::new(settings, &module)?),
         Mechanism::Gssapi => kerberos::initiator(settings, &module)?,

@@ -82,8 +82,9 @@ pub fn translate(settings: &mut SecuritySettings) -> Result<(), SettingError> {
 
     // Kafka's validator may stand beside Strimzi's login, and then keeps its own settings.
     let (validator, class) = HANDLERS[0];
-    let validates = settings.get(validator) == Some(class) || settings.get(JWKS_URL).is_none();
-    if validates {
+    let strimzi_validates =
+        settings.get(validator) == Some(class) || settings.get(JWKS_URL).is_none();
+    if strimzi_validates {
         // Strimzi's defaults, which Kafka's settings of the same meaning do not change.
         settings.set("sasl.oauthbearer.jwks.endpoint.refresh.ms", "300000");
         settings.set(KEYS_EXPIRY, "360000");
@@ -92,13 +93,14 @@ pub fn translate(settings: &mut SecuritySettings) -> Result<(), SettingError> {
     }
 
     for (name, value) in module.options_under("oauth.") {
-        if validates || !is_of_validator(&name) {
+        if strimzi_validates || !is_of_validator(&name) {
             translate_option(&name, value, settings, &mut module)?;
         }
     }
 
+    // Keys that expire before their next refresh would leave times in which no token is accepted.
     let ms = |name| settings.number(name, 0_u64);
-    if validates && ms(KEYS_EXPIRY)? <= ms("sasl.oauthbearer.jwks.endpoint.refresh.ms")? {
+    if strimzi_validates && ms(KEYS_EXPIRY)? <= ms("sasl.oauthbearer.jwks.endpoint.refresh.ms")? {
         return Err(refused(
             "jwks.expiry.seconds",
             "must be above oauth.jwks.refresh.seconds",
@@ -107,7 +109,8 @@ pub fn translate(settings: &mut SecuritySettings) -> Result<(), SettingError> {
 
     module.options.retain(|name, _| !name.starts_with("oauth."));
     settings.set(JAAS, &module.to_text());
-    // The handler for signed tokens keeps a missing URL from turning into unsecured tokens.
+    // Strimzi's handlers are replaced. The handler for signed tokens keeps a missing URL from turning into unsecured
+    // tokens. The login needs no handler, and an empty setting counts as unset.
     for ((name, class), own) in HANDLERS.into_iter().zip([SIGNED_HANDLER, ""]) {
         if settings.get(name).is_none_or(|named| named == class) {
             settings.set(name, own);
@@ -137,9 +140,11 @@ fn translate_option(
             settings.set(setting, &(u64::from(seconds) * 1000).to_string());
         }
         Some((_, setting)) => settings.set(setting, &value),
+        // Kafka reads the TLS settings for the identity provider from the login module's options.
         None if name.starts_with("ssl.") => {
             module.options.insert(name.to_owned(), value);
         }
+        // `translate_checks` reads the switches.
         None if SWITCHES.contains(&name) || WITHOUT_EFFECT.contains(&name) => {}
         None => {
             return Err(refused(
@@ -151,6 +156,7 @@ fn translate_option(
     Ok(())
 }
 
+/// Translates the `SWITCHES`, with Strimzi's defaults. Its check of the audience looks for the client id.
 fn translate_checks(
     options: &SecuritySettings,
     settings: &mut SecuritySettings,

@@ -56,6 +56,7 @@ impl Tokens {
         settings: &SecuritySettings,
         module: &LoginModule,
     ) -> Result<Self, SettingError> {
+        // The program may have given a token, or a function that returns tokens. Either comes before the settings.
         let held = settings.held_token().cloned().map(Source::Held);
         if let Some(source) = held.or_else(|| settings.token_provider().map(Source::Provider)) {
             let extensions = module.options_under("extension_").into_iter().collect();
@@ -69,6 +70,7 @@ impl Tokens {
             Some(endpoint) => Source::Grant(Box::new(Grant {
                 endpoint,
                 request: TokenRequest::new(settings, module)?,
+                // The default and the range are Kafka's.
                 refresh_factor: settings
                     .number("sasl.login.refresh.window.factor", 0.8_f64)?
                     .clamp(0.5, 1.0),

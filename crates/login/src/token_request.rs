@@ -43,6 +43,7 @@ impl TokenRequest {
         module: &LoginModule,
     ) -> Result<Self, SettingError> {
         let scope = settings.get("sasl.oauthbearer.scope");
+        // This compares the simple name of one of Kafka's classes. A plugin's class is ignored: see `warn_of_plugin`.
         if built_in_class(settings, RETRIEVER) == Ok(Some("JwtBearerJwtRetriever")) {
             let fields = [("grant_type", Some(JWT_BEARER_GRANT)), ("scope", scope)];
             return Ok(Self::with(
@@ -58,7 +59,8 @@ impl TokenRequest {
             ("scope", scope.or(module.option("scope"))),
         ];
 
-        // Without a secret, a key is enough: the issuer may stand in the template.
+        // An assertion's file or issuer chooses the assertion over a secret. Without a secret, a signing key is enough,
+        // since the issuer may stand in the assertion's template file.
         let is_set = |name| settings.get(name).is_some();
         let has_key = is_set(assertion::KEY_FILE);
         if is_set(assertion::FILE) || is_set(assertion::ISSUER) || (has_key && secret.is_none()) {

@@ -33,6 +33,7 @@ impl Server {
         let url = Url::parse(url).map_err(|error| SettingError::new(setting, error))?;
         // As in Kafka, the provider's trust store stands among the login module's options.
         let module = crate::login_module(settings)?;
+        // An `http:` URL may redirect to `https:`, and then needs the `ssl.` options too.
         let has_tls = url.scheme() == "https" || !module.options_under("ssl.").is_empty();
         let tls = if has_tls {
             let connector = TlsConnector::new(&module.options.into_iter().collect());

@@ -115,9 +115,15 @@ struct Accepting {
 
 impl Acceptor for Accepting {
     fn respond(&mut self, message: &[u8]) -> Result<Step, Refusal> {
+        // The client learns only that its credentials are invalid. The texts of `Logged` and `Untold` are for the log.
         let refused = |error| Refusal::Logged(one_line(error));
+
+        // The first message has the ticket. If the client asks for no proof, the offer follows at once.
         if !self.context.is_complete()
-            && let Some(proof) = self.context.step(message, None).map_err(refused)?
+            && let Some(proof) = self
+                .context
+                .step(message, /* channel_bindings */ None)
+                .map_err(refused)?
         {
             return Ok(Step::Challenge(proof.to_vec()));
         }
@@ -125,7 +131,7 @@ impl Acceptor for Accepting {
         if !std::mem::replace(&mut self.has_offered, true) {
             return Ok(Step::Challenge(
                 self.context
-                    .wrap(false, &NO_LAYER)
+                    .wrap(/* encrypt */ false, &NO_LAYER)
                     .map_err(refused)?
                     .to_vec(),
             ));
@@ -139,6 +145,7 @@ impl Acceptor for Accepting {
             .map_err(refused)?;
         let user =
             str::from_utf8(&name).map_err(|_| Refusal::Untold("the principal is not UTF-8"))?;
+        // The choice has the layer's bit as in `NO_LAYER`, three bytes of a message size, and the name to act as.
         let [1, _, _, _, authorization_id @ ..] = &choice[..] else {
             return Err(Refusal::Untold(
                 "the client chose a security layer that was not offered",
@@ -160,7 +167,7 @@ struct Initiator {
 }
 
 impl Initiator {
-    /// Waits for the KDC.
+    /// Returns the client's side of an exchange, and its first message. Waits for the KDC.
     fn ticket(&self, host: &str) -> Result<Begun, LoginError> {
         let own =
             credential(self.module.option("principal"), CredUsage::Initiate).map_err(|error| {
@@ -179,10 +186,11 @@ impl Initiator {
             ))
         };
         let name = Name::new(target.as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)).map_err(failed)?;
+        // The server has to prove itself, and the choice of the layer needs signed messages.
         let flags = CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_INTEG_FLAG;
         let mut context = ClientCtx::new(Some(own), name, flags, Some(GSS_MECH_KRB5));
         let first = context
-            .step(None, None)
+            .step(/* token */ None, /* channel_bindings */ None)
             .map_err(failed)?
             .map(|token| token.to_vec())
             .unwrap_or_default();
