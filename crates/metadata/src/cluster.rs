@@ -116,7 +116,8 @@ impl BrokerRegistration {
         }
     }
 
-    /// Returns the registration after a BrokerRegistrationChangeRecord.
+    /// Returns the registration after a BrokerRegistrationChangeRecord. A field that is 0 or null leaves its part
+    /// unchanged, and so does an empty list of log directories.
     pub fn merge(
         &self,
         change: &BrokerRegistrationChangeRecord,

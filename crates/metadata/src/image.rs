@@ -161,6 +161,7 @@ impl MetadataImage {
             | R::ClientQuota(_)
             | R::DelegationToken(_)
             | R::RemoveDelegationToken(_) => self.replay_security(record, delta),
+            // The image keeps nothing of these. The loader handles transactions.
             R::NoOp(_)
             | R::ZkMigrationState(_)
             | R::BeginTransaction(_)
@@ -247,6 +248,7 @@ impl MetadataImage {
 
         for topic in topics {
             for (index, partition) in topic.partitions() {
+                // A partition without eligible leader replicas stays as it is, and keeps its epoch.
                 let Some(cleared) = partition.without_elr() else {
                     continue;
                 };
@@ -314,6 +316,7 @@ impl MetadataImage {
                 delta.controllers.insert(r.controller_id);
                 return Ok(());
             }
+            // `replay` passes no other records.
             _ => return Ok(()),
         };
 
@@ -369,6 +372,7 @@ impl MetadataImage {
                 self.delegation_tokens.tokens.remove(r.token_id.as_ref());
                 delta.delegation_tokens.insert(r.token_id.as_ref().into());
             }
+            // `replay` passes no other records.
             _ => {}
         }
     }

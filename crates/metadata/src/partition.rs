@@ -119,10 +119,10 @@ impl Partition {
     /// Returns the partition after a PartitionChangeRecord. Naming a leader, even the same one,
     /// raises the leader epoch.
     pub fn merge(&self, change: &PartitionChangeRecord) -> Result<Self, PartitionError> {
-        let or = |new: &Option<Vec<i32>>, old: &[i32]| -> Box<[i32]> {
+        let new_or_old = |new: &Option<Vec<i32>>, old: &[i32]| -> Box<[i32]> {
             new.as_deref().unwrap_or(old).into()
         };
-        let replicas = or(&change.replicas, &self.replicas);
+        let replicas = new_or_old(&change.replicas, &self.replicas);
         let directories = directories_for(
             &replicas,
             change.directories.as_deref().unwrap_or(&self.directories),
@@ -142,11 +142,11 @@ impl Partition {
         Ok(Self {
             replicas,
             directories,
-            isr: or(&change.isr, &self.isr),
-            removing_replicas: or(&change.removing_replicas, &self.removing_replicas),
-            adding_replicas: or(&change.adding_replicas, &self.adding_replicas),
-            elr: or(&change.eligible_leader_replicas, &self.elr),
-            last_known_elr: or(&change.last_known_elr, &self.last_known_elr),
+            isr: new_or_old(&change.isr, &self.isr),
+            removing_replicas: new_or_old(&change.removing_replicas, &self.removing_replicas),
+            adding_replicas: new_or_old(&change.adding_replicas, &self.adding_replicas),
+            elr: new_or_old(&change.eligible_leader_replicas, &self.elr),
+            last_known_elr: new_or_old(&change.last_known_elr, &self.last_known_elr),
             leader,
             leader_recovery_state,
             leader_epoch,
