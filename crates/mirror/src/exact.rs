@@ -1,5 +1,7 @@
 //! Exact mirrors that a MirrorMaker 2 file describes, with MirrorMaker's metrics. The mirrors themselves are the
 //! crate `klamm-exact`, whose items are re-exported here.
+//!
+//! An exact mirror keeps the source's topic names, offsets and batches.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -84,6 +86,7 @@ impl Node {
         file: &MirrorFile,
         mirror: Arc<Mirror>,
     ) -> Result<LocalBoxFuture<'static, Infallible>, klamm_connect::Error> {
+        // The metrics look like those of task 0 of MirrorMaker's source connector, which is named after its class.
         let metrics = TaskMetrics::of_task(
             &file.flow_of(&mirror)?,
             SOURCE_CONNECTOR,
@@ -98,6 +101,9 @@ impl Node {
                 let status = mirror.report().await.map(|report| report.status);
                 let status =
                     status.unwrap_or_else(|error| FlowStatus::unknown(mirror.flow(), &error));
+
+                // Each flow also has a mirror for its way back. While that is unused, it shows an empty status, so that
+                // it reports no problems.
                 let is_in_use =
                     mirror.is_enabled() || !status.topics.is_empty() || mirror.has_copied();
                 self.publish(if is_in_use {
@@ -198,6 +204,7 @@ fn settings(flow: &crate::Flow, is_enabled: bool) -> Result<Settings, klamm_conn
         follows_truncation: config
             .get::<Option<bool>>(FOLLOW_TRUNCATION)?
             .unwrap_or(defaults.follows_truncation),
+        // MirrorMaker's default of 2 does not apply. Without the setting, the mirror chooses for each topic.
         replication_factor: given
             .contains_key("replication.factor")
             .then(|| config.get("replication.factor"))
@@ -205,6 +212,7 @@ fn settings(flow: &crate::Flow, is_enabled: bool) -> Result<Settings, klamm_conn
         offsets_interval: offsets_interval_ms.map_or(defaults.offsets_interval, |ms| {
             Duration::from_millis(ms.max(1).into())
         }),
+        // The search for topics and groups cannot be switched off, so `None` falls back to the default.
         topics_interval: interval("refresh.topics", None)?.unwrap_or(defaults.topics_interval),
         groups_interval: interval("refresh.groups", None)?.unwrap_or(defaults.groups_interval),
         configs_interval: interval("sync.topic.configs", defaults.configs_interval)?,

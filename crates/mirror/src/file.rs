@@ -87,7 +87,8 @@ impl MirrorFile {
 
     /// Takes the settings of such a file.
     pub fn new(mut settings: Settings) -> Result<Self, Error> {
-        // MirrorMaker logs an error for such a flow, leaves it out, and runs the others.
+        // In `A->B.enabled = false # comment`, the comment is part of the value. MirrorMaker logs an error for such a
+        // flow, leaves it out, and runs the others.
         for (name, value) in settings
             .iter_mut()
             .filter(|(name, _)| is_flows_switch(name))
@@ -114,6 +115,7 @@ impl MirrorFile {
             )));
         }
 
+        // Such a name is a slip, and would silently match no setting or cluster.
         let is_odd = |c: char| c.is_whitespace() || c == '"' || c == '\'';
         if let Some(name) = config
             .settings()
@@ -198,6 +200,7 @@ impl MirrorFile {
 
     /// Returns the settings that reach no worker and no connector. MirrorMaker ignores them silently.
     pub fn ignored_settings(&self) -> Vec<&str> {
+        // These are the settings that MirrorMaker's connectors define.
         let defined = settings::all();
         let scopes: Vec<_> = self
             .clusters
@@ -208,6 +211,7 @@ impl MirrorFile {
             FOR_CONNECTORS,
             FOR_WORKERS,
             FOR_LISTENER,
+            // The node reads these itself.
             &["clusters", "dedicated.mode."],
         ]
         .concat();
@@ -271,6 +275,7 @@ impl MirrorFile {
         target: &str,
         connector: &str,
     ) -> Settings {
+        // Later settings override earlier ones: the defaults, the top level, the two clusters, and then the flow.
         let defined = settings::all();
         let mut settings = Settings::from([
             ("name".to_owned(), connector.to_owned()),
@@ -286,6 +291,7 @@ impl MirrorFile {
             self.select(|name| defined.setting(name).is_some() || has_prefix(name, FOR_CONNECTORS)),
         );
 
+        // `A.consumer.x` becomes `source.consumer.x`, and `A.x` becomes `source.cluster.x`.
         for (side, alias) in [("source", source), ("target", target)] {
             for (name, value) in self.cluster_settings(alias) {
                 let scope = if has_prefix(&name, &CLIENTS) {

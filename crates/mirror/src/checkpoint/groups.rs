@@ -29,6 +29,7 @@ pub fn sync_group<'a>(
     group: &'a str,
     checkpoints: &'a Checkpoints,
 ) -> BoxFuture<'a, Result<GroupSync, Error>> {
+    // The boxed future and `#[inline(never)]` keep the callers' machine code small.
     Box::pin(async move {
         let current = committed(target, group).await?;
         let mut ahead = Committed::new();
@@ -43,6 +44,7 @@ pub fn sync_group<'a>(
                     checkpoint.partition.clone(),
                     GroupOffset {
                         offset,
+                        // A checkpoint has no leader epoch of the target.
                         leader_epoch: None,
                         metadata,
                     },
@@ -56,6 +58,7 @@ pub fn sync_group<'a>(
 
         let failed = format!("cannot commit the offsets of group {group}");
         let outcomes: Vec<_> = match target.alter_group_offsets(group, &ahead).await {
+            // A refusal of the whole request is judged like that of a partition.
             Err(AdminError::Refused { refusal, .. }) => vec![Err(refusal)],
             answer => answer
                 .context(&failed)?

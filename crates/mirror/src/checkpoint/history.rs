@@ -38,10 +38,12 @@ impl SyncHistory {
         }
 
         slots[0] = filler;
-        // A slot that has become too old takes a displaced sync that fits there, or repeats its neighbour.
+        // A slot that has become too old takes a displaced sync that fits there, or repeats its neighbour. `displaced`
+        // is the index in `before` of the newest overwritten sync that is neither placed nor dropped yet.
         let mut displaced = 0;
         for slot in 1..SLOTS {
             let newer = slots[slot - 1];
+            // This slot can stay, and so can all older ones.
             if is_near(newer, slots[slot], slot - 1) {
                 break;
             }
@@ -54,6 +56,8 @@ impl SyncHistory {
                     && slots
                         .get(slot + 1)
                         .is_none_or(|older| is_apart(candidate, *older, slot));
+                // A candidate that is too close to its newer neighbour is dropped, and one that the next index repeats
+                // is met there again. Any other one ends the search, and waits for an older slot unless it fits.
                 let is_spent = !has_room || before[displaced + 1] == candidate;
                 if fits {
                     filler = candidate;
@@ -85,10 +89,12 @@ impl SyncHistory {
     }
 }
 
+/// Whether the syncs of `slot` and the next slot are close enough to be neighbours.
 fn is_near(newer: Kept, older: Kept, slot: usize) -> bool {
     distance(newer, older) <= 1 << slot
 }
 
+/// Whether the syncs of `slot` and the next slot are the same, or far enough apart to be worth two slots.
 fn is_apart(newer: Kept, older: Kept, slot: usize) -> bool {
     newer == older || distance(newer, older) >= 1 << slot.saturating_sub(2)
 }

@@ -35,6 +35,7 @@ impl SourceConnector for MirrorCheckpoint {
 
     async fn start(config: Config, context: SourceConnectorContext) -> Result<Self, Error> {
         let flow = Flow::new(config.settings())?;
+        // A connector without groups gets no tasks, and so stays idle.
         if !flow.is_on("enabled") || !has_checkpoints(&flow) {
             return Ok(Self {
                 flow,
@@ -47,13 +48,14 @@ impl SourceConnector for MirrorCheckpoint {
             &flow,
             Side::Target,
             &flow.checkpoints_topic(),
-            "checkpoints",
+            /* kind */ "checkpoints",
         )
         .await?;
 
         let source = flow.admin(Side::Source)?;
         let mut timer = Periodic::new(&flow, "refresh.groups")?;
         let groups = watch::Sender::new(find_groups(&flow, &source).await?);
+        // A new timer is due at once. The search above counts as its first run.
         timer.done(Ok(()));
 
         let own_flow = flow.clone();
@@ -67,6 +69,7 @@ impl SourceConnector for MirrorCheckpoint {
                 {
                     context.request_task_reconfiguration();
                 }
+                // After a failure the known groups stay. The timer logs it, and is due again soon.
                 timer.done(refreshed.map(drop));
             }
         }));

@@ -36,6 +36,7 @@ impl SourceTask for CheckpointTask {
         }
 
         let (side, topic) = flow.offset_syncs_topic();
+        // The channel holds one round's records, so the rounds wait when Connect stops polling.
         let (output, records) = mpsc::channel(1);
         let translator = Translator {
             groups: config.get(ASSIGNED)?,
@@ -48,6 +49,7 @@ impl SourceTask for CheckpointTask {
             flow: flow.clone(),
             output,
         };
+        // Each timer reads the settings `NAME.enabled` and `NAME.interval.seconds`.
         let rounds = translator.run(
             Periodic::new(&flow, "emit.checkpoints")?,
             Periodic::new(&flow, "sync.group.offsets")?,
@@ -94,6 +96,7 @@ struct Translator {
     groups: Vec<String>,
     source: Admin,
     target: Admin,
+    /// Reads the topic of offset syncs, each time from where the last read has ended.
     syncs: Tail,
     histories: BTreeMap<TopicPartition, SyncHistory>,
     /// Without the earlier checkpoints, an old sync could replace one of them with a lower one.
@@ -155,6 +158,7 @@ impl Translator {
         group: &str,
         (partition, committed): (TopicPartition, GroupOffset),
     ) -> Option<SourceRecord> {
+        // An offset has no translation unless its topic is copied, and an offset sync lies at or before it.
         let history = self
             .histories
             .get(&partition)
@@ -172,15 +176,16 @@ impl Translator {
             metadata: committed.metadata,
         };
 
-        let key = source_partition("group", group, &checkpoint.partition);
+        let connect_partition = source_partition("group", group, &checkpoint.partition);
         let now = now_ms();
+        // A checkpoint is new if it translates further than the last one, or the group went back on the source.
         if !self.checkpoints.advance(&checkpoint, now) {
             return None;
         }
         Some(internal_record(
             &self.flow.checkpoints_topic(),
             checkpoint.encode(),
-            key,
+            connect_partition,
             now,
         ))
     }
