@@ -2,6 +2,8 @@
 //!
 //! The table of commands says what each one changes and which cluster it reaches. So this is the one place that
 //! chooses the profile and that refuses a change under a read-only one.
+//!
+//! A profile is a stored file with one cluster's addresses and logins.
 
 use clap::{ArgMatches, Command};
 
@@ -27,12 +29,16 @@ pub(crate) fn admit(mut command: &Command, mut matches: &ArgMatches) -> Result<(
     };
 
     let changes = row.effect.changes(command, matches);
+    // A closed pipe ends a command with the status 0. That must not happen between two steps of a change whose output
+    // only reports on it.
     if changes && row.effect.is_one_change() {
         output::outlive_reader();
     }
+    // A command ends early if its brokers want a login that it lacks. A server keeps waiting for them.
     if !row.effect.serves() {
         missing_login::enable();
     }
+    // From here on, an authorization failure names the right that this command needs.
     rights::explain_refusals_of(row);
 
     let flag = text(matches, "profile");
@@ -44,9 +50,12 @@ pub(crate) fn admit(mut command: &Command, mut matches: &ArgMatches) -> Result<(
         }
     }
 
+    // The choice of the cluster holds for the rest of the process. Other commands name their clusters in options of
+    // their own, or have none.
     match row.reach {
         Reach::Cluster(rights) => {
-            let options = Connection::among(matches, !rights.is_empty());
+            let asks_brokers = !rights.is_empty();
+            let options = Connection::among(matches, asks_brokers);
             choice::choose(options, profile, flag.is_some())
         }
         Reach::Named(_) | Reach::Local => Ok(()),

@@ -128,9 +128,12 @@ impl Start {
             set: self.set.clone(),
             ..Options::default()
         };
-        // Reading may start the process again, and a file of users may be a pipe that is read only once.
+        // This reads the image's variables and mounted files, and restarts the process if a JAAS file is among them. So
+        // it comes before the file of users, which may be a pipe that can be read only once.
         let mut image = ImageStart::read(options, &self.root)?;
 
+        // Confluent's image starts in three steps: `configure` writes the settings to a file, `ensure` refuses the
+        // folders of another cluster, and `launch` runs the node with that file.
         match self.step {
             Some(Step::Configure) => return Ok(image.configure()?),
             Some(Step::Ensure) => return Ok(image.ensure()?),
@@ -138,6 +141,7 @@ impl Start {
             None => {}
         }
 
+        // This checks the settings and the volumes, and formats new folders.
         let loaded = image.prepare(
             format::initial_users(&self.add_scram)?,
             &self.initial_controllers,
@@ -145,7 +149,8 @@ impl Start {
         let setup = Setup::of(&self.setup, &loaded)?;
         let faults = self.faults.as_deref().map(Port::bind).transpose()?;
 
-        // A setup that fails stops the node, and its failure becomes that of the command.
+        // The setup applies the file of `--apply` on a thread of its own. Its failure stops the node through `give_up`,
+        // and becomes that of the command through `report`.
         let (give_up, given_up) = oneshot::channel();
         let (report, reported) = std::sync::mpsc::channel();
         let stop = async move {
@@ -155,6 +160,7 @@ impl Start {
             }
         };
 
+        // This blocks until the node has stopped. The closure is called once the node serves.
         fault::run_node(loaded, faults, stop, move |server| {
             let announce = announcement(server, began);
             match setup {

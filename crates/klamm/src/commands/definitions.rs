@@ -211,9 +211,9 @@ impl Export {
             ));
         }
 
-        let is_asked = self.registry.is_named() || self.parts.only.contains(&Part::Schemas);
+        let wants_schemas = self.registry.is_named() || self.parts.only.contains(&Part::Schemas);
         let admin = self.connection.admin()?;
-        let registry = if is_asked {
+        let registry = if wants_schemas {
             Some(self.registry.client()?)
         } else {
             None
@@ -223,19 +223,23 @@ impl Export {
             registry: registry.as_ref(),
         };
 
+        // `empty` has every part, and `read_like` reads only the parts that are left after the selection.
         let mut definitions =
             Definitions::read_like(cluster, &self.parts.select(Definitions::empty())).await?;
 
+        // A registry's topic shows that the export lacks something. `unread` collects the notes on such omissions.
         let has_schemas = definitions
             .topics
             .as_ref()
             .is_some_and(|topics| topics.contains_key("_schemas"));
-        if has_schemas && !is_asked && self.parts.only.is_empty() {
+        if has_schemas && !wants_schemas && self.parts.only.is_empty() {
             definitions
                 .unread
                 .push("the schemas are left out; name their registry with --registry".to_owned());
         }
 
+        // The copies of databases are exported if a worker is known. With `--only copies`, an unknown worker is an
+        // error.
         let mut copies = None;
         if self.parts.only.contains(&Part::Copies)
             || (self.worker.url().is_some() && self.parts.has(Part::Copies))
@@ -246,6 +250,8 @@ impl Export {
             note(sentence);
         }
 
+        // The file gets `protect-records: true`, and takes the topic rules out of the brokers' settings. With `--only`,
+        // those settings may not have been read, so the rules are read by themselves.
         let mut file = File::protecting(definitions);
         file.copies = copies;
         if self.parts.only.contains(&Part::TopicRules) {
@@ -279,7 +285,7 @@ impl Apply {
         let worker = wanted.needs_worker().then(|| self.worker.api());
         let worker = worker.transpose()?;
         let producer = wanted.file.records.is_some();
-        let producer = producer.then(|| self.connection.producer_config(&[]));
+        let producer = producer.then(|| self.connection.producer_config(/* options */ &[]));
         let admin = self.connection.admin()?;
         let target = Target {
             cluster: Cluster {
@@ -291,6 +297,7 @@ impl Apply {
         };
 
         let mut changes = Changes::plan(&target, &wanted, &Options::pruning(self.prune)).await?;
+        // Each change that can destroy records becomes an obstacle, with this remedy in its text.
         if self.protect_records {
             changes.protect_records("leave out --protect-records, and add --allow-data-loss");
         } else if wanted.file.protects_records && !self.allow_data_loss {
@@ -302,6 +309,7 @@ impl Apply {
             print_plan(&mut output, &changes)?;
         }
 
+        // JSON is printed after a failure too, with the obstacles and the number of changes that were made.
         let mut made = 0;
         let outcome = self.carry_out(&target, &changes, &mut made).await;
         if self.json {

@@ -121,6 +121,7 @@ pub(crate) fn print(output: &mut Output, report: &Report) -> Result<(), Failure>
         ))?;
         output.line(format!("  {}", printable(why)))?;
 
+        // `mend` has the commands and steps that fix the finding.
         for line in mend.iter().take(MEND_LINES_MAX) {
             output.line(format!("    {}", printable(line)))?;
         }
@@ -133,6 +134,7 @@ pub(crate) fn print(output: &mut Output, report: &Report) -> Result<(), Failure>
         output.line("")?;
     }
 
+    // If a subject was left out after a refusal, `named_in` adds the right that the user lacks.
     for subject in &report.unchecked {
         output.line(format!(
             "not checked: {}",

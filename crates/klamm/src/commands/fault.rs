@@ -360,6 +360,7 @@ impl Api {
         let answer = requester.send(request).await.context(absent)?;
         let body: Value = serde_json::from_slice(&answer.body).context(absent)?;
 
+        // The API's refusals have a message, so a refusal without one comes from another server.
         match body["message"].as_str() {
             _ if answer.status.is_success() => Ok(body),
             Some(message) if answer.status == 400 => Err(Failure::usage(message)),

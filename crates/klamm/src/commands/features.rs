@@ -90,6 +90,7 @@ impl Features {
 }
 
 impl Describe {
+    /// Prints the features. A feature is held back by the brokers that support a lower level than another broker.
     async fn run(&self) -> Result<(), Failure> {
         let features = features::describe(&self.connection.admin()?).await?;
 
@@ -141,7 +142,7 @@ impl Change {
         }
 
         // The controller checks the change first, without making it.
-        features::change(&admin, &levels, direction, true).await?;
+        features::change(&admin, &levels, direction, /* validate_only */ true).await?;
         for (name, level) in &levels {
             output.line(format!(
                 "{name}: {} → {}",
@@ -155,7 +156,7 @@ impl Change {
             self.consent.confirm(|| {
                 "A change of a feature level may be impossible to take back.".to_owned()
             })?;
-            features::change(&admin, &levels, direction, false).await?;
+            features::change(&admin, &levels, direction, /* validate_only */ false).await?;
         }
         output.line(if self.execute {
             "done"

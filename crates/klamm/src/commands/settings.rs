@@ -169,6 +169,7 @@ fn full_text(scope: Scope, setting: &Setting) -> String {
     }
     line("changes", mode_text(setting.mode));
 
+    // The factor converts the unit of the other setting, such as hours to milliseconds.
     if let Some((name, factor)) = setting.fallback {
         let times = if factor == 1 {
             String::new()

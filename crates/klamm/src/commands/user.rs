@@ -142,6 +142,7 @@ impl Create {
                 "user {name} exists already; --replace gives it a new password"
             )));
         }
+        // A dry run ends in `confirm` or else in `announce`, which does nothing in a real run.
         if exists {
             self.caution
                 .confirm(|| format!("The present password of user {name} stops working."))?;

@@ -1,4 +1,6 @@
 //! A profile while it is made or changed. It is stored only if clients can be made from it.
+//!
+//! A profile is a file with one cluster's addresses and logins.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -83,6 +85,7 @@ impl Draft {
                     || self.settings.keys().any(|name| name.starts_with("ssl."))
             }
         };
+        // Any other mechanism takes no password, so it is replaced.
         let mechanism = get(MECHANISM)
             .filter(|mechanism| mechanism == "PLAIN" || mechanism.starts_with("SCRAM-"))
             .unwrap_or_else(|| "SCRAM-SHA-512".to_owned());
@@ -104,6 +107,7 @@ impl Draft {
         } else {
             "SASL_PLAINTEXT"
         };
+        // An earlier login under librdkafka's names must not stay in the file beside the new one.
         self.settings.remove("sasl.username");
         self.settings.remove("sasl.password");
         self.settings.insert(PROTOCOL.into(), protocol.into());
@@ -144,7 +148,7 @@ impl Draft {
         Ok(profile)
     }
 
-    /// Returns whether a profile has such a setting. librdkafka's names become Kafka's.
+    /// Stores a setting if a profile can have it, and returns whether it can. librdkafka's names become Kafka's.
     fn take(&mut self, name: &str, value: &str) -> Result<bool, Failure> {
         let name = match name {
             "metadata.broker.list" => BROKERS,
@@ -155,6 +159,8 @@ impl Draft {
             return Ok(true);
         }
 
+        // A profile always names brokers, and a client refuses controllers beside them. The services are the registry,
+        // the Connect worker and the Iceberg catalog.
         let is_kept = (AdminConfig::names().contains(&name) && name != "bootstrap.controllers")
             || name.starts_with("config.providers")
             || name == READ_ONLY

@@ -67,11 +67,13 @@ pub(crate) async fn found() -> Failure {
 
 /// `None` if a broker serves the client, or if none says why it does not.
 async fn ask(client: &ClientConfig) -> Option<Failure> {
+    // The command's own client reports wrong settings and unreachable brokers, so such failures are ignored here.
     let security = klamm_login::link_security(&client.security).ok()?;
     let metadata = MetadataRequest {
         topics: Some(Vec::new()),
         ..Default::default()
     };
+    // No broker has the empty mechanism, so a SASL listener refuses it and lists those that it has.
     let handshake = SaslHandshakeRequest {
         mechanism: "".into(),
     };
@@ -96,8 +98,10 @@ async fn ask(client: &ClientConfig) -> Option<Failure> {
             return None;
         };
 
+        // The broker has closed the first connection, so the handshake needs another.
         let answer = dial().await?.call(&handshake, TIMEOUT).await.ok()?;
         if answer.error_code == ErrorCode::UNSUPPORTED_SASL_MECHANISM {
+            // The loop goes on, since a later address may serve the client without a login.
             failure.get_or_insert(Failure::new(format!(
                 "{peer} wants a login by {}; set security.protocol, sasl.mechanism and sasl.jaas.config in \
                  --command-config, or make a profile with klamm profile create NAME --user USER",

@@ -1,4 +1,7 @@
 //! How commands find a cluster: the options every client command has, made into clients.
+//!
+//! A profile is a stored file with one cluster's addresses and logins. The services of a cluster are its schema
+//! registry, its Connect worker and its Iceberg catalog.
 
 pub(crate) mod choice;
 mod client_file;
@@ -248,6 +251,7 @@ impl Connection {
 
     /// Returns the settings in the order in which they are applied: Klamm's defaults, the profile, the file,
     /// the options, and `--property`. The last one of a name wins.
+    /// `known` has the names that this kind of client takes.
     fn properties(
         &self,
         known: &[&str],
@@ -259,6 +263,9 @@ impl Connection {
         let mut properties: Properties = patience
             .map(|(name, ms)| Property::new(name, *ms, Origin::Default))
             .collect();
+
+        // `client_settings` returns a file's known settings. It objects to a name that no client has, unless the
+        // closure says that the command uses it elsewhere.
         if let Some(profile) = self.profile() {
             let is_own = |name: &str| name == READ_ONLY || service::has_setting(name);
             properties.extend(profile.file.client_settings(known, is_own)?);

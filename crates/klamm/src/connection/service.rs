@@ -95,8 +95,9 @@ impl Service {
         };
         self.check_logins(&url)?;
 
-        let is_profiles = of_profile.is_some_and(|own| is_same(&own, &url));
-        let files = [profile.filter(|_| is_profiles), command_config];
+        // The profile's settings and login are used only for its own address, so that no other host gets its password.
+        let is_profile_address = of_profile.is_some_and(|own| is_same(&own, &url));
+        let files = [profile.filter(|_| is_profile_address), command_config];
         let mut settings = Vec::new();
         let mut security = SecuritySettings::default();
         for file in files.iter().flatten() {
@@ -112,7 +113,7 @@ impl Service {
             login: Login::of(&security),
             profile: connection
                 .profile()
-                .filter(|_| is_profiles)
+                .filter(|_| is_profile_address)
                 .map(|profile| profile.name().to_owned()),
         }))
     }
@@ -236,20 +237,28 @@ impl Service {
                 Self::Registry => {
                     let registry = Client::new(url).ok()?;
                     let path = ["v1", "metadata", "id"];
-                    let answer = registry.request("GET", &path, "", Value::Null).await;
+                    let answer = registry
+                        .request("GET", &path, /* query */ "", Value::Null)
+                        .await;
                     answer.ok()?["scope"]["clusters"]["kafka-cluster"].clone()
                 }
                 Self::Worker => {
                     let worker = RestClient::new(url).ok()?;
+                    // The root of Connect's REST API names the cluster.
                     worker.call("GET", &[], "", None).await.ok()?["kafka_cluster_id"].clone()
                 }
                 // A catalog does not know a cluster.
                 Self::Catalog => return None,
             };
             let named = named.as_str()?;
+            // `--property` may have settings of the command's producer or consumer, which an admin client would refuse.
             let admin = connection.clone().for_all_clients().admin().ok()?;
-            let cluster = admin.describe_cluster(false).await.ok()?;
+            let cluster = admin
+                .describe_cluster(/* include_fenced */ false)
+                .await
+                .ok()?;
             let is_same = named == cluster.cluster_id;
+            // Different ids prove another cluster. Equal ids prove nothing if they are the one that all images share.
             (!is_same || named != IMAGES_CLUSTER_ID).then_some(is_same)
         };
 
@@ -259,6 +268,7 @@ impl Service {
             let runtime = runtime.enable_all().build().ok()?;
             let proof = async { tokio::time::timeout(PROOF_PATIENCE, proof).await };
             let proven = runtime.block_on(proof);
+            // Dropping the runtime would wait for its blocking tasks, such as a DNS lookup.
             runtime.shutdown_background();
             proven.ok()?
         };

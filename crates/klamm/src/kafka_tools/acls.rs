@@ -101,8 +101,11 @@ fn list(flags: &Flags, acls: &[Acl]) -> Result<(), Failure> {
 }
 
 /// Removes ACLs. Without a principal, it removes all ACLs of the resources.
+/// `selected` has a filter for each resource. There is at least one, and all have the same pattern type.
 async fn remove(admin: &Admin, flags: &Flags, mut selected: Vec<AclFilter>) -> Result<(), Failure> {
     if flags.has("allow-principal") || flags.has("deny-principal") {
+        // `entries` does not get the pattern type, since an ACL cannot have a filter's `any` or `match`. So it is put
+        // back here. The cluster's ACLs are always literal.
         let pattern = |acl: &Acl| match acl.resource_type {
             AclResourceType::Cluster => PatternFilter::Only(PatternType::Literal),
             _ => selected[0].pattern,

@@ -140,6 +140,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     }
 }
 
+/// Prints the nodes in the layout of Kafka's tool, from which the widths come. Controllers have no column STATE.
 fn endpoints(nodes: &[ClusterNode], are_controllers: bool) -> Result<(), Failure> {
     let host_width = nodes
         .iter()
@@ -205,13 +206,14 @@ pub(super) async fn quorum(flags: &Flags) -> Result<(), Failure> {
 }
 
 fn status(cluster_id: &str, quorum: &Quorum, leader: &QuorumReplica) -> [String; 8] {
-    let last = quorum
+    let slowest = quorum
         .voters
         .iter()
         .min_by_key(|voter| voter.log_end_offset)
         .unwrap_or(leader);
-    let lag_ms = match last.last_caught_up_ms {
-        _ if last.log_end_offset == leader.log_end_offset => 0,
+    let lag_ms = match slowest.last_caught_up_ms {
+        _ if slowest.log_end_offset == leader.log_end_offset => 0,
+        // The leader does not know when this voter was last caught up, and -1 stands for unknown.
         ..0 => -1,
         caught_up_ms => leader.last_caught_up_ms - caught_up_ms,
     };
@@ -239,7 +241,7 @@ fn status(cluster_id: &str, quorum: &Quorum, leader: &QuorumReplica) -> [String;
         ("HighWatermark:", quorum.high_watermark.to_string()),
         (
             "MaxFollowerLag:",
-            (leader.log_end_offset - last.log_end_offset).to_string(),
+            (leader.log_end_offset - slowest.log_end_offset).to_string(),
         ),
         ("MaxFollowerLagTimeMs:", lag_ms.to_string()),
         ("CurrentVoters:", list(&quorum.voters)),

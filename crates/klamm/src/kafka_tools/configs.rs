@@ -43,6 +43,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let entities = entities(flags)?;
     let admin = flags.connection()?.admin()?;
 
+    // There is one entity, or a user with a client. So the first one decides between settings and quotas.
     let with_settings = entities[0].resource.map(|kind| (kind, &entities[0]));
     if action == "describe" {
         return match with_settings {
@@ -64,6 +65,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
                 name,
                 change: value.map_or(ConfigChange::Delete, ConfigChange::Set),
             };
+            // The default entity has the empty name.
             let resource = ConfigResource {
                 kind,
                 name: entity.named().unwrap_or_default().to_owned(),
@@ -72,7 +74,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
                 admin
                     .alter_configs(
                         &[(resource, changes.into_iter().map(change).collect())],
-                        false,
+                        /* validate_only */ false,
                     )
                     .await?,
             )?;
@@ -106,6 +108,8 @@ fn entities(flags: &Flags) -> Result<Vec<Entity>, Failure> {
 
     let mut kinds = Vec::new();
     let mut names = Vec::new();
+    // The long form is `--entity-type topics --entity-name a`. A short one, as `--topic a` or `--user-defaults`, gives
+    // both the type and the name.
     let is_long = ["entity-type", "entity-name", "entity-default"]
         .iter()
         .any(|option| flags.has(option));
@@ -208,19 +212,22 @@ async fn describe(
     let names: Vec<String> = match (kind, &entity.name) {
         (_, Some(_)) => vec![entity.named().unwrap_or_default().to_owned()],
         (ResourceType::Topic, None) => admin
-            .list_topics(true)
+            .list_topics(/* include_internal */ true)
             .await?
             .iter()
             .map(|topic| topic.name.to_string())
             .collect(),
         (ResourceType::Group, None) => admin
-            .list_groups(&[], &[])
+            .list_groups(/* states */ &[], /* kinds */ &[])
             .await?
             .into_iter()
             .map(|group| group.id)
             .collect(),
         (ResourceType::Broker, None) => {
-            let brokers = admin.describe_cluster(false).await?.brokers;
+            let brokers = admin
+                .describe_cluster(/* include_fenced */ false)
+                .await?
+                .brokers;
             brokers
                 .iter()
                 .map(|node| node.broker.id.to_string())
@@ -239,7 +246,10 @@ async fn describe(
         .into_iter()
         .map(|name| ConfigResource { kind, name })
         .collect();
-    let outcomes = admin.describe_configs(&resources, false).await?;
+    let outcomes = admin
+        .describe_configs(&resources, /* include_documentation */ false)
+        .await?;
+    // Kafka's tool answers a single missing topic with this line, and not with a failure.
     if let [
         (
             topic,
@@ -321,7 +331,7 @@ fn source_name(source: ConfigSource) -> &'static str {
     }
 }
 
-/// Changes quotas and SCRAM credentials. All changes are checked before the first is made.
+/// Changes quotas and SCRAM credentials. All values are parsed before the first change is made.
 async fn alter_quotas(
     admin: &Admin,
     entities: &[Entity],
@@ -413,6 +423,7 @@ async fn describe_quotas(admin: &Admin, entities: &[Entity]) -> Result<(), Failu
             ("client", "client-id", found.client_id),
             ("ip", "ip", found.ip),
         ];
+        // A quota is meant if it has exactly the entity types that were asked for, with their names where given.
         let is_meant = parts.iter().all(|(kind, _, name)| {
             match entities.iter().find(|entity| entity.kind == *kind) {
                 Some(asked) => name.is_some() && (asked.name.is_none() || asked.name == *name),
@@ -439,6 +450,7 @@ async fn describe_quotas(admin: &Admin, entities: &[Entity]) -> Result<(), Failu
         }
     }
 
+    // Users also have SCRAM credentials, but the default user has none. An empty list asks for all users.
     if let [
         entity @ Entity {
             kind: "user",

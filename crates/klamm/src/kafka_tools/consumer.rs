@@ -32,6 +32,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         formatter.write(record, out)
     }));
 
+    // A negative count or timeout means no limit.
     let max_count = flags
         .number::<i64>("max-messages")?
         .and_then(|count| u64::try_from(count).ok());
@@ -40,12 +41,13 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         .and_then(|ms| u64::try_from(ms).ok())
         .map(Duration::from_millis);
 
-    let printer = Printer::new(style, None, Output::stdout(), max_count);
+    let printer = Printer::new(style, /* decoding */ None, Output::stdout(), max_count);
     let consumer = begin(flags)?;
     let is_member = !flags.has("partition");
     let result = Reader {
         consumer,
         printer,
+        // There are no end offsets to stop at.
         progress: None,
         is_member,
         timeout,
@@ -63,6 +65,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
 }
 
 fn begin(flags: &Flags) -> Result<Consumer, Failure> {
+    // Exactly one of these options must be given.
     let source = flags.action(&["topic", "include", "whitelist"])?;
     let partition = flags.number("partition")?;
     if partition.is_none() && flags.has("offset")
@@ -84,10 +87,11 @@ fn begin(flags: &Flags) -> Result<Consumer, Failure> {
         settings.extend(flags.value(option)?.map(|value| (name, value.to_owned())));
     }
 
+    // These are the tool's older names of `--command-config` and `--command-property`.
     let connection = flags.connection_with(&["consumer.config"], &["consumer-property"])?;
     let mut config = connection.consumer_config(&settings)?;
     if config.group_id.is_none() && partition.is_none() {
-        // ACLs for this tool name the prefix of its groups.
+        // Existing ACLs for Kafka's tool name this prefix. No later run uses the group, so it commits nothing.
         config.group_id = Some(format!("console-consumer-{}", random_uuid()));
         config.enable_auto_commit = false;
     }
@@ -146,6 +150,8 @@ struct Formatter {
 
 impl Formatter {
     fn new(flags: &Flags) -> Result<Self, Failure> {
+        // The properties come from the file of the first option, and then from the other two. Reading one removes it,
+        // so those that are left at the end get a warning.
         let mut given = TextProperties::new(
             flags,
             "formatter-config",
@@ -162,7 +168,8 @@ impl Formatter {
         ];
         let mut fields = Vec::new();
         for (name, field) in names {
-            if given.is_on(&format!("print.{name}"), name == "value") {
+            let is_on_by_default = name == "value";
+            if given.is_on(&format!("print.{name}"), is_on_by_default) {
                 fields.push(field);
             }
         }

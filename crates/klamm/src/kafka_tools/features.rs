@@ -144,6 +144,7 @@ fn shown(name: &str, level: i16) -> String {
 
 /// `verb` is `upgrade`, `downgrade` or `disable`.
 async fn change(flags: &Flags, verb: &str) -> Result<(), Failure> {
+    // A closed pipe would otherwise end the command with the status 0, whatever became of the change.
     output::outlive_reader();
     let admin = flags.admin()?;
     let levels = match flags.value("release-version")? {
@@ -166,6 +167,7 @@ async fn change(flags: &Flags, verb: &str) -> Result<(), Failure> {
         match features::change(&admin, &levels, direction, is_dry_run).await {
             Ok(()) => BTreeMap::new(),
             Err(Error::Refused(refused)) => refused.into_iter().collect(),
+            // A refusal of the whole request is reported for each feature.
             Err(Error::Admin(AdminError::Refused { refusal, .. })) => levels
                 .keys()
                 .map(|name| (name.clone(), refusal.clone()))

@@ -71,6 +71,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         return list(&admin, flags.value("state")?).await;
     }
 
+    // `action` fails unless exactly one of the options is given.
     let views = ["offsets", "members", "state"];
     let view = if views.iter().any(|view| flags.has(view)) {
         flags.action(&views)?
@@ -150,8 +151,11 @@ async fn list(admin: &Admin, states: Option<&str>) -> Result<(), Failure> {
     }
 }
 
+/// Returns the table with a row for each partition that has a committed offset or is assigned to a member.
 async fn offsets(admin: &Admin, group: &GroupDescription) -> Result<Vec<String>, Failure> {
-    let committed = admin.list_group_offsets(&group.id, None).await?;
+    let committed = admin
+        .list_group_offsets(&group.id, /* partitions */ None)
+        .await?;
     let mut owners: BTreeMap<&TopicPartition, Option<&GroupMember>> = committed
         .keys()
         .map(|partition| (partition, None))

@@ -13,6 +13,7 @@ pub(super) const OPTIONS: &str = "describe topic-list= broker-list=";
 
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     flags.note_ignored_words();
+    // `--describe` is the only action, and is still required.
     flags.action(&["describe"])?;
     let topics: Vec<String> = flags.list("topic-list")?;
     let named: Vec<i32> = flags.list("broker-list")?;

@@ -181,6 +181,7 @@ fn may_name_script(word: &str) -> bool {
             .any(|start| word.starts_with(start))
 }
 
+/// Returns the meaning of a script with its arguments. `None` if `path` names no known script.
 fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
     let name = Path::new(path)
         .file_name()?
@@ -197,12 +198,13 @@ fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
                 .collect(),
         )
     };
-    let owned = || rest.iter().map(|word| (*word).to_owned()).collect();
+    let arguments = || rest.iter().map(|word| (*word).to_owned()).collect();
     let changes_group =
         |word: &&str| ["--delete", "--delete-offsets", "--reset-offsets"].contains(word);
 
     Some(match (name, rest) {
-        ("entrypoint", [_, ..]) => Invocation::Other(owned()),
+        // `entrypoint` and `run` are the start scripts of Kafka's container images.
+        ("entrypoint", [_, ..]) => Invocation::Other(arguments()),
         ("run" | "entrypoint", _) => own(&["container", "start"], rest),
         (STORAGE, ["format" | "random-uuid", ..]) => own(&[], rest),
         (STORAGE, _) => Invocation::Refused(Failure::new(
@@ -221,14 +223,17 @@ fn script(path: &str, rest: &[&str]) -> Option<Invocation> {
         ("kafka-cluster", ["unregister", ..]) => Invocation::Refused(Failure::new(
             "kafka-cluster has no unregister here; use `klamm broker decommission`",
         )),
-        // Kafka's tool asks no question.
+        // `klamm group` makes the changes, and understands Kafka's flags. It gets `--yes`, since Kafka's tool asks no
+        // question.
         (GROUPS, _) if rest.iter().any(changes_group) => {
             own(&["group"], &[rest, &["--yes"]].concat())
         }
         _ => {
+            // Confluent's images have their readiness checks under both names.
             let name = if name == "ub" { "cub" } else { name };
             match TOOLS.iter().find(|tool| tool.name == name) {
-                Some(tool) => Invocation::Tool(tool, owned()),
+                Some(tool) => Invocation::Tool(tool, arguments()),
+                // Kafka's other scripts are refused with the command to use instead.
                 None => Invocation::Refused(replaced::refusal(name)?),
             }
         }

@@ -18,6 +18,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         "max-timestamp" | "-3" => OffsetSpec::MaxTimestamp,
         "earliest-local" | "-4" => OffsetSpec::EarliestLocal,
         "latest-tiered" | "-5" => OffsetSpec::LatestTiered,
+        // The option is given here, so the default is never used.
         _ => OffsetSpec::Timestamp(flags.number("time")?.unwrap_or_default()),
     };
     let numbers = flags

@@ -87,6 +87,7 @@ async fn create(admin: &Admin, flags: &Flags) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Lists, describes, deletes or alters the topics that the options name. `--topic-id` overrides `--topic`.
 async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), Failure> {
     let pattern = flags.value("topic")?;
     let id = flags.value("topic-id")?;
@@ -98,8 +99,8 @@ async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), F
     .await?;
     topics.retain(|topic| id.is_none_or(|id| topic.id.to_string() == id));
 
-    let is_expected = action != "list" && !flags.has("if-exists") && topics.is_empty();
-    if let Some(name) = id.or(pattern).filter(|_| is_expected) {
+    let lacks_expected_topic = action != "list" && !flags.has("if-exists") && topics.is_empty();
+    if let Some(name) = id.or(pattern).filter(|_| lacks_expected_topic) {
         return Err(Failure::new(format!(
             "Topic '{name}' does not exist as expected"
         )));
@@ -116,6 +117,7 @@ async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), F
                 .number("partitions")?
                 .ok_or_else(|| Failure::new("--alter needs --partitions"))?;
             let assignment = assignment(flags)?;
+            // The option lists the replicas of all partitions, and the request takes only those of the new ones.
             let grown = |topic: &Arc<Topic>| {
                 let assignment = assignment
                     .clone()
@@ -124,7 +126,10 @@ async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), F
             };
             all_done(
                 admin
-                    .create_partitions(&topics.iter().map(grown).collect(), false)
+                    .create_partitions(
+                        &topics.iter().map(grown).collect(),
+                        /* validate_only */ false,
+                    )
                     .await?,
             )
             .map(drop)
@@ -187,9 +192,13 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
         .iter()
         .map(|topic| ConfigResource::topic(&*topic.name))
         .collect();
-    let configs: BTreeMap<_, _> = all_done(admin.describe_configs(&resources, false).await?)?
-        .into_iter()
-        .collect();
+    let configs: BTreeMap<_, _> = all_done(
+        admin
+            .describe_configs(&resources, /* include_documentation */ false)
+            .await?,
+    )?
+    .into_iter()
+    .collect();
 
     let mut partitions: BTreeMap<Arc<str>, Vec<_>> = BTreeMap::new();
     for partition in admin
@@ -204,7 +213,7 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
 
     // A user who may describe topics and not the cluster still gets the rest, as from Kafka's tool.
     let moves = admin
-        .list_partition_reassignments(None)
+        .list_partition_reassignments(/* partitions */ None)
         .await
         .unwrap_or_default();
 
@@ -218,6 +227,7 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
         let entries = configs.get(resource).map_or(&[][..], Vec::as_slice);
         let mut partitions = partitions.remove(&topic.name).unwrap_or_default();
         partitions.sort_by_key(|partition| partition.partition.partition);
+        // The replicas that a reassignment is adding do not count toward the replication factor.
         let factor = |partition: &PartitionDescription| {
             moves
                 .get(&partition.partition)
@@ -226,6 +236,8 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
                 })
         };
 
+        // The head is the topic's own line, which a filter on partitions leaves out. A setting counts as an override
+        // unless its source is Kafka's default.
         if filters.is_empty() && (!only_heads || entries.iter().any(ConfigEntry::is_set)) {
             lines.push(head(topic, partitions.first().map_or(0, factor), entries));
         }

@@ -74,7 +74,7 @@ impl Reader {
                 .map_err(Stop::Failed)
         });
         let mut closed = pin!(stdout_closed());
-        let mut waiting = ProgressLine::new(true);
+        let mut waiting = ProgressLine::new(/* is_quiet_terminal */ true);
         let mut is_pause_noted = false;
         let mut quiet_since = Instant::now();
 
@@ -82,6 +82,7 @@ impl Reader {
             let event = match self.consumer.try_next() {
                 Some(event) => event,
                 None => {
+                    // The wait may be long, so the buffered output is written first.
                     self.printer.flush()?;
                     tokio::select! {
                         event = self.consumer.next() => event,
@@ -108,7 +109,7 @@ impl Reader {
                 stopped = &mut stop => return stopped,
                 () = std::future::ready(()) => {}
             }
-            // The consumer fetches ahead on this same thread.
+            // The consumer fetches ahead on this same thread, so the loop has to yield now and then.
             tokio::task::consume_budget().await;
         }
         Ok(())

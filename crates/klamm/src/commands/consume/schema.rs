@@ -95,6 +95,7 @@ struct Part {
     is_filtered: bool,
     /// Whether a failing registry ends the command, whose result would be wrong without it.
     stops_at_outage: bool,
+    /// Whether the note on data that is printed undecoded was shown. It is shown once.
     has_noted_bytes: bool,
 }
 
@@ -115,6 +116,7 @@ impl SchemaArgs {
         let value_file = open(self.schema_file.as_deref(), self.message.as_deref()).await?;
         let shows_all = self.decode || is_for_people;
 
+        // Only a required schema without a file makes an unknown registry an error.
         let needs_registry =
             self.key_schema && key_file.is_none() || self.schema && value_file.is_none();
         let registry = if needs_registry {
@@ -130,6 +132,8 @@ impl SchemaArgs {
         let is_named = self.address.is_named();
         let mut decoding = Decoding::new(registry.as_ref(), is_named, selection);
         decoding.skipped = self.skip_bad_records.then_some(0);
+        // A user who names a registry and gives `--decode` relies on decoded values. `--decode` does not do the same
+        // for keys, which may be binary and only look as if they named a schema.
         decoding.value.stops_at_outage |= is_named && self.decode;
         for (part, needs_schema, file) in [
             (&mut decoding.key, self.key_schema, key_file),
@@ -248,6 +252,8 @@ impl Decoding {
 }
 
 impl Part {
+    /// Decodes a key or a value. Data that does not decode comes back as `Content::Bytes`, with the reason if it should
+    /// have had a schema.
     async fn decode<'r>(
         &mut self,
         record: &Consumed<'_>,
@@ -261,7 +267,8 @@ impl Part {
         let name = self.name;
         let place = || format!("{}: the {name}", record.place());
 
-        // While the registry fails, every record looks bad. None is skipped, or left out by a filter.
+        // While the registry fails, every record looks bad. The command stops, since it would otherwise skip sound
+        // records or filter them out.
         if let Content::Bytes(_, Some(reason)) = &content
             && self.stops_at_outage
             && self.decoder.outage().is_some()
@@ -269,6 +276,7 @@ impl Part {
             return Err(Failure::new(format!("{}: {reason}", place())));
         }
 
+        // Protobuf silently skips the fields that the file lacks. The file reports this once.
         if let Some(omission) = self.file.as_mut().and_then(SchemaFile::take_omission) {
             note(&format!(
                 "warning: {} is not shown whole, nor are others like it: {omission}; \
@@ -276,6 +284,7 @@ impl Part {
                 place()
             ));
         }
+        // A required part needs no note, since `fault` reports it.
         if let Some(reason) = content.decoding_failure()
             && self.is_shown
             && !self.is_required

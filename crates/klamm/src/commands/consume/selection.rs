@@ -27,12 +27,13 @@ pub(super) struct SelectionArgs {
 
 pub(crate) struct Selection {
     filter: Filter,
-    /// `None` once it has named the unknown fields.
+    /// Tracks the filter's fields that no record has had, which may be misspelt. `None` once it has named them.
     census: Option<Census>,
     read: u64,
     read_max: Option<u64>,
     /// Whether the search goes on until it is stopped, and has had no match.
     is_endless_miss: bool,
+    /// Whether the note on a key or value that is not JSON was shown.
     has_warned: bool,
 }
 
@@ -133,6 +134,7 @@ impl Selection {
         }
     }
 
+    /// Whether `--max-read` is reached.
     pub(super) fn is_spent(&self) -> bool {
         self.read_max.is_some_and(|max| self.read >= max)
     }

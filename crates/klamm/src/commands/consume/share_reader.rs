@@ -36,9 +36,10 @@ async fn read_until_done(
     let mut stop = pin!(asked_to_stop());
     let mut closed = pin!(stdout_closed());
     let mut quiet_since = Instant::now();
-    let mut waiting = ProgressLine::new(true);
+    let mut waiting = ProgressLine::new(/* is_quiet_terminal */ true);
 
     while printer.wants_more() {
+        // Signals come first, so that steady records cannot starve them. `idle` never ends without a timeout.
         let records = tokio::select! {
             biased;
             stopped = &mut stop => return stopped.context(|| "cannot wait for signals".to_owned()),
@@ -51,7 +52,8 @@ async fn read_until_done(
 
         match records {
             Ok(records) => print(consumer, printer, &records).await?,
-            // The record's lock has expired, or its partition has moved. It is delivered again.
+            // The record's lock has expired, or its partition has moved, so it is delivered again. A missing right does
+            // not pass by itself, so it ends the command.
             Err(error @ ConsumeError::Partition { code, .. })
                 if code != ErrorCode::TOPIC_AUTHORIZATION_FAILED =>
             {

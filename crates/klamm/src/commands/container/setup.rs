@@ -38,6 +38,7 @@ pub(super) struct SetupOptions {
 
 /// A file with the services that it needs.
 pub(super) struct Setup {
+    /// The parsed file.
     stack: Stack,
     brokers_needed: usize,
     registry: Option<klamm_registry::Client>,
@@ -60,6 +61,7 @@ impl Setup {
 
         let mut registry = None;
         if stack.needs_registry() {
+            // The registry in `confluent.schema.registry.url` overrides one that runs inside this node.
             let named = loaded.layers.text(validation::URL).map(str::to_owned);
             let url = named.or(registry::url_of_own(&loaded.layers)).ok_or_else(|| {
                 lacking("has schemas; give the node a registry with KAFKA_KLAMM_REGISTRY_LISTENER=0.0.0.0:8081")
@@ -73,7 +75,7 @@ impl Setup {
             let url = options.connect.clone().ok_or_else(|| {
                 lacking("has connectors; name their worker in KLAMM_CONNECT_URL, or run klamm dev, which has one")
             })?;
-            worker = Some(Api::at(url, None));
+            worker = Some(Api::at(url, /* token */ None));
         }
 
         supervisor::set_setting_up(true);

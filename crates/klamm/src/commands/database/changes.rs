@@ -1,4 +1,7 @@
 //! Plans and makes the changes of connectors that give a copy its definition.
+//!
+//! A copy of a database is a source connector that captures its changes, and a sink connector for each SQL or Iceberg
+//! target. A `Role` names one of these connectors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -57,6 +60,7 @@ impl Changes {
                 changes.surplus.push(role);
                 continue;
             };
+            // The stored secrets and the copy's state are carried over, so that they are neither lost nor a difference.
             CopyDefinition::keep(&mut settings, &connector.settings, &is_hidden);
             if settings != connector.settings {
                 let names = settings.keys().chain(connector.settings.keys());
@@ -69,6 +73,7 @@ impl Changes {
             }
         }
 
+        // The remaining connectors are new. A sink's id tells its tables from those of an earlier copy with this name.
         for (role, mut settings) in wanted {
             if role != Role::Source {
                 settings.insert(ID.to_owned(), now_ms().to_string());

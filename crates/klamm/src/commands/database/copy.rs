@@ -1,4 +1,6 @@
 //! `klamm database copy`.
+//!
+//! A copy is a source connector that captures a database, and a sink connector for each SQL or Iceberg target.
 
 use std::path::Path;
 
@@ -94,16 +96,19 @@ impl CreateCopy {
         let name = &self.name;
         let copies = worker::all(&self.api).await?;
         let existing = copies.iter().find(|copy| copy.name == *name);
-        let changes = Changes::plan(name, &self.definition(), existing, Path::new("")).await?;
+        let working_folder = Path::new("");
+        let changes = Changes::plan(name, &self.definition(), existing, working_folder).await?;
         if changes.is_empty() {
             return output.line(format!("copy {name} exists already, with these options"));
         }
+        // Adding connectors needs no `--replace`, so an interrupted command can be repeated as it was.
         if !changes.only_creates() && !self.replace {
             return Err(Failure::new(format!(
                 "copy {name} exists with other options; add --replace to change it"
             )));
         }
 
+        // The worker checks the databases' settings and rights.
         let obstacles = changes.check(&self.api, &self.connection.admin()?).await?;
         if !obstacles.is_empty() {
             return Err(Failure::new(format!(
@@ -157,6 +162,7 @@ impl CreateCopy {
                 .settings
                 .extend(value.map(|value| (format!("source.{setting}"), value)));
         }
+        // `--set` comes last, so it overrides the options above.
         definition.settings.extend(self.set.iter().cloned());
         definition
     }

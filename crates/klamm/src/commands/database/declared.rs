@@ -1,4 +1,6 @@
 //! The part `copies` of `klamm export` and `klamm apply`.
+//!
+//! A copy of a database is a source connector with its topics, and up to two sink connectors.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,6 +26,7 @@ pub(crate) struct CopiesPlan {
 }
 
 /// Returns the definitions of a worker's copies, and takes their topics out of the other definitions.
+/// Anything that cannot be exported gets a sentence in `others.unread`.
 pub(crate) async fn export_copies(
     api: &Api,
     others: &mut Definitions,
@@ -32,6 +35,7 @@ pub(crate) async fn export_copies(
     for copy in worker::all(api).await? {
         let name = &copy.name;
         let Some(definition) = CopyDefinition::of(&copy, &is_hidden) else {
+            // No definition makes these settings. The worker sends `HIDDEN` for a value that this user may not see.
             let mut urls = copy.source_url().into_iter().chain(copy.target_urls());
             let reason = if urls.any(|url| url == HIDDEN) {
                 "its URLs are hidden without ALTER_CONFIGS on its connectors by name or prefix"
@@ -47,6 +51,7 @@ pub(crate) async fn export_copies(
         let mut settings = copy
             .connectors()
             .flat_map(|(_, connector)| &connector.settings);
+        // `is_hidden` also holds for a URL with only a user or parameters in it, which is no sign of a password.
         if settings.any(|(setting, value)| is_hidden(setting, value) && !value.contains("://")) {
             others
                 .unread

@@ -1,4 +1,6 @@
 //! `klamm database delete`.
+//!
+//! A copy of a database is a source connector with its topics, and up to two sink connectors.
 
 use clap::Args;
 use klamm_client::{Admin, ErrorCode};
@@ -58,11 +60,13 @@ impl Delete {
         let has_slot = copy.engine() == Some(Engine::Postgres);
         if has_slot && self.keep_slot {
             let slot = copy.source.settings.get("slot.name").cloned();
+            // This is the name that the source connector gives its slot by default.
             let slot = slot.unwrap_or_else(|| format!("klamm_copy_{}", copy.name));
             note(&format!(
                 "warning: PostgreSQL keeps its log until you run SELECT pg_drop_replication_slot('{slot}')"
             ));
         } else if has_slot {
+            // The source's task drops the slot and the publication, and this waits for it.
             worker::release(&self.api, &copy).await.map_err(|failure| {
                 Failure::new(format!(
                     "{failure}; run this command again, or add --keep-slot"
@@ -78,10 +82,16 @@ impl Delete {
 
 /// The source's connector goes last, so that an interrupted command finds the copy again.
 async fn remove(api: &Api, admin: &Admin, copy: &DatabaseCopy) -> Result<(), Failure> {
-    worker::forget_position(api, copy, &[]).await?;
+    // This stops the source and deletes its offsets, so that a later copy with this name does not resume from them.
+    worker::forget_position(api, copy, /* kept */ &[]).await?;
     for (_, sink) in copy.sinks() {
-        api.call("DELETE", &["connectors", &sink.name], "", None)
-            .await?;
+        api.call(
+            "DELETE",
+            &["connectors", &sink.name],
+            /* query */ "",
+            /* body */ None,
+        )
+        .await?;
     }
 
     let topics = worker::topics(admin, &copy.topic_prefix()).await?;
@@ -105,7 +115,12 @@ async fn remove(api: &Api, admin: &Admin, copy: &DatabaseCopy) -> Result<(), Fai
     }
 
     let source = &copy.source.name;
-    api.call("DELETE", &["connectors", source], "", None)
-        .await
-        .map(drop)
+    api.call(
+        "DELETE",
+        &["connectors", source],
+        /* query */ "",
+        /* body */ None,
+    )
+    .await
+    .map(drop)
 }

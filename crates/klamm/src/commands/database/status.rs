@@ -1,4 +1,6 @@
 //! `klamm database status`.
+//!
+//! A copy is a source connector that captures a database, with the sink connectors that write its tables.
 
 use clap::Args;
 use klamm_operations::databases::{DatabaseCopy, Status, TableState};
@@ -42,6 +44,7 @@ impl ShowStatus {
         };
         let described = Vec::from_iter(copies.iter().map(|copy| (copy, copy.status(now_ms()))));
 
+        // A named copy is shown as one JSON object, or with its tables. Without a name, the copies are listed.
         match (&described[..], self.name.is_some(), self.json) {
             ([(copy, status)], true, true) => output.json(&as_json(copy, status))?,
             (all, _, true) => {

@@ -1,4 +1,6 @@
 //! Finds copies on a worker, and changes their connectors.
+//!
+//! A copy of a database is a source connector with a topic for each table, and up to two sink connectors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -88,19 +90,21 @@ pub(super) async fn rebuild(
     copy: &DatabaseCopy,
     tables: &[&Table],
 ) -> Result<(), Failure> {
+    // The ends are read before the snapshot is requested, so that all its records lie behind them.
     let mut starts = Vec::new();
     for table in tables {
         starts.push(start(admin, &table.topic).await?);
     }
 
-    // The snapshot is requested first. If the command ends here, the targets have lost nothing.
-    let mut accepted = Vec::from_iter(copy.source.settings.get("gaps.accept.list").cloned());
-    // A table that waits for another's topic takes that one's rows with it.
+    // The names of two tables can map to one topic. The sinks pass over the records of both, so both are read again.
     let mut emptied = copy.status(now_ms()).tables;
     emptied.retain(|other| tables.iter().any(|table| table.topic == other.topic));
     let names = tables.iter().copied().chain(&emptied).map(Table::name);
+
+    // The snapshot is requested before the sinks change. If the command ends here, the targets have lost nothing.
     request_snapshot(api, copy, &Vec::from_iter(BTreeSet::from_iter(names))).await?;
 
+    // `STARTS` has an entry `TOPIC:TOPIC_ID:OFFSET` for each rebuilt table. Those of other tables are kept.
     for (_, sink) in copy.sinks() {
         let is_kept = |entry: &&str| {
             let topic = entry.split(':').next().unwrap_or_default();
@@ -112,7 +116,9 @@ pub(super) async fn rebuild(
         patch(api, &sink.name, &json!({ STARTS: entries.join(",") })).await?;
     }
 
-    // A new table has none of the rows that a deleted topic has left behind.
+    // The source reports a gap, which means missed changes, for a table whose topic was deleted. No snapshot closes it,
+    // since stale rows may remain in the targets. A new table has none, so the gap is accepted.
+    let mut accepted = Vec::from_iter(copy.source.settings.get("gaps.accept.list").cloned());
     let known_count = accepted.len();
     accepted.extend(
         tables

@@ -145,11 +145,12 @@ impl Changes {
     }
 }
 
-/// Plans the copies. Their topics are theirs, so `want` gets them as they are.
+/// Plans the copies of databases, each a source connector with its sinks. Their existing topics are added to
+/// `definitions` as they are, so that `--prune` does not delete them.
 async fn plan_copies(
     target: &Target<'_>,
     wanted: &Wanted,
-    want: &mut Definitions,
+    definitions: &mut Definitions,
 ) -> Result<Option<CopiesPlan>, Failure> {
     let Some(copies) = &wanted.file.copies else {
         return Ok(None);
@@ -162,7 +163,8 @@ async fn plan_copies(
         ));
     }
 
-    if let Some(topics) = &mut want.topics {
+    if let Some(topics) = &mut definitions.topics {
+        // `read_like` reads only the parts that this template has.
         let like = Definitions {
             topics: Some(BTreeMap::new()),
             ..Definitions::default()

@@ -24,7 +24,8 @@ pub(super) async fn plan(
     let existing = worker.get(&["connectors"]).await?;
     let existing: BTreeSet<String> = serde_json::from_value(existing).context(unreadable)?;
     if options.prunes {
-        // Tables and copies of databases are connectors too, and the file does not name them here.
+        // Connectors are never pruned. `klamm table` and `klamm database` make connectors too, which this part of the
+        // file does not name.
         for name in existing.iter().filter(|name| !wanted.contains_key(*name)) {
             note(&format!(
                 "the file lacks connector {name}, which only klamm connect delete removes"
@@ -43,6 +44,7 @@ pub(super) async fn plan(
             }
             format!("~ connector {name}: {}", differing.join(", "))
         } else {
+            // The file's parser refuses a connector without a class.
             format!("+ connector {name}: {}", settings["connector.class"])
         };
 

@@ -74,6 +74,7 @@ pub(super) async fn plan(
                 "topic {topic} has had {}, so none of the file's {count} is written; delete the topic to get them",
                 counted(used, "record")
             )),
+            // The file has no records for the topic, or an earlier run may have written them all.
             _ => {}
         }
     }

@@ -130,15 +130,19 @@ impl Dev {
         let began = Instant::now();
         self.check_ports()?;
         let loaded = self.load()?;
+        // The files are read and the port for fault injection is bound first, so that a mistake starts no broker.
         let stack = self.apply.as_deref().map(Stack::read).transpose()?;
         let worker_settings = self.worker.read()?;
         let faults = self
             .faults
             .then(|| Port::bind(&self.bound(self.faults_port)));
         let faults = faults.transpose()?;
-        let faults_address = faults.as_ref().map(|port| port.address().port());
+        let faults_port = faults.as_ref().map(|port| port.address().port());
+        // A container's health check fails until the services are ready too.
         supervisor::set_setting_up(true);
 
+        // Dropping `stop` stops the broker. Once it serves, `ready` carries its port and the slot that later gets the
+        // registry against which it validates records.
         let (stop, stopped) = oneshot::channel::<()>();
         let (ready, port) = oneshot::channel();
         let (alive, ended) = oneshot::channel::<()>();
@@ -177,7 +181,7 @@ impl Dev {
                 },
                 schemas,
                 worker_settings,
-                faults: faults_address.map(|port| self.advertised(port)),
+                faults: faults_port.map(|port| self.advertised(port)),
             };
             self.serve(&surroundings, stack, end, began).await
         });
@@ -200,7 +204,8 @@ impl Dev {
             "advertised.listeners=PLAINTEXT://{}",
             self.advertised(self.port)
         );
-        // Topics may validate only where the node knows a registry.
+        // A topic can turn schema validation on only if the broker has this setting. `--set` comes last, and overrides
+        // it.
         let registry = format!(
             "{}=http://{}",
             validation::URL,
@@ -258,6 +263,7 @@ impl Dev {
         began: Instant,
     ) -> Result<(), Failure> {
         let stopping = SetOnce::new();
+        // This only passes `end` on and never completes, so that the clients stop in order and are not dropped.
         let asked = async {
             end.await;
             let _ = stopping.set(());
@@ -267,6 +273,7 @@ impl Dev {
             .run_services(surroundings, stack, &stopping, began)
             .inspect(|_| _ = stopping.set(()));
 
+        // The schedulers deliver delayed records. The services limit the time of their own stop.
         let broker = surroundings.broker.to_string();
         let patience = stopping.wait().then(|_| tokio::time::sleep(STOP_TIME_MAX));
         let schedulers = async {

@@ -82,6 +82,7 @@ impl Sample {
             orders,
         };
 
+        // The products and their connector are made only once, so a later start keeps the user's changes to them.
         if sample.create_topics().await? {
             for (name, cents) in CATALOG {
                 sample

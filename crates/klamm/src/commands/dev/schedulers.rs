@@ -1,4 +1,7 @@
 //! Runs a scheduler for each inbox, also for those that appear later.
+//!
+//! An inbox is a topic whose records a scheduler delivers to a target topic when they are due. The usual inbox of
+//! `orders` is `orders.scheduled`. The target may be the topic of a job queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -24,6 +27,7 @@ pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
         ("bootstrap.servers", broker),
         ("client.id", super::CLIENT_ID),
     ];
+    // Only a malformed address fails here. The services use the same one, and their failure ends the command.
     let Ok(config) = AdminConfig::from_properties(settings) else {
         return;
     };
@@ -32,6 +36,8 @@ pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
     let mut served = BTreeSet::new();
     let mut last_errors = BTreeMap::new();
 
+    // A failed look finds nothing, and the next one tries again. The future lives outside of the loop, so that a
+    // scheduler's end does not restart it.
     let look = || async {
         sleep(LOOK_INTERVAL).await;
         schedules::list(&admin).await.unwrap_or_default()
@@ -43,6 +49,7 @@ pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
             biased;
             _ = stop.wait() => break,
             Some((inbox, error)) = running.next() => {
+                // The next look starts the scheduler again. An error that repeats is logged only once.
                 served.remove(&inbox);
                 if let Some(error) = error && last_errors.get(&inbox) != Some(&error) {
                     tracing::warn!(
@@ -54,7 +61,7 @@ pub(super) async fn run(broker: &str, data: &Path, stop: &SetOnce<()>) {
                 }
             }
             inboxes = &mut looking => {
-                // An inbox with a name of its own has a scheduler of its own, which knows its target.
+                // Only a usual name tells the target. Any other inbox needs `klamm schedule run`.
                 for inbox in inboxes.into_iter().filter(|inbox| inbox.usual_target().is_some()) {
                     if served.insert(inbox.clone()) {
                         running.push(serve(&admin, broker, state_dir(data), inbox, stop));
@@ -76,6 +83,7 @@ async fn serve(
     inbox: Inbox,
     stop: &SetOnce<()>,
 ) -> (Inbox, Option<String>) {
+    // `run` passes only inboxes with a usual name.
     let target = inbox.usual_target().unwrap_or_default();
     let mut config = Config::new(target, broker);
     config.settings.push((
@@ -106,7 +114,8 @@ async fn serve(
             return Ok(());
         }
 
-        // A prepared inbox is left as it is, so that a target which was deleted stays deleted.
+        // `check` lists missing changelogs and wrong settings, and `create` fixes them. It would also bring a deleted
+        // target back, so it is not called for a sound inbox.
         if !schedules::check(admin, &inbox).await?.is_empty() {
             schedules::create(admin, &NewInbox::of(target)).await?;
         }

@@ -63,11 +63,14 @@ impl Dev {
         let admin = Admin::new(AdminConfig {
             client: surroundings.client(),
         });
+        // The registry and the worker keep their state in these topics.
         let topics = OwnTopics::new(&admin, &surroundings.worker_settings);
         let mut options = self.clone();
 
         loop {
             let starting = async {
+                // A service refuses a topic that is not compacted, so compaction is turned on. The group members of a
+                // killed run are removed, so that no group waits for their sessions to expire.
                 tokio::join!(topics.compact(), leftovers::remove(&admin));
                 options.start_services(surroundings).await
             };
@@ -77,7 +80,8 @@ impl Dev {
                 started = starting => started?,
             };
 
-            // The file and the sample are for the first start. A user who deletes topics does not want them back.
+            // `stack`, the file of `--apply`, and the sample are for the first start. A user who deletes topics does
+            // not want them back.
             let serving =
                 options.serve_with(&mut running, surroundings, &topics, stack.take(), began);
             let lost = tokio::select! {
@@ -129,6 +133,7 @@ impl Dev {
         stack: Option<Stack>,
         began: Instant,
     ) -> Result<String, Failure> {
+        // The topics' ids also reveal a topic that is deleted and created again.
         let present = topics.present().await?;
         let Running {
             registry,
@@ -146,13 +151,14 @@ impl Dev {
         self.rest_port = rest.as_ref().map(|rest| rest.address().port());
         let console = self.start_console(surroundings.client(), &registry_url, &connect_url)?;
         self.console_port = port_of(&console.url()).unwrap_or(self.console_port);
+        // A build without Iceberg tables has no catalog.
         let (catalog_address, catalog) = self.start_catalog().await?.unzip();
         self.catalog_port = catalog_address.as_deref().and_then(port_of);
 
         if let Some(stack) = stack {
             let schemas = registry.local_client();
             let schemas = schemas.context(|| "the schema registry".to_owned())?;
-            let connect = Api::at(connect_url, None);
+            let connect = Api::at(connect_url, /* token */ None);
             let applied = stack.apply(surroundings.client(), Some(&schemas), Some(&connect));
             Box::pin(applied).await?;
         }
@@ -171,6 +177,9 @@ impl Dev {
             ],
             began,
         );
+
+        // The console, the catalog and the sample run only while they are polled here. An absent one yields `None`,
+        // which disables its branch.
         tokio::select! {
             topic = topics.deletion(&present) => Ok(topic),
             failed = console.serve() => match failed.context(|| "the console cannot serve".to_owned())? {},

@@ -53,7 +53,7 @@ pub(crate) struct Describe {
 struct Described {
     group: GroupDescription,
     offsets: Vec<Position>,
-    /// A share group's partitions whose leaders name its records.
+    /// The states of a share group's records, in the partitions whose leaders report them. Empty for other groups.
     shares: States,
 }
 

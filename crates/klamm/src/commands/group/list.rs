@@ -65,6 +65,8 @@ impl List {
         output.flush()
     }
 
+    /// Prints each group's lag in records, and the age of its oldest unread record. A group whose lag cannot be read
+    /// gets a note, and stays in the list.
     async fn print_lags(
         &self,
         admin: &Admin,

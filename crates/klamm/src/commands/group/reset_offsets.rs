@@ -149,6 +149,7 @@ impl ResetOffsets {
             Target::Listed(listed) => listed.keys().cloned().collect(),
             _ => self.partitions(&admin, &committed).await?,
         };
+        // This changes nothing. An offset outside of a partition's range becomes the nearest end of that range.
         let plan = reset::prepare(&admin, &target, &partitions, &committed).await?;
 
         for reset in &plan {

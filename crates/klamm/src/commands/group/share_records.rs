@@ -1,4 +1,7 @@
 //! Shows where the unfinished records of a share group stand.
+//!
+//! A record is running while a member holds it, and waiting until its next delivery. It is unwritten if it was given up
+//! and is not in the dead-letter topic yet.
 
 use klamm_client::TopicPartition;
 use klamm_operations::shares::{Counts, PartitionState, Range, Standing, States};

@@ -1,4 +1,6 @@
 //! `klamm log verify`: partitions' folders, or the segments in the remote store.
+//!
+//! The catalog is the cluster's list of remote segments, read from `__remote_log_metadata`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -108,11 +110,16 @@ impl Verify {
             }
         }
 
-        // In this order, neither eviction nor retention can look like a gap.
+        // The catalog is read after the local starts, so it has every segment that was evicted from the disks before
+        // them. The log starts are read last, so they lie beyond every segment that retention has taken from the
+        // catalog.
         let local_starts = offsets(&admin, &partitions, OffsetSpec::EarliestLocal).await?;
         let catalog = read_catalog(&self.connection).await?;
         let starts = offsets(&admin, &partitions, OffsetSpec::Earliest).await?;
-        let cluster_id = admin.describe_cluster(false).await?.cluster_id;
+        let cluster_id = admin
+            .describe_cluster(/* include_fenced */ false)
+            .await?
+            .cluster_id;
         let remote = Remote {
             store,
             cluster_id,
@@ -121,9 +128,11 @@ impl Verify {
         };
 
         for (name, id) in &partitions {
+            // `offsets` has failed for any refused partition, so only one that an answer omits is skipped.
             let Some((start, local_start)) = starts.get(name).zip(local_starts.get(name)) else {
                 continue;
             };
+            // A partition has a home in the metadata topic once that has a record of it.
             if remote.catalog.home(*id).is_some() {
                 remote.verify(report, name, *id).await?;
             } else if !self.names.is_empty() {
@@ -211,6 +220,7 @@ struct Remote<'a> {
 }
 
 impl Remote<'_> {
+    /// Downloads and checks a partition's remote segments, and names the store's folders that the catalog lacks.
     async fn verify(
         &self,
         report: &mut Report,
@@ -227,6 +237,7 @@ impl Remote<'_> {
         let mut count = 0;
         let mut bytes = 0;
         let mut faults = BTreeMap::new();
+        // The segments beyond offset 0 are all whose upload has finished.
         for segment in self.catalog.log(id).copied_beyond(0) {
             let objects = segment_objects(&self.cluster_id, &name.topic, id, segment);
             match SegmentReader::new(&objects, &*self.store).verify().await {
@@ -234,6 +245,8 @@ impl Remote<'_> {
                     count += 1;
                     bytes += segment.bytes();
                 }
+                // A store that refuses or does not answer says nothing about the segment. The other errors mean a
+                // missing or damaged object.
                 Err(StoreError::Failed(reason)) => return Err(Failure::new(reason)),
                 Err(fault) => _ = faults.insert(segment.id, fault),
             }

@@ -1,4 +1,7 @@
 //! Advice for a step of a move that fails, and the notices of a running move.
+//!
+//! A move mirrors the topics of an old cluster into a new one, where they are called copies. The switch then hands the
+//! writes over to the new cluster.
 
 use klamm_exact::migration::{Error, Notice};
 

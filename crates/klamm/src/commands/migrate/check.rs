@@ -35,9 +35,11 @@ impl Check {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let failure = |error| self.clusters.failure(error);
         let old = self.clusters.old()?.inventory().await.map_err(failure)?;
+        // The report has what would not work on Klamm. The obstacles are what the new cluster would refuse: settings,
+        // ACLs, quotas or schemas, and topics that break its topic rules.
         let mut obstacles = Vec::new();
         let report = match self.clusters.new_if_named()? {
-            None => old.check(None),
+            None => old.check(/* target */ None),
             Some(side) => {
                 let new = side.inventory().await.map_err(failure)?;
                 obstacles = Plan::make(
@@ -48,7 +50,7 @@ impl Check {
                 .await?
                 .obstacles;
 
-                let both = self.clusters.both(None)?;
+                let both = self.clusters.both(/* throttle */ None)?;
                 obstacles.extend(both.refused_by_rules(&new).await.map_err(failure)?);
                 old.check(Some(&new))
             }
@@ -59,6 +61,7 @@ impl Check {
             let mut answer = doctor::as_json(&report);
             answer["software"] = json!(old.software);
             answer["way"] = json!(way);
+            // These are the SCRAM users, whose credentials Kafka does not show.
             answer["users_without_password"] = json!(old.users);
             answer["obstacles"] = json!(obstacles);
             output.json(&answer)?;
@@ -68,6 +71,7 @@ impl Check {
             output.line(advice)?;
         }
 
+        // A critical finding or an obstacle fails the command, after all is printed.
         check_movable(&report, &obstacles).map_err(failure)
     }
 }
@@ -90,6 +94,8 @@ fn advice(way: Way) -> (&'static str, &'static str) {
     }
 }
 
+/// Returns one line on the size of the old cluster. A part that was not read, such as the ACLs of a cluster without an
+/// authorizer, is left out.
 pub(super) fn summary(old: &Inventory) -> String {
     let topics: Vec<_> = old.moved_topics().collect();
     let definitions = &old.definitions;

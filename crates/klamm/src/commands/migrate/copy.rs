@@ -1,4 +1,6 @@
 //! `klamm migrate` without a subcommand: the plan of a move, and the copying.
+//!
+//! A move mirrors the old cluster's topics into the new one, until `klamm migrate finish` hands the writes over.
 
 use std::ops::ControlFlow;
 
@@ -23,6 +25,8 @@ impl Migrate {
         let failure = |error| self.clusters.failure(error);
         let both = self.clusters.both(self.throttle)?;
 
+        // The outlook has a report of what would not work after the move, and a plan for the new cluster's settings,
+        // ACLs, quotas and schemas. The report is printed first, since it may explain why copying is refused.
         let outlook = both.outlook().await.map_err(failure)?;
         output.line(format!("{}\n", summary(&outlook.old)))?;
         doctor::print(output, &outlook.report)?;
@@ -46,10 +50,12 @@ impl Migrate {
             })?;
         }
 
+        // This carries the plan out. The records are copied only while `self.copy` runs.
         let copying = both.begin_copying(&outlook).await.map_err(failure)?;
         tokio::select! {
             biased;
             _ = signals::server_asked_to_stop() => {
+                // With `--once`, a success means that the copies have caught up. Without it, a signal is a normal end.
                 if self.once {
                     Err(Failure::new(
                         "stopped before the copies had caught up; the same command continues",
@@ -64,7 +70,8 @@ impl Migrate {
 
     /// Shows the progress until the move is finished, or with `--once` until it has caught up.
     async fn copy(&self, copying: &Copying<'_>, output: &mut Output) -> Result<(), Failure> {
-        let mut line = ProgressLine::new(true);
+        let mut line = ProgressLine::new(/* is_quiet_terminal */ true);
+        // The callback cannot return a failure, so it leaves one here and breaks.
         let mut printed = Ok(());
         let mut show = |progress: Progress<'_>| {
             match progress {
@@ -78,6 +85,7 @@ impl Migrate {
                     let topics = counted(topics as u64, "topic");
                     line.show(|| format!("copying {topics}: {offsets} offsets are left"));
                 }
+                // The copies are close to their ends, so the line of the lag goes.
                 Progress::Close => line.clear(),
                 Progress::CaughtUp => {
                     printed = self.show_caught_up(output);
@@ -89,6 +97,7 @@ impl Migrate {
             ControlFlow::Continue(())
         };
 
+        // With `--once`, problems that last for a minute are a failure. `End::Left` means that `show` has broken off.
         let end = copying.run(self.once, &mut show).await;
         line.clear();
         match end.map_err(|error| self.clusters.failure(error))? {

@@ -64,7 +64,7 @@ impl Finish {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let clusters = &self.compare.clusters;
         let failure = |error| clusters.failure(error);
-        let both = clusters.both(None)?;
+        let both = clusters.both(/* throttle */ None)?;
         let options = SwitchOptions {
             ignores_members: self.ignore_members,
             timeout: self.timeout,
@@ -72,6 +72,8 @@ impl Finish {
         };
 
         let switch = Switch::prepare(&both, options).await.map_err(failure)?;
+        // This is false if an earlier run has handed the writes over, or has begun to. A dry run ends in `confirm` or
+        // else in `announce`, which does nothing in a real run.
         let hands_over = switch.hands_over();
         if hands_over {
             self.caution.confirm(|| consequence(switch.outlook()))?;
@@ -81,15 +83,18 @@ impl Finish {
                 .to_owned()
         })?;
 
+        // Before a handover, this also stops the writes to the old cluster and copies the rest.
         let compared = switch.compare(&mut progress()).await.map_err(failure)?;
         let verdict = compared.verdict();
         let shown = self.compare.show(verdict, output);
+        // Neither cluster takes writes at this point of a handover, so `gave_up` adds how to continue or cancel.
         shown.map_err(|reason| if hands_over { gave_up(reason) } else { reason })?;
         // The promotion cannot be taken back, so the user sees the comparison first.
         if hands_over && verdict.differences.is_empty() {
             output.flush()?;
         }
 
+        // This promotes the new cluster. It fails without doing so if the sides differ.
         compared.finish().await.map_err(failure)?;
         note("the new cluster takes the writes; start the clients with its address");
         Ok(())
@@ -138,6 +143,7 @@ impl Compare {
             return output.json(&as_json(verdict));
         }
 
+        // The output begins with what no move carries over: the logins, and the things that are not compared.
         let mut rest = Report::default();
         rest.findings = verdict.old.logins(Some(&verdict.new));
         rest.unchecked = verdict.old.uncompared();

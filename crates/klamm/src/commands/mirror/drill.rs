@@ -34,9 +34,12 @@ impl Drill {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let mut reports = Vec::new();
         for mut watched in Watched::all(&self.file)? {
+            // The reverse direction of each flow is listed too. It has no report while it has no mirrored topics.
             let Some(mut report) = watched.report().await else {
                 continue;
             };
+            // Only an exact mirror, which keeps the source's offsets, is promoted in a fail-over. The rehearsal has
+            // both clusters validate that promotion, and returns its obstacles.
             if report.status.is_exact {
                 report
                     .status
@@ -62,6 +65,7 @@ impl Drill {
             .iter()
             .map(|report| report.status.problems.len())
             .sum();
+        // The sum is `None` if the loss of any flow is unknown.
         let lost: Option<u64> = reports.iter().map(losses::lost).sum();
         match self.max_lost {
             _ if problems > 0 => Err(Failure::new(format!(

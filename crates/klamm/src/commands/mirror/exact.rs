@@ -1,4 +1,7 @@
 //! `klamm mirror --exact`: runs the exact mirrors of a file.
+//!
+//! An exact mirror keeps the source's topic names, offsets and batches. Each flow also has a way back, which the file
+//! does not enable. That copies only the topics that `klamm mirror promote --reverse` has reversed.
 
 use std::sync::Arc;
 
@@ -56,10 +59,12 @@ pub(super) async fn serve(file: &FileOptions, listen: Option<&str>) -> Result<()
         metrics.unwrap_or_default()
     ));
 
+    // The futures are not `Send`. None of them returns, so a task ends only by a panic.
     let local = LocalSet::new();
     let mut tasks = JoinSet::new();
     for mirror in mirrors {
         if let Some(node) = node.clone() {
+            // This task keeps the mirror's status in `/metrics` current.
             tasks.spawn_local_on(node.publish_exact(&read, mirror.clone())?, &local);
         }
         tasks.spawn_local_on(async move { mirror.run().await }, &local);

@@ -47,6 +47,7 @@ pub(super) fn render(report: &Report, tense: Tense) -> String {
         .map(|line| format!("{}\n", printable(line)))
         .collect();
 
+    // A fail-over aborts the transactions that are open on the target.
     let aborted = if tense == Tense::Past {
         "TRANSACTION ABORTED IN"
     } else {

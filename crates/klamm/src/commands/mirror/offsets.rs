@@ -52,6 +52,7 @@ impl Offsets {
             );
         }
 
+        // A named group needs a checkpoint. So does `--apply`, which would otherwise succeed without moving any group.
         let missing = self.groups.iter().find(|group| {
             !rows
                 .iter()
@@ -128,6 +129,8 @@ impl Offsets {
         for (flow @ Flow { target, .. }, checkpoints) in flows {
             let admin = flow.admin(Side::Target)?;
             for group in self.chosen(checkpoints) {
+                // `Moved` counts the offsets that went forward. `Active` means that the group has members, and was left
+                // alone.
                 let outcome = sync_group(&admin, group, checkpoints).await;
                 failures += u64::from(!matches!(outcome, Ok(GroupSync::Moved(_))));
                 note(&match outcome {

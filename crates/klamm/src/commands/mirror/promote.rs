@@ -1,4 +1,7 @@
 //! `klamm mirror promote`: makes the copies of an exact mirror writable.
+//!
+//! An exact mirror keeps the source's topic names and offsets, and its topics on the target are called copies. Each
+//! flow has a way back in the other direction, which the file does not enable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,6 +93,7 @@ impl Promote {
     async fn chosen(&self) -> Result<Vec<Arc<Mirror>>, Failure> {
         let mut mirrors = self.file.exact_mirrors()?;
         mirrors.retain(|mirror| mirror.is_enabled() || !self.file.clusters.is_empty());
+        // `exact_mirrors` fails rather than return no mirror, and each way back comes with its enabled flow.
         let target = mirrors[0].flow().target.clone();
         if mirrors.iter().any(|mirror| mirror.flow().target != target) {
             return Err(Failure::usage(
@@ -100,6 +104,8 @@ impl Promote {
         let mut chosen = Vec::new();
         let mut has_promoted = false;
         for mirror in mirrors {
+            // Each topic that is or was a copy has a role. So if there are roles and no flow is chosen, all were
+            // promoted. With `--reverse`, a promoted topic still has to be reversed.
             let roles = mirror.roles().await?;
             has_promoted |= !roles.is_empty();
             if roles

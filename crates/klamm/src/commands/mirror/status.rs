@@ -1,4 +1,6 @@
 //! `klamm mirror status`: the lag of topics, the checkpoints of groups, and what is not copied.
+//!
+//! A flow mirrors one cluster into another. It is exact if it keeps the source's topic names and offsets.
 
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
@@ -188,6 +190,7 @@ pub(super) fn render(status: &FlowStatus) -> String {
         ]);
     }
 
+    // WOULD REPEAT counts the records that a group would read again after a fail-over.
     let mut groups = Table::new(&["GROUP", "LAST CHECKPOINT", ">WOULD REPEAT", "STATE"]);
     for group in status.groups.iter().cloned() {
         groups.row([

@@ -1,4 +1,8 @@
 //! `klamm partition accept-loss`.
+//!
+//! A flaw is a range of offsets that one replica lacks, or may lack. The replica repairs it from another broker or from
+//! tiered storage, and waits while those do not answer. A flaw that it has given up is lost. A survey has the flaws of
+//! all brokers.
 
 use clap::Args;
 use klamm_client::{Admin, TopicPartition};
@@ -77,6 +81,8 @@ impl AcceptLoss {
             output.line("accepted")?;
             output.flush()?;
         }
+
+        // The plan leaves a replica alone while any of its repairs makes progress, so its other flaws stay unaccepted.
         if plan
             .under_repair
             .iter()
@@ -114,6 +120,7 @@ impl AcceptLoss {
                 "left alone, because its replica is being repaired: {flaw}"
             ))?;
         }
+        // A broker lists only some of many flaws, and counts the rest.
         if survey.unlisted_flaws > 0 {
             let count = survey.unlisted_flaws;
             note(&format!(

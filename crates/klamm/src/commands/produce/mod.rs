@@ -164,11 +164,14 @@ impl Produce {
         let producer = Producer::new(config).map_err(|error| Failure::new(error.to_string()))?;
         let admin = producer.admin();
 
+        // Delayed records are written to a scheduler's topic, `route.topic`, and reach `route.target` later. Otherwise
+        // both are the named topic. `noting_delay` only tells the user if the cluster is slow.
         let route = noting_delay(
             self.schedule
                 .route(&admin, &self.topic, self.delivery.create),
         )
         .await?;
+        // A missing topic is created with `--create`. Without it, a name that resembles an existing one is refused.
         let exists = noting_delay(destination::check(
             &admin,
             &route.topic,
@@ -180,17 +183,22 @@ impl Produce {
 
         let is_transactional = self.delivery.transactional;
         if is_transactional {
-            producer.init_transactions().await.map_err(not_ended)?;
-            producer.begin_transaction().map_err(not_ended)?;
+            producer
+                .init_transactions()
+                .await
+                .map_err(transaction_failure)?;
+            producer.begin_transaction().map_err(transaction_failure)?;
         }
 
         let mut defaults = self.record.defaults();
         defaults.headers.extend(self.schedule.headers());
+        // A thread reads, parses and encodes the input.
         let chunks = source::start(self.files.clone(), self.input.format(), defaults, encoding)?;
         let output = self.delivery.print_offsets.then(Output::stdout);
         let is_typed = self.files.is_empty() && io::stdin().is_terminal();
         let mut deliverer =
             Deliverer::new(&producer, &route.topic, output, is_typed, is_transactional);
+        // JSON lines may name their partitions, so the user is warned if that would split a key.
         if self.input.json && self.record.partition.is_none() {
             deliverer.watch_placement();
         }
@@ -212,7 +220,10 @@ impl Produce {
 
         if is_transactional {
             match &delivered {
-                Ok(_) => producer.commit_transaction().await.map_err(not_ended)?,
+                Ok(_) => producer
+                    .commit_transaction()
+                    .await
+                    .map_err(transaction_failure)?,
                 // The user needs to see the original failure. If the abort fails too, the cluster
                 // aborts the transaction by itself.
                 Err(_) => drop(producer.abort_transaction().await),
@@ -220,6 +231,7 @@ impl Produce {
         }
         let written = delivered?;
 
+        // Delayed records get a note if no scheduler runs to deliver them.
         self.schedule.note_unserved(&admin, &route).await;
         producer.close().await;
 
@@ -263,7 +275,7 @@ pub(crate) async fn send_standard_input(
     Ok(())
 }
 
-fn not_ended(error: TransactionError) -> Failure {
+fn transaction_failure(error: TransactionError) -> Failure {
     match error {
         TransactionError::Request(error) => error.into(),
         error => Failure::new(error.to_string()),

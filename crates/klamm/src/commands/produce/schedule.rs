@@ -1,4 +1,7 @@
 //! `--delay` and `--deliver-at`: the headers for the scheduler, and the inbox that takes such records.
+//!
+//! An inbox is a topic from which a scheduler delivers records to a target topic when they are due. The usual inbox of
+//! `orders` is `orders.scheduled`, but an inbox can have any name.
 
 use clap::Args;
 use klamm_client::Admin;
@@ -68,6 +71,7 @@ impl ScheduleArgs {
             })
         };
 
+        // The user may have named an inbox, `own`, or a target, whose inbox is `usual`.
         let own = Inbox::named(topic);
         let usual = Inbox::of_target(topic);
         if !self.is_given() {
@@ -77,6 +81,7 @@ impl ScheduleArgs {
             return route(topic, target);
         }
 
+        // An inbox with another name is recognized by the changelog of its scheduler.
         let [changelog, ..] = own.changelogs();
         let described = admin.describe_topics([usual.name(), &changelog]).await?;
         let exists = |name: &str| {
@@ -87,6 +92,7 @@ impl ScheduleArgs {
 
         if exists(&changelog) {
             let schedule = schedules::describe(admin, &own, time::now_ms()).await?;
+            // Its target is unknown until a scheduler has read it.
             route(topic, schedule.target.as_deref().unwrap_or(topic))
         } else if exists(usual.name()) {
             route(usual.name(), topic)

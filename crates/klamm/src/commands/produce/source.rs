@@ -120,6 +120,7 @@ impl Source {
             .context(|| format!("cannot read {name}"))?
         {
             number += 1;
+            // An input with the line ends of old Mac programs would otherwise become one record.
             if pieces.has_returns_only(&piece) {
                 return Err(Failure::new(format!(
                     "{name}: its lines end in \\r alone; -D '\\r' reads them"
@@ -133,11 +134,13 @@ impl Source {
                 Ok(Some(record)) => chunk.push(number, record),
                 Ok(None) => {}
                 Err(problem) => {
+                    // The records before the wrong one are still written.
                     self.send(chunk);
                     return Err(Failure::new(format!("{}: {problem}", origin.at(number))));
                 }
             }
 
+            // The next read may block once the buffer is empty, and the records must not wait for it.
             if !pieces.has_more_at_hand() || chunk.is_full() {
                 let is_wanted = self.send(chunk.take());
                 if !is_wanted {

@@ -1,4 +1,6 @@
 //! `klamm profile create`, `alter` and `delete`.
+//!
+//! A profile is a stored file with one cluster's addresses and logins. A draft has its settings until they are stored.
 
 use std::path::PathBuf;
 
@@ -175,7 +177,7 @@ impl Settings {
             draft.set(name, value)?;
         }
 
-        // The login comes last, because it follows the brokers, the protocol and the mechanism.
+        // The login comes last, because it depends on the brokers, the protocol and the mechanism.
         if let Some(user) = &self.user {
             let password = match &self.password_file {
                 Some(path) => read_password(path)?,

@@ -1,4 +1,6 @@
 //! `klamm queue describe`.
+//!
+//! A queue is a topic whose records, the jobs, a share group works off.
 
 use clap::Args;
 use klamm_operations::queues::{self, Jobs, Queue};
@@ -46,12 +48,12 @@ impl Describe {
 
         // A queue that cannot be described must not hide the others.
         let mut described = Vec::new();
-        let mut failures = Vec::new();
+        let mut undescribed = Vec::new();
         for queue in &named {
             match queues::describe(&admin, queue, now_ms()).await {
                 Ok(jobs) => described.push((queue, jobs)),
                 Err(error) if self.name.is_some() => return Err(error.into()),
-                Err(error) => failures.push(format!(
+                Err(error) => undescribed.push(format!(
                     "{}: {}",
                     queue.name(),
                     printable(&error.to_string())
@@ -61,6 +63,7 @@ impl Describe {
 
         let mut output = Output::stdout();
         let all = || described.iter().map(|(queue, jobs)| (*queue, jobs));
+        // A queue that the user has named is shown as one JSON object, or with the offsets of its unfinished jobs.
         let only = all().next().filter(|_| self.name.is_some());
         match only {
             Some(queue) if self.json => output.json(&as_json(queue))?,
@@ -81,7 +84,7 @@ impl Describe {
             let problems = jobs.problems.iter();
             problems.map(|problem| format!("{}: {}", queue.name(), printable(problem)))
         });
-        match problems.chain(failures).collect::<Vec<_>>() {
+        match problems.chain(undescribed).collect::<Vec<_>>() {
             problems if problems.is_empty() => Ok(()),
             problems => Err(Failure::new(problems.join("; "))),
         }

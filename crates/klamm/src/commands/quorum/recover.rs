@@ -1,4 +1,6 @@
 //! `klamm quorum recover`.
+//!
+//! A copy is one node's replica of the metadata log, with its snapshots.
 
 use std::path::PathBuf;
 
@@ -66,7 +68,7 @@ impl Recover {
             listen: None,
         };
         let node = load(&options).map_err(all_problems)?.node;
-        let plan = process::recover_quorum(&node, &self.from, false)?;
+        let plan = process::recover_quorum(&node, &self.from, /* execute */ false)?;
 
         let mut output = Output::stdout();
         output.bytes(copies(&plan).as_bytes())?;
@@ -84,7 +86,7 @@ impl Recover {
             "Changes of the metadata that the chosen copy lacks are lost for the cluster."
                 .to_owned()
         })?;
-        let done = process::recover_quorum(&node, &self.from, true)?;
+        let done = process::recover_quorum(&node, &self.from, /* execute */ true)?;
         if let Some(kept) = &done.kept {
             output.line(format!("The former files are kept in {}.", kept.display()))?;
         }
@@ -161,6 +163,7 @@ fn consequences(plan: &Recovery, node_id: i32) -> Vec<String> {
             "Lost: the records of controller {node_id} itself, which have another history."
         ));
     }
+    // This is set if some copy once reached beyond the end of the chosen one.
     if let Some(former_end_offset) = plan.former_end_offset {
         lines.push(format!(
             "Lost: the offsets {} to {}, which were written and are in no usable copy.",

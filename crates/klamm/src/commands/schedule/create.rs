@@ -1,4 +1,7 @@
 //! `klamm schedule create`.
+//!
+//! An inbox is a topic from which a scheduler delivers records to a target topic when they are due. The scheduler keeps
+//! the pending records in changelogs, and its group and transactional ids are named after the inbox.
 
 use clap::Args;
 use klamm_client::AclFilter;
@@ -70,6 +73,7 @@ impl Create {
         ))?;
         output.line(format!("  {}", command_for("run", &new.target, &new.inbox)))?;
 
+        // The answer only chooses a heading, so a failure counts as no ACLs.
         let has_acls = admin
             .describe_acls(&AclFilter::default())
             .await
@@ -89,6 +93,7 @@ impl Create {
         output.flush()
     }
 
+    /// Returns the commands that give the scheduler and a producer their rights. `word` quotes a name for the shell.
     fn acls(&self, target: &str, inbox: &Inbox) -> [String; 7] {
         let scheduler = word(&self.scheduler_user);
         let producer = word(&self.producer_user);

@@ -1,4 +1,7 @@
 //! `klamm schedule describe`.
+//!
+//! An inbox is a topic from which a scheduler delivers records to a target topic when they are due. A record is unread
+//! until the scheduler has stored it, and then pending until it is delivered.
 
 use clap::Args;
 use klamm_operations::schedules::{self, Inbox, Schedule, State};
@@ -41,6 +44,7 @@ pub(crate) struct Describe {
 impl Describe {
     pub(super) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
+        // `Queue` gives `TOPIC.scheduled`, whether the argument names the target or that inbox.
         let of_topic = self
             .topic
             .clone()
@@ -87,6 +91,7 @@ impl Describe {
 
 fn as_text(schedule: &Schedule, now_ms: i64) -> String {
     let inbox = Inbox::named(&schedule.inbox);
+    // An inbox with another name has no known target until a scheduler has read it, so the commands get a placeholder.
     let target = schedule.target.as_deref().unwrap_or("TARGET");
     let next_due = schedule
         .next_due_ms
@@ -129,6 +134,9 @@ fn as_text(schedule: &Schedule, now_ms: i64) -> String {
             format!("{} cancellations {why}", schedule.missed_cancellations),
         ));
     }
+
+    // `problems` are the scheduler's reports and recent losses. `faults` are missing or misconfigured topics, which
+    // `klamm schedule create` corrects.
     lines.extend(
         schedule
             .problems

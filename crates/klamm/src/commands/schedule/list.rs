@@ -1,4 +1,6 @@
 //! `klamm schedule list`.
+//!
+//! Delayed records are written to a topic called the inbox. They are pending once a scheduler has read and stored them.
 
 use clap::Args;
 use klamm_operations::schedules::{self, Pending, Selection};
@@ -10,6 +12,9 @@ use crate::connection::Connection;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::table::Table;
+
+/// A running scheduler may be this far behind the inbox without a note.
+const UNREAD_AGE_MS_MAX: i64 = 1000;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -83,7 +88,7 @@ impl List {
         // group.
         if let Ok(schedule) = schedules::describe(&admin, &inbox, now_ms()).await
             && schedule.unread > 0
-            && (schedule.schedulers == 0 || schedule.unread_age_ms > 1000)
+            && (schedule.schedulers == 0 || schedule.unread_age_ms > UNREAD_AGE_MS_MAX)
         {
             note(&format!(
                 "no scheduler has read the last {} offsets of the inbox, so they are not listed",

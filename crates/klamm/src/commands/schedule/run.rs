@@ -1,4 +1,6 @@
 //! `klamm schedule run`.
+//!
+//! An inbox is a topic from which the scheduler delivers records to a target topic when they are due.
 
 use std::future::pending;
 use std::num::NonZeroU32;

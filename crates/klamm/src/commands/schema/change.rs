@@ -205,18 +205,22 @@ impl Delete {
             false => format!("The registry deletes {what}. Their records stay readable."),
         })?;
 
+        // With `--version`, this is the only chosen one, and `latest` is resolved to its number.
         let number = versions[0].to_string();
         let path = match self.version {
             Some(_) => vec!["subjects", subject, "versions", &number],
             None => vec!["subjects", subject],
         };
-        let deleted = client.request("DELETE", &path, "", Value::Null).await;
+        let deleted = client
+            .request("DELETE", &path, /* query */ "", Value::Null)
+            .await;
         if !self.permanent {
             deleted.map_err(failure)?;
             return output.line(format!("deleted {what}"));
         }
 
-        // A registry removes only what is deleted already, which an earlier command may have done.
+        // A permanent deletion needs the soft one first. If an earlier command has done that, the registry has answered
+        // with one of its codes for "not found".
         if !matches!(
             deleted,
             Err(Error::Refused {

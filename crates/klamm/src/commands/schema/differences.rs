@@ -18,6 +18,7 @@ pub(super) struct Difference {
 
 pub(super) fn between(old: &Schema, new: &Schema) -> Vec<Difference> {
     let mut found = Vec::new();
+    // Schemas in different languages, and texts that are no JSON, have no parts to compare.
     match (old.text.parse::<Value>(), new.text.parse::<Value>()) {
         _ if old.schema_type != new.schema_type => {}
         _ if old.schema_type == SchemaType::Protobuf => {
@@ -51,10 +52,12 @@ pub(super) fn between(old: &Schema, new: &Schema) -> Vec<Difference> {
     found
 }
 
+/// Adds the differences at and below `path`, which is empty at the root. `None` stands for a missing member.
 fn of_json(path: &str, old: Option<&Value>, new: Option<&Value>, found: &mut Vec<Difference>) {
     if old == new {
         return;
     }
+    // Only two objects, or two lists of named items, are compared by their members. Anything else differs as a whole.
     let is_same_kind = old.map(Value::is_array) == new.map(Value::is_array);
     let members_of = |value: Option<&Value>| value.and_then(members).filter(|_| is_same_kind);
     let (Some(before), Some(after)) = (members_of(old), members_of(new)) else {
@@ -139,6 +142,7 @@ fn of_protobuf(old: &str, new: &str, found: &mut Vec<Difference>) {
                 new: Some(text),
             }),
     );
+    // The sort is stable, so each block lists its removed statements before its added ones.
     found.sort_by(|one, other| one.path.cmp(&other.path));
 }
 

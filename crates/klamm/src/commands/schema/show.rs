@@ -107,6 +107,7 @@ impl Show {
             return self.print(&schema, facts, &heading, output);
         }
 
+        // The parser requires a subject unless `--id` is given.
         let subject = self.subject.as_deref().unwrap_or_default();
         let found = self.version.of(&client, subject).await?;
         // A subject whose versions are all deleted still shows each by its number.

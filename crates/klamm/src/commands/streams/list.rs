@@ -27,7 +27,10 @@ impl List {
         let admin = self.connection.admin()?;
         let mut table = Table::new(&["APPLICATION", "STATE", ">INSTANCES", ">THREADS", ">TASKS"]);
         let mut listed = Vec::new();
-        for group in admin.list_groups(&[], &["streams"]).await? {
+        for group in admin
+            .list_groups(/* states */ &[], /* kinds */ &["streams"])
+            .await?
+        {
             let threads = admin.describe_streams_application(&group.id).await?.members;
             let instances = threads
                 .iter()

@@ -72,7 +72,8 @@ impl Reset {
         output.flush()
     }
 
-    /// Only the next version knows which stores it keeps, so this names them all.
+    /// Makes the group forget its topology, and keeps offsets and topics. Only the application's next version knows
+    /// which stores it still uses, so this names the changelogs of all.
     async fn keep_state(
         &self,
         application: &StoppedApplication,
@@ -99,6 +100,8 @@ impl Reset {
                 )
             })?;
         }
+
+        // The group forgets its topology when a plain consumer joins it for a moment.
         let config = self
             .connection
             .consumer_config(&[("group.id", self.application.clone())])?;

@@ -7,6 +7,8 @@ use crate::terminal::failure::Failure;
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         match error {
+            // The procedures reach the Connect worker through this crate, so the box holds a `Failure` with its exit
+            // code.
             Error::Worker(error) => Self::recover(error),
             Error::Cluster(error) => error.into(),
             Error::Catalog(error) => error.into(),

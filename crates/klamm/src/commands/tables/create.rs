@@ -42,7 +42,8 @@ impl Create {
             .await?;
         self.options.validate(&settings).await?;
         let admin = self.options.connection.admin()?;
-        // If this lookup fails, the task's own one still warns of missing keys.
+        // With `start.offsets`, the user leaves the first records out on purpose. A failed lookup only costs this
+        // warning, and the connector's task gives one of its own for an upsert table.
         let lacks_records = !settings.contains_key("start.offsets")
             && has_lost_start(&admin, &self.topic).await.unwrap_or(false);
         create_connector(&self.options.api, &admin, &settings).await?;
@@ -54,6 +55,7 @@ impl Create {
             ));
         }
 
+        // `of_new` always sets `mode`, `name` and `table`.
         let rows = if settings["mode"] == "upsert" {
             "each key's latest row"
         } else {
@@ -65,6 +67,7 @@ impl Create {
             "created connector {name}: the table {table} gets {rows} of {}\n",
             self.topic
         ))?;
+        // The output ends with statements that query the table from DuckDB, pyiceberg and Spark.
         output.line(self.options.catalog.queries(&self.topic, &json!(settings)))
     }
 }

@@ -12,6 +12,8 @@ use crate::connection::Connection;
 use crate::terminal::failure::{Context, Failure};
 
 const SAMPLE_RECORDS: usize = 100;
+/// Tombstones add no value to the sample, so the number of records read has a limit of its own.
+const READ_RECORDS_MAX: usize = 100 * SAMPLE_RECORDS;
 const SAMPLE_WAIT: Duration = Duration::from_secs(10);
 /// The fields of Debezium's envelope.
 const ENVELOPE: [&str; 4] = ["before", "after", "source", "op"];
@@ -56,8 +58,7 @@ pub(super) async fn sample(
     let mut values = Vec::new();
     let mut ended = 0;
     let mut count = 0;
-    // Tombstones add no value to the sample, so the number of records read has a limit of its own.
-    while ended < partitions && values.len() < SAMPLE_RECORDS && count < 100 * SAMPLE_RECORDS {
+    while ended < partitions && values.len() < SAMPLE_RECORDS && count < READ_RECORDS_MAX {
         match tokio::time::timeout(SAMPLE_WAIT, consumer.next())
             .await
             .context(failed)?
@@ -90,12 +91,12 @@ pub(super) async fn format(
     subject: &str,
 ) -> Result<Option<(Format, bool)>, Failure> {
     // A few bad records must not decide for the topic.
-    let is_usual = |count: usize| count * 2 > samples.len();
+    let is_majority = |count: usize| count * 2 > samples.len();
     let objects: Vec<Value> = samples
         .iter()
         .filter_map(|sample| serde_json::from_slice(sample).ok().filter(Value::is_object))
         .collect();
-    if is_usual(objects.len()) {
+    if is_majority(objects.len()) {
         let has_schema = objects.iter().all(|object| {
             ["schema", "payload"]
                 .iter()
@@ -122,7 +123,7 @@ pub(super) async fn format(
         std::str::from_utf8(bytes)
             .is_ok_and(|text| text.chars().all(|c| !c.is_control() || c.is_whitespace()))
     };
-    if is_usual(samples.iter().filter(is_text).count()) {
+    if is_majority(samples.iter().filter(is_text).count()) {
         return Ok(Some((Format::Text, false)));
     }
 
@@ -133,9 +134,11 @@ pub(super) async fn format(
     let no_schema = (!samples.is_empty()).then_some((Format::Bytes, false));
     let registry = match (id, registry.client_if_known()?) {
         (_, Some(known)) => known,
+        // This fails with advice, unless the default registry proves to be this cluster's.
         (Some(_), None) => registry.client()?,
         (None, None) => return Ok(no_schema),
     };
+    // The topic's subject also serves an empty topic. The id finds a schema that is under another subject.
     let schema = match (registry.latest(subject).await, id) {
         (Ok(latest), _) => latest.schema,
         (_, None) => return Ok(no_schema),
@@ -146,6 +149,7 @@ pub(super) async fn format(
         })?,
     };
 
+    // Looking for the envelope's field names among the words of the text works for all three schema languages.
     let is_change = ENVELOPE.iter().all(|name| {
         schema
             .text
@@ -185,8 +189,10 @@ impl Format {
     /// Returns the settings, without `key.` or `value.`, with which a sink gets the records unchanged.
     pub(super) fn settings(self) -> &'static [(&'static str, &'static str)] {
         const KEEPS_NULLS: (&str, &str) = ("converter.ignore.default.for.nullables", "true");
+        // Times keep their microseconds, which Connect's own types lack.
         const FINE_TIMES: (&str, &str) = ("converter.klamm.fine.times", "true");
         match self {
+            // The sink parses plain JSON itself.
             Self::Json => &[("converter", "ByteArrayConverter"), ("format", "json")],
             Self::Text | Self::Bytes => &[("converter", "ByteArrayConverter")],
             Self::Connect => &[
@@ -198,6 +204,7 @@ impl Format {
                 ("converter", "io.confluent.connect.avro.AvroConverter"),
                 KEEPS_NULLS,
                 FINE_TIMES,
+                // The sink finds a renamed field's column by its aliases.
                 ("converter.klamm.aliases", "true"),
             ],
             Self::Protobuf => &[

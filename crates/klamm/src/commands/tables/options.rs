@@ -1,4 +1,7 @@
 //! The options of `klamm table create` and `rebuild`, and the settings that follow from them and from the topic.
+//!
+//! The settings are those of the sink connector that writes an Iceberg table. `columns` declares columns with their
+//! types, and `kafka.columns` adds parts of the record, such as its key.
 
 use std::path::{Path, PathBuf};
 
@@ -99,6 +102,7 @@ impl Options {
     pub(super) async fn changed(&self, topic: &str, old: &Settings) -> Result<Settings, Failure> {
         let mut kept = old.clone();
         let given = self.given(None)?;
+        // There is no such setting if the connector has a catalog and the user names none.
         if let Some((name, value)) = self.catalog.setting_beside(old, &self.api).await?
             && old.get(name) != Some(&value)
         {
@@ -107,6 +111,7 @@ impl Options {
             ));
         }
 
+        // A connector without a mode appends. That is written down, so that `of_topic` does not choose another mode.
         kept.entry("mode".to_owned())
             .or_insert_with(|| "append".to_owned());
 
@@ -122,6 +127,7 @@ impl Options {
             has_new_key.then_some("key"),
             self.format.is_some().then_some("value"),
         ];
+        // `of_topic` sets the converter only of a part that has none.
         for part in replaced_parts.into_iter().flatten() {
             kept.retain(|name, _| {
                 !name.starts_with(&format!("{part}.converter")) && *name != format!("{part}.format")
@@ -129,7 +135,8 @@ impl Options {
         }
         kept.extend(given);
 
-        // The columns of texts were declared by `of_topic`, which does not look at their format again.
+        // For a key or value in plain text, `of_topic` has put a string column with a quoted name at the front. It does
+        // not look at a kept converter again, so these columns are carried over into a new `--columns`.
         let old_columns = old.get("columns").map_or("", String::as_str).split(", ");
         for text in
             old_columns.take_while(|column| column.starts_with('`') && column.ends_with("` string"))
@@ -171,6 +178,7 @@ impl Options {
         // A file may serve many tables, so it does not name their connectors.
         settings.remove("name");
 
+        // These values are set only with `--dead-letters`. A replication factor of -1 is the brokers' default.
         let with_letters = |value: &str| self.dead_letters.as_ref().map(|_| value.to_owned());
         let options = [
             ("table", table.map(str::to_owned)),
@@ -204,7 +212,8 @@ impl Options {
         Ok(settings)
     }
 
-    /// Returns the settings that follow from the topic. A text's column is added to the given ones.
+    /// Returns the settings that follow from the topic. A key or value in plain text also gets a string column, which
+    /// is added to `columns` in `given`.
     async fn of_topic(&self, topic: &str, given: &mut Settings) -> Result<Settings, Failure> {
         let registry = &self.registry;
         let admin = self.connection.admin()?;
@@ -216,6 +225,8 @@ impl Options {
                 "{topic} has no records that tell their format; give {flag}"
             ))
         };
+        // `is_change` says that the values are Debezium's change events, which is detected even with `--format`. Beside
+        // a given converter, the format is only a placeholder.
         let (format, is_change) = match (
             self.format,
             detect::format(&values, registry, &format!("{topic}-value")).await,
@@ -281,6 +292,7 @@ impl Options {
         ];
         let mut settings = Settings::from(basics.map(|(name, value)| (name.to_owned(), value)));
 
+        // The sink uses `key.column` only for upserts. `_kafka_key` is its default, and the column of `--with key`.
         let key_column = given
             .get("key.column")
             .filter(|_| mode == "upsert")

@@ -104,6 +104,8 @@ impl Catalog {
         named.or_else(|| catalog_file::read(Path::new(folder?)))
     }
 
+    /// Returns statements that query the table of a connector with these settings. Without a catalog's URI, the
+    /// warehouse is a folder, which `klamm dev` serves as a catalog.
     pub(super) fn queries(&self, topic: &str, settings: &Value) -> String {
         let table = table_name(settings["table"].as_str().unwrap_or(DEFAULT_TABLE), topic);
         let uri = settings["iceberg.catalog.uri"].as_str();
@@ -121,6 +123,7 @@ impl Catalog {
         };
 
         // Only a REST catalog is asked for a warehouse by name. That of `klamm dev` has just one.
+        // `with` puts the name in the place of `%`, and returns nothing if no name is needed.
         let with = |form: &str| {
             uri.and(warehouse)
                 .map(|name| form.replace('%', name))

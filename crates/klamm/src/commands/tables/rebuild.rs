@@ -50,6 +50,7 @@ fn start(text: &str) -> Result<(i32, i64), String> {
 impl Rebuild {
     pub(super) async fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let api = &self.options.api;
+        // Each Iceberg table is written by a sink connector of the Connect worker.
         let all = Sinks::read(api).await?;
         let old = all.rebuildable(&self.topic)?;
         let table = old.table();
@@ -62,6 +63,7 @@ impl Rebuild {
         };
         let admin = self.options.connection.admin()?;
         let rebuild = procedures::Rebuild::plan(api, &admin, &all, old, options).await?;
+        // The worker validates the connector that will fill the second table, the successor, before anything changes.
         self.options.validate(&rebuild.filling_settings()).await?;
         self.caution.confirm(|| {
             format!(
@@ -74,6 +76,7 @@ impl Rebuild {
             .await?;
 
         output.line(format!("rebuilt table {table} from {topic}"))?;
+        // Nothing is kept if the catalog had no old table.
         match rebuild.kept() {
             Some(kept) => output.line(format!(
                 "the old table is now {kept}; remove it with klamm table drop {kept}"

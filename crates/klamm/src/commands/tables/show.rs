@@ -1,4 +1,6 @@
 //! `klamm table list` and `describe`.
+//!
+//! A `Sink` is an Iceberg table's status with the settings of the connector that writes it. A topic may have several.
 
 use clap::Args;
 use klamm_http::exposition::{Kind, Page};

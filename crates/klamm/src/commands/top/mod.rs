@@ -101,6 +101,7 @@ impl Top {
         let mut interval = self.interval.min(FIRST_INTERVAL);
 
         loop {
+            // The measurement lives outside of the inner loop, so a key redraws the view without cancelling it.
             let mut next = std::pin::pin!(meter.next(interval));
             interval = self.interval;
             let outcome = loop {
@@ -119,6 +120,7 @@ impl Top {
             match outcome {
                 Ok(new) => activity = new,
                 Err(failure) => {
+                    // The view prints each gap after the words "not shown:".
                     activity.gaps = vec![format!("anything new; this view is old: {failure}")]
                 }
             }

@@ -14,6 +14,7 @@ use crate::terminal::table::Table;
 const KEYS: &str = "keys: all, brokers, topics, groups, clients; in, out; quit";
 /// The columns beside a name take about this much of a line.
 const NUMBERS_WIDTH: usize = 48;
+const NAME_WIDTH_MIN: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub(super) enum Part {
@@ -55,6 +56,7 @@ impl View {
         if height != usize::MAX {
             lines.push(KEYS.to_owned());
         }
+        // A gap names a part that could not be read. After a refusal, `named_in` adds the right that the user lacks.
         lines.extend(
             activity
                 .gaps
@@ -69,6 +71,7 @@ impl View {
             .map(|part| self.table(*part, activity, width).render_within(width))
             .collect();
 
+        // Each table needs one more line, for the blank one before it.
         let wanted: Vec<_> = tables
             .iter()
             .map(|table| table.lines().count() + 1)
@@ -88,7 +91,8 @@ impl View {
     }
 
     fn table(&self, part: Part, activity: &Activity, width: usize) -> Table {
-        let name_width = width.saturating_sub(NUMBERS_WIDTH).max(20);
+        let name_width = width.saturating_sub(NUMBERS_WIDTH).max(NAME_WIDTH_MIN);
+        // Without a chosen order all ranks are equal, so the rows keep that of `activity`, the busiest first.
         let rank = |bytes_in: Option<f64>, bytes_out: Option<f64>| {
             Reverse(
                 self.order

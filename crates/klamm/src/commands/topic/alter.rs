@@ -56,6 +56,7 @@ impl Alter {
     /// Checks everything before it changes anything: partitions cannot be taken back.
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
+        // A misspelt name in `--delete-config` fails here.
         check_deleted(
             &admin,
             &ConfigResource::topic(&self.topic),
@@ -76,6 +77,8 @@ impl Alter {
             output.line(format!("{}: {}", self.topic, describe_change(&change)))?;
         }
         if let Some(total) = self.partitions {
+            // This waits briefly until every broker's metadata has the last partition, so that the next command sees
+            // it.
             let has_all =
                 |_: &str, partitions: &shown::Replicas| partitions.contains_key(&(total - 1));
             shown::by_every_broker(&admin, std::slice::from_ref(&self.topic), &has_all).await;
@@ -87,6 +90,7 @@ impl Alter {
         }
 
         output.flush()?;
+        // Klamm's brokers accept some of Kafka's settings without acting on them.
         warn_of_no_effect(
             ResourceType::Topic,
             self.config.iter().map(|(name, _)| name.as_str()),

@@ -153,6 +153,7 @@ impl DeleteRecords {
 
     fn print(&self, output: &mut Output, plan: &[Deletion]) -> Result<(), Failure> {
         if self.json {
+            // The JSON has the form of the file of `kafka-delete-records`, so `--plan` reads it.
             let row = |deletion: &Deletion| {
                 let topic = &*deletion.partition.topic;
                 let partition = deletion.partition.partition;

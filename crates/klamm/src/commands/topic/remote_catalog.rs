@@ -55,9 +55,13 @@ pub(crate) async fn read_catalog(connection: &Connection) -> Result<Catalog, Fai
             Event::Records(records) => {
                 for record in &records {
                     let record = record.context(what)?;
-                    let home = records.partition().partition;
-                    // Brokers skip such a record too.
-                    let _ = catalog.replay(home, record.offset, record.value.unwrap_or_default());
+                    let metadata_partition = records.partition().partition;
+                    // A record that cannot be decoded or applied is skipped, as brokers do.
+                    let _ = catalog.replay(
+                        metadata_partition,
+                        record.offset,
+                        record.value.unwrap_or_default(),
+                    );
                 }
             }
             Event::EndOfPartition { partition, .. } => _ = open.remove(&partition.partition),

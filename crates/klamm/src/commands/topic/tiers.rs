@@ -17,7 +17,9 @@ const LOG_TARGET: &str = "klamm::topic::tiers";
 /// Sizes are unknown if the user may not ask for them, or their broker is down.
 #[derive(Default)]
 pub(super) struct Tiers {
+    /// The bytes of each replica, by its broker and its partition.
     local: BTreeMap<(i32, TopicPartition), u64>,
+    /// The cluster's list of remote segments.
     catalog: Option<Catalog>,
 }
 

@@ -75,6 +75,7 @@ impl Abort {
                 let producers = listed(open.iter().map(|transaction| transaction.producer_id));
                 format!("The open transactions of these producers on {topic}-{index} are aborted:{producers}")
             })?;
+            // `abort` returns the transactional id if a coordinator knew the transaction.
             for transaction in open {
                 output.line(match hanging::abort(&admin, &transaction).await? {
                     Some(id) => fenced(&id),

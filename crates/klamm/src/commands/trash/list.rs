@@ -1,4 +1,6 @@
 //! `klamm trash list`.
+//!
+//! A broker's trash has the partition folders that it has set aside instead of erasing them.
 
 use clap::Args;
 use klamm_operations::time::{format_time, now_ms, shown_duration};
@@ -61,6 +63,8 @@ impl List {
     }
 }
 
+/// Returns a table of the deleted topics, each with the sum of its folders, and one of all other folders. Each folder
+/// comes with its broker's id.
 fn text_of(topics: &[DeletedTopic], folders: &[(i32, &Folder)]) -> String {
     let is_of = |folder: &Folder, topic: &DeletedTopic| {
         folder.kind == "deleted" && folder.topic_id == Some(topic.id)

@@ -1,4 +1,6 @@
 //! `klamm trash remove`.
+//!
+//! A broker's trash has the deleted topics and other partition folders that it has set aside instead of erasing them.
 
 use clap::Args;
 use klamm_operations::trash::{self, DeletedTopic, Folder, Trash};
@@ -57,7 +59,8 @@ struct Chosen<'t> {
 impl Remove {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
-        let mut answers = known_trash(&admin, true).await?;
+        // This prints a note for each broker that does not show its trash, so those are skipped silently below.
+        let mut answers = known_trash(&admin, /* includes_expiring */ true).await?;
         if let Some(broker) = self.broker {
             answers.retain(|id, _| *id == broker);
             if answers.values().all(|answer| answer.known().is_none()) {

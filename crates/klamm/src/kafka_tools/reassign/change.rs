@@ -30,12 +30,15 @@ const THROTTLE_STAYS: &str = "Warning: You must run --verify periodically, until
 type Reasons = BTreeMap<TopicPartition, String>;
 
 pub(super) async fn execute(flags: &Flags, admin: &Admin) -> Result<(), Stop> {
+    // `planned` has each partition's new replicas, and `targets` the log directories that the plan names, by broker.
     let (planned, targets) = plan_file::read(flags.required(PLAN)?, plan::parse)?;
     let network_rate = rate(flags, "throttle")?;
     let disk_rate = rate(flags, "replica-alter-log-dirs-throttle")?;
     let timeout = timeout(flags)?;
 
-    let under_way = admin.list_partition_reassignments(None).await?;
+    let under_way = admin
+        .list_partition_reassignments(/* partitions */ None)
+        .await?;
     if !under_way.is_empty() && !flags.has("additional") {
         return Err(Stop::Refused(OTHERS_UNDER_WAY.to_owned()));
     }
@@ -51,6 +54,7 @@ pub(super) async fn execute(flags: &Flags, admin: &Admin) -> Result<(), Stop> {
         print([THROTTLE_STAYS])?;
     }
     if let Some(rate) = network_rate {
+        // The throttle also covers the moves that are under way already.
         moves::set_throttle(
             admin,
             &moves::including(&under_way, &current, &planned),
@@ -70,6 +74,8 @@ pub(super) async fn execute(flags: &Flags, admin: &Admin) -> Result<(), Stop> {
     }
 
     let refused = if flags.has("disallow-replication-factor-change") {
+        // A moving partition has both its old and its new replicas, so the plan is compared with the result of that
+        // move.
         changed_factors(&moves::settled(current, &under_way), &planned)
     } else {
         Reasons::new()

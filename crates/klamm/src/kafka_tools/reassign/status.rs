@@ -34,8 +34,11 @@ pub(super) async fn list(admin: &Admin) -> Result<(), Failure> {
 }
 
 pub(super) async fn verify(flags: &Flags, admin: &Admin) -> Result<(), Failure> {
+    // `planned` has each partition's new replicas, and `targets` the log directories that the plan names, by broker.
     let (planned, targets) = plan_file::read(flags.required(PLAN)?, plan::parse_even_if_empty)?;
-    let under_way = admin.list_partition_reassignments(None).await?;
+    let under_way = admin
+        .list_partition_reassignments(/* partitions */ None)
+        .await?;
     let current = current_once_shown(admin, &planned, &under_way).await?;
 
     print(["Status of partition reassignment:"])?;
@@ -59,9 +62,11 @@ pub(super) async fn verify(flags: &Flags, admin: &Admin) -> Result<(), Failure> 
     let lines: Vec<_> = placed.iter().map(Replica::status).collect();
     print([lines.join("\n")])?;
 
-    // The brokers' rates also hold for the moves of other plans.
+    // The brokers' rates also hold for the moves of other plans, so they stay until no reassignment at all is under
+    // way.
     if under_way.is_empty() && placed.iter().all(Replica::is_at_rest) {
-        clear_throttles(flags, admin, &planned, &UnderWay::new()).await?;
+        let cancelled = UnderWay::new();
+        clear_throttles(flags, admin, &planned, &cancelled).await?;
     }
     Ok(())
 }

@@ -114,16 +114,19 @@ fn translate_words(words: &[&str]) -> Option<Vec<String>> {
 
     let meanings = MEANINGS.iter().filter(|(of, ..)| command.starts_with(of));
     let options: Vec<_> = meanings.clone().map(|(_, option, _)| *option).collect();
+    // A line that cannot be parsed stays unchanged, so that the command's own parser reports the mistake.
     let flags = Flags::among(&options, &rest).ok()?;
 
     let mut line = Line::default();
     for (name, value) in flags.iter() {
         match meanings.clone().find(|(_, option, _)| bare(option) == name) {
             Some((_, option, meaning)) => line.take(option, *meaning, value),
+            // Each word that is none of Kafka's options arrives as a value, and passes through.
             None => line.add(&[value]),
         }
     }
 
+    // Kafka's default separator is a tab. The flag goes first, so that it cannot land behind a `--`.
     if line.has_key {
         let separator = line.key_separator.unwrap_or_else(|| "\\t".to_owned());
         line.flags
@@ -168,6 +171,7 @@ fn action<'a>(command: &str, actions: &[&str], rest: &[&'a str]) -> Option<(Stri
 /// A command line under translation.
 #[derive(Default)]
 struct Line {
+    /// The positional arguments.
     places: Vec<String>,
     flags: Vec<String>,
     /// `parse.key` or `print.key`, and `key.separator`: properties of how the console tools read and print.

@@ -1,7 +1,11 @@
 //! Finds out whether a target has all changes of a table from before a moment.
 //!
-//! The check has two steps. The source reports that it has read its log beyond the moment. The sink then commits
-//! an offset behind which the table's topic, as it was by then, has no record.
+//! The moment is called the mark. The check has two steps. First the source connector reports that it has read the
+//! database's log beyond the mark, and the end of the table's topic is noted. Then the sink connector commits an offset
+//! that leaves no record before this end.
+//!
+//! Some changes leave no events in the log, such as the rows of an attached partition. Only a new snapshot of the table
+//! brings those.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -23,6 +27,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) struct Barrier<'v> {
     command: &'v Verify,
+    /// The connector that writes the target. `Role::Source` if the target is the topics.
     role: Role,
     /// The marks by their topics.
     marks: HashMap<String, Mark>,
@@ -39,7 +44,7 @@ struct Mark {
     was_read_again: bool,
     /// The topic's end, once the source has passed the mark.
     end: Option<i64>,
-    /// The sink's offset behind which a record was found last.
+    /// The sink's committed offset when a read last found an unwritten record. No read is needed until it moves.
     short_at: Option<i64>,
 }
 
@@ -118,6 +123,8 @@ impl<'v> Barrier<'v> {
                 mark.short_at = Some(committed);
                 behind
             }
+            // An open transaction hides the rest. It may abort without a new commit of the sink, so the read is
+            // repeated.
             Next::End(_) => behind,
         })
     }
@@ -186,6 +193,7 @@ impl<'v> Barrier<'v> {
 }
 
 /// Returns why the topic may still lack a change from before the mark, or why the sink will not write it.
+/// Waiting can help with `Progress::Behind`, and cannot with `Progress::Halted`.
 fn obstacle(copy: &DatabaseCopy, role: Role, topic: &str, mark: &mut Mark) -> Option<Progress> {
     let is_on_the_way = |own: Role| own == role || own == Role::Source;
     for (own, connector) in copy.connectors().filter(|(own, _)| is_on_the_way(*own)) {
@@ -219,12 +227,14 @@ fn obstacle(copy: &DatabaseCopy, role: Role, topic: &str, mark: &mut Mark) -> Op
         .clone()
         .unwrap_or_else(|| format!("the table is {}", table.state.word()));
 
-    // The stream's position proves nothing about the changes that only a snapshot brings.
+    // The log position proves nothing about the changes that only a snapshot brings. While a table waits for such a
+    // snapshot, `complete_until_ms` is the time up to which its topic has them.
     mark.was_read_again |= table.complete_until_ms >= Some(mark.at_ms);
     let awaits_snapshot = table.complete_until_ms.is_some() && !mark.was_read_again;
     match table.state {
         TableState::Current | TableState::Behind if !awaits_snapshot => {}
-        // A table with frequent changes of that kind would never rest until its sink has committed.
+        // A further snapshot is not waited for. With frequent changes of that kind, the next one would always begin
+        // before the sink has committed.
         TableState::Queued | TableState::Copying
             if mark.was_read_again && table.reason.is_none() => {}
         TableState::Dropped | TableState::Waiting => return Some(Progress::Halted(reason)),
@@ -238,6 +248,7 @@ fn obstacle(copy: &DatabaseCopy, role: Role, topic: &str, mark: &mut Mark) -> Op
     let read_until_ms = status.lag_ms.map(|lag_ms| now_ms - lag_ms);
     mark.first_read_until_ms = mark.first_read_until_ms.or(read_until_ms);
     let has_passed = read_until_ms >= Some(mark.at_ms) && read_until_ms > mark.first_read_until_ms;
+    // The end is noted only after the source has passed the mark, so a known end needs no second proof.
     (!has_passed && mark.end.is_none())
         .then(|| Progress::Behind("the source has not read its log so far yet".to_owned()))
 }

@@ -1,5 +1,8 @@
 //! Runs the comparison of one target. It blocks, so it has a thread of its own, and sends its questions and its
 //! reports to the command's thread.
+//!
+//! A copy of a database is a source connector with up to two sinks. A target is named by the `Role` of the connector
+//! that writes it, so `Role::Source` stands for the topics.
 
 use std::sync::mpsc as blocking;
 use std::time::Duration;
@@ -24,8 +27,11 @@ const LOOK_PAUSE: Duration = Duration::from_millis(200);
 /// The tables outside of the copy that a note names.
 const NAMED_TABLES_MAX: usize = 10;
 
+/// A message of the comparison's thread. It names a table by its index in `Job::pairs`.
 enum Message {
+    /// Notes the present moment for a table.
     Mark(usize),
+    /// Asks whether the target has all changes of the table from before that moment.
     Progress(usize, blocking::Sender<Progress>),
     Report(Report),
 }
@@ -66,6 +72,7 @@ impl Verify {
                 role,
                 report,
             };
+            // The pass during a rebuild only waits for the new table, and another pass follows it.
             if !self.json && pass != Pass::DuringRebuild {
                 shown::print(&finding, output)?;
             }
@@ -89,8 +96,9 @@ impl Verify {
         let (sender, mut messages) = mpsc::unbounded_channel();
         let running = tokio::task::spawn_blocking(move || job.run(sender));
 
+        // The barrier answers from the connectors' states and offsets. The loop ends when the thread drops its senders.
         let mut barrier = Barrier::new(self, role);
-        let mut waiting = ProgressLine::new(true);
+        let mut waiting = ProgressLine::new(/* is_quiet_terminal */ true);
         while let Some(message) = messages.recv().await {
             match message {
                 Message::Mark(index) => barrier.mark(&present[index]),
@@ -123,7 +131,8 @@ impl Verify {
     ) -> Result<Job, Failure> {
         let writer = copy.connectors().find(|(own, _)| *own == role);
         let lost = || Failure::new(format!("the copy has lost its {} target", role.word()));
-        let settings = writer.ok_or_else(lost)?.1.settings.clone();
+        let (_, connector) = writer.ok_or_else(lost)?;
+        let settings = connector.settings.clone();
         let target = match role {
             Role::Sql => {
                 let login = self.target_login()?;
@@ -137,6 +146,7 @@ impl Verify {
             _ => Target::Topics(Box::new(self.consumer_config()?)),
         };
 
+        // The note on tables outside of the copy is shown once in a command, and only if all tables are compared.
         let is_first = self.roles(copy)?.first() == Some(&role);
         let is_whole = self.tables.is_empty() && is_first && pass == Pass::First;
         let job = Job {
@@ -237,6 +247,9 @@ fn unwritten(table: &Table) -> Report {
 
 /// Refuses settings whose value only the worker knows. A variable is never resolved here, since a connector's author
 /// could then have this machine's files sent to any host.
+///
+/// `families` are the prefixes of the settings that a connection needs. `side` is `from` or `to`, as in the options
+/// that replace them with `login`. It is empty for Iceberg, which has no such options.
 fn check_known(
     settings: &Settings,
     families: &[&str],
@@ -246,6 +259,7 @@ fn check_known(
     let is_needed = |name: &str| {
         let is_replaced =
             login.url.is_some() || login.password.is_some() && name.ends_with(".password");
+        // The settings under `database.copy` share the prefix, but describe the copy and not the connection.
         families.iter().any(|start| name.starts_with(start))
             && !name.starts_with("database.copy")
             && !is_replaced

@@ -1,4 +1,6 @@
 //! `klamm database verify`.
+//!
+//! A copy is a source connector that captures a database into topics, with up to two sinks: SQL and Iceberg.
 
 mod barrier;
 mod comparison;
@@ -139,8 +141,10 @@ impl Verify {
             );
         }
         if self.repair && !self.dry_run {
+            // The findings of the repaired tables are replaced by those of a new comparison.
             self.repair(&mut findings, output).await?;
         }
+        // Without `--json`, `compare` has printed each finding already.
         if self.json {
             output.json(&findings.iter().map(shown::as_json).collect())?;
         }

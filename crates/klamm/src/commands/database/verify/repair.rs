@@ -1,4 +1,7 @@
 //! Has the copy's own connectors send the rows that differ again, so that no newer change is overwritten.
+//!
+//! A copy is a source connector that captures a database, with its sinks. To resend, the source takes a snapshot of the
+//! rows that match an SQL condition. To rebuild, the sinks also make their tables again from a whole snapshot.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +44,8 @@ impl Verify {
             let outcome = self
                 .compare_again(&to_resend, Pass::AfterRepair, findings, output)
                 .await;
-            // The conditions have keys of rows, and would limit the next snapshot that a person requests.
+            // The conditions are removed even after a failure. They have keys of rows, and would limit the next
+            // snapshot that a person requests.
             worker::patch(&self.api, &copy.source.name, &json!({ CONDITIONS: null })).await?;
             outcome?;
         }

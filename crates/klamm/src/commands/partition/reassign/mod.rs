@@ -212,7 +212,9 @@ impl Reassign {
     }
 
     async fn show_status(&self, admin: &Admin) -> Result<(), Failure> {
-        let under_way = admin.list_partition_reassignments(None).await?;
+        let under_way = admin
+            .list_partition_reassignments(/* partitions */ None)
+            .await?;
         let mut output = Output::stdout();
         if self.json {
             output.json(

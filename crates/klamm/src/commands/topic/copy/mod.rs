@@ -132,13 +132,17 @@ struct Side {
 /// All that is known before the first change.
 struct Plan {
     source: Side,
+    /// The name of the topic to write, with the clients of its cluster.
     destination: Side,
     consumer: Consumer,
     ranges: Ranges,
+    /// The partitioner, the compression and the schema ids of the newest records.
     sample: Sample,
+    /// The partitions and settings that the destination's topic has, or is created with.
     target: Target,
     schemas: Schemas,
-    /// Whether tombstones are copied behind the records that pass the filter.
+    /// Whether the tombstones of copied keys are copied too. They have no fields to pass a filter with, so the copy of
+    /// a compacted topic would otherwise bring deleted keys back.
     follows_keys: bool,
 }
 
@@ -147,7 +151,10 @@ impl CopyTopic {
         let mut plan = noting_delay(self.plan()).await?;
         plan.target.note_differences();
 
+        // An identity remembers a topic's id. Clients know only names, and would not notice that a topic is deleted and
+        // created again.
         let mut identities = vec![Identity::of(&plan.source).await?];
+        // The route has the producer. Without one, the transfer only counts the records.
         let route = if self.dry_run {
             None
         } else {
@@ -175,12 +182,14 @@ impl CopyTopic {
                 Ok(()) = asked_to_stop() => Err(Failure::new("interrupted")),
                 copied = transfer.run(&mut plan.consumer, &plan.ranges, &mut plan.schemas) => copied,
             };
+            // This waits for the records in flight also after a failure, to say how many the target has got.
             transfer.finish(copied, &plan.destination.topic).await
         };
         let counts = tokio::select! {
             counts = copying => counts?,
             failure = identity::lost(&identities) => return Err(failure),
         };
+        // `lost` only polls, so it may have missed a deletion just before the end.
         identity::check(&identities).await?;
 
         plan.schemas.note_unknown_ids();

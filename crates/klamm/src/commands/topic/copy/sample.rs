@@ -32,16 +32,19 @@ impl Sample {
             range.start = range.start.max(range.end - OFFSETS_OF_PARTITION);
         }
 
+        // It finds the partitioner that explains in which partitions the keys are.
         let mut placement = Placement::new(partition_count);
         let mut compression = None;
         let mut schemas = [None; 2];
         let mut scan = Scan::begin(consumer, &newest).map_err(not_read)?;
         while let Some((records, end)) = scan.next(consumer).await.map_err(not_read)? {
+            // The first compressed batch decides the codec.
             let codec = records.header().attributes.compression();
             compression = compression.or(codec.filter(|codec| *codec != Compression::None));
 
             for record in &records {
                 let record = record.map_err(|error| damaged(&records, &error))?;
+                // A batch may reach beyond the end of its partition's range.
                 if record.offset >= end {
                     break;
                 }

@@ -14,6 +14,7 @@ use super::sample::Sample;
 use crate::commands::schema::{INCOMPATIBLE, NO_SUBJECT};
 use crate::terminal::failure::{Context, Failure, note};
 
+/// A `part` is an index into this array, and into all other pairs for keys and values.
 const PARTS: [&str; 2] = ["key", "value"];
 /// The ids that the source's registry lacks and that are remembered.
 const UNKNOWN_IDS_MAX: usize = 100_000;
@@ -72,6 +73,8 @@ impl Schemas {
         sample: &Sample,
     ) -> Result<Self, Failure> {
         let sampled = sample.schemas[0].or(sample.schemas[1]);
+        // This is the outcome if a side has no registry. Within one cluster (`is_beside`), the ids stay valid as they
+        // are.
         let without = |side: &Side, named: Option<SchemaId>| {
             let cluster = side.connection.cluster_name();
             match (named, source.is_beside(destination)) {
@@ -95,10 +98,12 @@ impl Schemas {
         for (part, versions) in own_versions.iter_mut().enumerate() {
             let subject = format!("{}-{}", source.topic, PARTS[part]);
             *versions = match versions_of(&from, &subject).await {
+                // No registry has to run at the default address.
                 Err(Error::Unreachable(_)) if !source.is_registry_named => {
                     return without(source, sampled);
                 }
-                // The registry also refuses a subject that does not exist. A later record's schema is found by its id.
+                // A user without rights gets "forbidden" also for a subject that does not exist. That is accepted if
+                // the sample names no schema, since a later record's schema is found by its id.
                 Err(Error::Refused {
                     code: 403 | 40300..40400,
                     ..
@@ -114,7 +119,8 @@ impl Schemas {
             return without(destination, named);
         };
 
-        // All values would keep an id that means something else there.
+        // The values name a schema outside of the topic's subject. If the source's registry does not show it, they
+        // would all keep an id that means something else in the other cluster.
         if let Some(id) = sample.schemas[1]
             && own_versions[1].is_empty()
             && !source.is_beside(destination)
@@ -260,6 +266,7 @@ impl Carrier {
             id == SchemaId::Id(version.id) || id == SchemaId::Guid(version.guid)
         };
         let own = self.own_versions[part].iter().position(is_named);
+        // The proof comes before the cache, since other data may begin with a known id by chance.
         if own.is_none() && !self.is_proven(part, id, payload).await? {
             return Ok(None);
         }
@@ -272,6 +279,8 @@ impl Carrier {
             None => self.find(part, id).await?,
         };
         let subject = self.renamed(&version.subject);
+        // `own_versions` has the live versions of the topic's subject, so any other version of it counts as
+        // soft-deleted.
         let is_deleted =
             own.is_none() && version.subject == format!("{}-{}", self.source_topic, PARTS[part]);
         let registered = self.register(&subject, version, is_deleted).await?;
@@ -345,6 +354,7 @@ impl Carrier {
 
     /// Registers a version under a subject of the target, after all that it refers to. Those keep
     /// their subjects, and may get other version numbers.
+    /// `is_deleted` says that the source has soft-deleted the version.
     async fn register(
         &mut self,
         subject: &str,
@@ -380,7 +390,7 @@ impl Carrier {
         if let Some(known) = if_found(known)? {
             return Ok(known);
         }
-        // An earlier copy has left a deleted version deleted.
+        // An earlier copy may have registered and deleted this version, which the lookup above does not find.
         if is_deleted && let Some(known) = self.deleted_version(subject, &schema).await? {
             return Ok(known);
         }

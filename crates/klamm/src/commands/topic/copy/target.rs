@@ -1,4 +1,6 @@
 //! The target of a copy: a new topic like the source, or an existing one that is checked.
+//!
+//! The `destination` is the target's name with the clients of its cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -166,10 +168,12 @@ impl Target {
         }
 
         // A user who may only read and write gets the copy without this comparison.
-        if let (Ok(theirs), Ok(ours)) = (settings(source).await?, settings(destination).await?) {
+        if let (Ok(of_source), Ok(of_target)) =
+            (settings(source).await?, settings(destination).await?)
+        {
             for setting in KEEPING.into_iter().chain([TIMESTAMP_TYPE]) {
                 let value = |settings: &Settings| settings.get(setting)?.value.clone();
-                if let Some((theirs, ours)) = value(&theirs).zip(value(&ours))
+                if let Some((theirs, ours)) = value(&of_source).zip(value(&of_target))
                     && theirs != ours
                 {
                     self.differences.push(format!(
@@ -188,23 +192,30 @@ impl Target {
         original: &Topic,
         args: &TargetArgs,
     ) -> Result<(), Failure> {
-        let is_beside = source.is_beside(destination);
+        let is_same_cluster = source.is_beside(destination);
+        // A partition has extra replicas during a reassignment, so the smallest count is the replication factor.
         let own_factor = original
             .partitions
             .iter()
             .map(|partition| partition.replicas.len())
             .min();
-        let own_factor = own_factor.filter(|_| is_beside).map(|factor| factor as i16);
+        let own_factor = own_factor
+            .filter(|_| is_same_cluster)
+            .map(|factor| factor as i16);
         let mut topic = NewTopic {
             partitions: Some(self.partition_count),
             replication_factor: args.replication_factor.or(own_factor),
             ..NewTopic::new(&destination.topic)
         };
+        // A broker takes no units, so `7d` becomes milliseconds.
         for (name, value) in &args.config {
             topic
                 .configs
                 .insert(name.clone(), units::without_unit(Scope::Topic, name, value));
         }
+
+        // The user's own choices are validated first. Their refusal is an error, while an inherited setting is only
+        // dropped.
         if let Some(refusal) = create(destination, &topic, true).await? {
             return Err(refused(destination, &refusal));
         }
@@ -217,12 +228,14 @@ impl Target {
         let mut inherited = BTreeMap::new();
         for (name, entry) in settings {
             let is_wanted = entry.source == ConfigSource::DynamicTopic
-                || !is_beside && KEEPING.contains(&&*name);
+                || !is_same_cluster && KEEPING.contains(&&*name);
+            // With another replication factor, the source's minimum ISR could refuse all writes.
             let is_unfit = NEVER_COPIED.contains(&&*name) || name == MIN_ISR && !has_same_replicas;
             match entry
                 .value
                 .filter(|_| is_wanted && !is_unfit && !topic.configs.contains_key(&name))
             {
+                // `CreateTime` is the one value among these settings that does no harm.
                 Some(value) if AGAINST_OLD_RECORDS.contains(&&*name) && value != "CreateTime" => {
                     self.differences.push(format!(
                         "{name}={value} is not copied, so that the records keep their timestamps"

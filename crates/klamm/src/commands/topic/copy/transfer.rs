@@ -23,9 +23,13 @@ use crate::terminal::progress_line::ProgressLine;
 
 /// The largest record that is copied. The target's own limit usually is far lower.
 const RECORD_BYTES_MAX: usize = 128 << 20;
+/// The numbers by which `Schemas` tells keys from values.
+const KEY_PART: usize = 0;
+const VALUE_PART: usize = 1;
 
 pub(super) struct Transfer {
     filter: Option<(Selection, Decoding)>,
+    /// The keys that a filtered copy of a compacted topic has written. Their tombstones are copied despite the filter.
     keys: Option<CopiedKeys>,
     /// `None` in a dry run.
     route: Option<Route>,
@@ -76,17 +80,18 @@ impl Transfer {
         schemas: &mut Schemas,
     ) -> Result<(), Failure> {
         let total: i64 = ranges.values().map(|range| range.end - range.start).sum();
-        let mut progress = ProgressLine::new(true);
+        let mut progress = ProgressLine::new(/* is_quiet_terminal */ true);
         let mut scan = Scan::begin(consumer, ranges).map_err(not_read)?;
 
         while let Some((records, end)) = scan.next(consumer).await.map_err(not_read)? {
             for record in &records {
                 let record = record.map_err(|error| damaged(&records, &error))?;
+                // A batch may reach beyond the end of its partition's range.
                 if record.offset >= end {
                     break;
                 }
                 self.counts.read += 1;
-                let passes = self.admits(&records, &record).await?;
+                let passes = self.passes_filter(&records, &record).await?;
                 let keys = self.keys.as_mut();
                 if !keys.map_or(passes, |keys| keys.admits(&record, passes)) {
                     continue;
@@ -123,6 +128,7 @@ impl Transfer {
                 () = route.producer.flush() => {}
                 Ok(()) = asked_to_stop() => outcome = outcome.and(Err(Failure::new("interrupted"))),
             }
+            // Counting goes on behind each failed record. `and` keeps the first failure.
             while let Err(error) = self.count_acknowledged() {
                 outcome = outcome.and(Err(not_written(error)));
             }
@@ -139,6 +145,9 @@ impl Transfer {
             (Ok(()), Some(route)) => route.close().await,
             (Ok(()), None) => {}
         }
+
+        // The user is warned of filter fields that no record had, and of copied keys whose latest value was filtered
+        // out.
         if let Some((selection, _)) = &mut self.filter {
             selection.name_unknown_fields();
         }
@@ -149,7 +158,11 @@ impl Transfer {
     }
 
     /// A record that cannot be decoded might pass the filter, so it ends the copy.
-    async fn admits(&mut self, records: &Records, record: &Record<'_>) -> Result<bool, Failure> {
+    async fn passes_filter(
+        &mut self,
+        records: &Records,
+        record: &Record<'_>,
+    ) -> Result<bool, Failure> {
         let Some((selection, decoding)) = &mut self.filter else {
             return Ok(true);
         };
@@ -184,7 +197,10 @@ impl Transfer {
 impl Route {
     /// `chosen` is the partitioner that the user has named.
     pub(super) fn new(plan: &Plan, chosen: Option<Partitioner>) -> Result<Self, Failure> {
-        let config = plan.destination.connection.producer_config(&[])?;
+        let config = plan
+            .destination
+            .connection
+            .producer_config(/* options */ &[])?;
         // A client's file cannot make the copy lose, repeat or reorder records.
         let config = ProducerConfig {
             acks: Acks::All,
@@ -197,6 +213,7 @@ impl Route {
         };
 
         let producer = Producer::new(config).map_err(|error| Failure::new(error.to_string()))?;
+        // If the target is deleted meanwhile, a write must not create it again with default settings.
         producer.never_create(&plan.destination.topic);
 
         let target = &plan.target;
@@ -222,8 +239,10 @@ impl Route {
         record: &Record<'_>,
         schemas: &mut Schemas,
     ) -> Result<(), Failure> {
-        let key = Renumbered::of(schemas, 0, Payload::key_of(record)).await?;
-        let value = Renumbered::of(schemas, 1, Payload::value_of(record)).await?;
+        let key = Renumbered::of(schemas, KEY_PART, Payload::key_of(record)).await?;
+        let value = Renumbered::of(schemas, VALUE_PART, Payload::value_of(record)).await?;
+
+        // A schema id may be in a header instead of the data. The last header of that name gets the new id.
         let mut headers: Vec<Header<'_>> = record.headers.collect();
         for (name, part) in [(KEY_HEADER, &key), (VALUE_HEADER, &value)] {
             if let Some(new) = &part.header
@@ -242,8 +261,10 @@ impl Route {
                 self.has_placed_keys = true;
                 self.partitioner.partition(new_key, self.partition_count)
             }
+            // Records without a key stay together, and so in order, also if the target has fewer partitions.
             _ => partition % self.partition_count,
         };
+        // `close` warns if no usual partitioner explains where the source has its keys.
         if let Some(key) = record.key {
             self.placement.observe(key, partition);
         }
