@@ -236,6 +236,8 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
         CogroupedKStream::new().try_cogroup(self, fold)
     }
 
+    /// Adds an aggregation and its store, and returns its table. Generated names start with `prefix`.
+    /// `serde` is for the aggregates, unless `materialized` has one.
     fn fold<A: Clone + 'static>(
         &self,
         prefix: &str,
@@ -248,7 +250,10 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
         let (store, is_store_named) =
             table_store(&mut self.place.graph(), materialized, prefix, serdes);
 
+        // The store, the operator and the repartition topic draw their numbers in this order, so that
+        // generated names equal Kafka's.
         let name = self.place.next(prefix);
+        // Later operators read the table through `view`. One that needs old values turns this switch on there.
         let sends_old = Switch::default();
         let supplier = aggregate_supplier::<K, V, A, _>(&store.name, Arc::new(fold), &sends_old);
         let traits = Traits {

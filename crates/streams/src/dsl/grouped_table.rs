@@ -172,6 +172,8 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
         )
     }
 
+    /// Adds an aggregation behind its repartition topic, and returns its table. The operator's generated
+    /// name starts with `prefix`. `serde` is for the aggregates, unless `materialized` has one.
     fn fold<A: Clone + 'static>(
         &self,
         prefix: &str,
@@ -182,10 +184,12 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
     ) -> KTable<K, A> {
         let value = materialized.value.clone().unwrap_or(serde);
         let serdes = (self.key.clone(), value.clone());
+        // Kafka names the store with this prefix also for a `reduce`.
         let (store, _) = table_store(&mut self.place.graph(), materialized, AGGREGATE, serdes);
         let parent = self.repartition(&store.name);
         let name = self.place.next(prefix);
 
+        // The operator forwards old values only if a later one turns this switch on, through `view`.
         let sends_old = Switch::default();
         let view = Arc::new(StoredView {
             store: store.name.clone(),
@@ -205,6 +209,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
                 add: add.clone(),
                 remove: remove.clone(),
                 sends_old: sends_old.clone(),
+                // The operator opens its store when its task starts.
                 output: None,
                 takes: PhantomData,
             })
@@ -217,7 +222,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
 
     /// Finds or makes the topic through which changes reach their groups.
     fn repartition(&self, store: &str) -> GraphPlace {
-        // The numbers of both names are taken even if the topic exists already.
+        // Both names use up a number even if the topic exists already, so that later generated names equal Kafka's.
         let chosen = self.place.next_name.as_deref();
         let (sink, source) = {
             let mut graph = self.place.graph();
@@ -227,6 +232,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             )
         };
         if let Some(known) = self.shared.borrow().clone().filter(|_| self.name.is_some()) {
+            // The edge exists already. This moves the topic to the end of the order in which nodes are written.
             self.place.graph().attach(self.place.id, known.id);
             return known;
         }
@@ -239,6 +245,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             Arc::new(move || {
                 let topic = SinkTopic::Named(topic.clone());
                 let mut sink = SinkNode::<K, V>::new(topic, key.clone(), writer.clone());
+                // A windowed key is partitioned by all its bytes, as in a stream's repartition topic.
                 sink.places_by_prefix = false;
                 Box::new(sink)
             })
@@ -251,12 +258,15 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
 
         let repartition = Repartition {
             topic,
+            // The number of partitions follows from the upstream topics.
             partitions: None,
+            // `group_by` forwards no null keys, so no node has to drop them.
             filter: None,
             sink,
             sink_supplier,
             source: source.clone(),
             reader: Arc::new(reader),
+            // The optimizer must not merge this topic with others.
             can_share: false,
             keeps_null_keys: true,
         };
@@ -266,6 +276,7 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
             Kind::Repartition(repartition),
             Traits::default(),
         );
+        // A new sub-topology begins here, so a later join has to be co-partitioned with this topic only.
         let place = place.with_sources([source]);
         self.shared.replace(Some(place.clone()));
         place

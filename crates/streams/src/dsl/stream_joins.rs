@@ -230,6 +230,8 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         let right_value = right_serdes.1.clone();
         let mut this = self.clone();
         let mut other = other.clone();
+        // The branches from `on_late` belong below the nodes that fill the window stores. They are taken
+        // out first, since adding any other node to a stream with such a branch is an error.
         let late_branches = [this.place.late.take(), other.place.late.take()];
         let this = this.for_join(name.map(|name| format!("{name}-left")));
         let other = other.for_join(name.map(|name| format!("{name}-right")));
@@ -240,9 +242,11 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         let left_serdes = (left_key.clone(), left_value.clone());
         let this_store = join_store(store(true), windows, &joined, left_serdes);
         let other_store = join_store(store(false), windows, &joined, right_serdes);
+        // Unmatched records wait in a third store, unless `JoinWindows::eager` has them sent at once.
         let waits = windows.waits && kind != JoinType::Inner;
         let shared =
             waits.then(|| shared_store(names.shared_store(&joined, kind), &joined, left_key));
+        // `ensure.explicit.internal.resource.naming` refuses the names that are noted here.
         if joined.store.is_none() {
             let stores = [Some(&this_store), Some(&other_store), shared.as_ref()];
             for store in stores.into_iter().flatten() {
@@ -250,6 +254,8 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             }
         }
 
+        // A record is late once the time of its latest possible partner and the grace period have passed.
+        // Both sides find their common stream time under the name of the merge node.
         let lateness = |reach_ms: i64| Lateness {
             join: names.merge.clone(),
             open_ms: reach_ms.saturating_add(windows.grace_ms),
@@ -274,6 +280,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             }
         }
 
+        // Each side passes its own value first, so the right side needs the arguments swapped back.
         let joiner: StreamJoiner<K, V, V2, R> = Arc::new(join);
         let reversed: StreamJoiner<K, V2, V, R> = {
             let joiner = joiner.clone();
@@ -308,6 +315,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
             other: side_spec(&names.other, right, &this_store, shared.as_ref()),
             merge: ProcessorSpec::new(&names.merge, merge),
             self_join: self_join_spec(&names.merge, &this_store, windows, joiner),
+            // The optimizer decides this when the topology is built.
             is_self_join: false,
         };
         let traits = Traits {
@@ -324,7 +332,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         KStream::new(
             place,
             self.key.clone(),
-            None,
+            /* value serde */ None,
             /* needs_repartition */ false,
         )
     }
@@ -413,7 +421,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         };
         let name = self.place.next(prefix);
         let joiner: StreamTableFn<K, K, V, V2, R> =
-            Arc::new(move |key, _, value, found| join(key, value, found));
+            Arc::new(move |key, _table_key, value, found| join(key, value, found));
         let lookup = TableLookup {
             select: Arc::new(OwnKey),
             joiner,
@@ -421,12 +429,14 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         };
 
         let view = table.view.clone();
+        // Asking for the names gives the table a store if it has none to read from.
         let uses = view.store_names();
         let spec = match grace {
             None => ProcessorSpec::new(&name, lookup_supplier(lookup, view)),
             Some(grace) => self.buffered_spec(&name, lookup, view, grace),
         };
         let traits = Traits {
+            // This keeps a repartition topic before the join from dropping records without a key.
             joins_null_keys: is_left,
             ..Traits::default()
         };
@@ -441,7 +451,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         KStream::new(
             place,
             self.key.clone(),
-            None,
+            /* value serde */ None,
             /* needs_repartition */ false,
         )
     }

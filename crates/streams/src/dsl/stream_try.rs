@@ -307,13 +307,16 @@ impl<K: 'static, V: 'static> KStream<K, V> {
             value.clone(),
             repartitioned.partitioner,
         );
+        // `Flow::of` passes each record on unchanged.
         let reader = Arc::new(TypedReader::internal(key.clone(), value.clone(), Flow::of));
 
         let mut repartition = self.place.graph().repartition(&prefix, sink, reader);
+        // `ensure.explicit.internal.resource.naming` refuses a name that is noted here.
         if name.is_none() {
             self.place.graph().note_generated(repartition.topic.clone());
         }
         repartition.partitions = repartitioned.partitions;
+        // The application has asked for this very topic, so the optimizer must not merge it with others.
         repartition.can_share = false;
 
         let source = repartition.source.clone();
@@ -415,11 +418,14 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         );
 
         let parent = if self.needs_repartition {
-            add_repartition(&self.place, &name, serdes, self.place.next_name.is_some())
+            let is_topic_named = self.place.next_name.is_some();
+            add_repartition(&self.place, &name, serdes, is_topic_named)
         } else {
             self.place.clone()
         };
 
+        // An unnamed store is created only if a later operator reads the table by key or needs its old
+        // values. That operator turns the switches on through `view`.
         let is_stored = if is_named {
             Switch::on()
         } else {

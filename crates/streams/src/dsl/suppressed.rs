@@ -77,6 +77,8 @@ impl<K: HasSerde, V: HasSerde> KTable<K, V> {
 
     /// Adds the operator and its buffer. `wait_ms` gets the grace period of the table's windows, if
     /// it has any, and returns `None` if it needs one that is missing.
+    ///
+    /// `time` gets a key and its record's timestamp, and returns the time from which the wait counts.
     fn suppress_with(
         &self,
         buffer: Buffer,
@@ -93,6 +95,7 @@ impl<K: HasSerde, V: HasSerde> KTable<K, V> {
                 None => {
                     let name = graph.generate(PREFIX);
                     let store = graph.generate_store(PREFIX);
+                    // `ensure.explicit.internal.resource.naming` refuses the name only if a topic gets it.
                     if buffer.is_logged {
                         graph.note_generated(store.clone());
                     }
@@ -103,21 +106,23 @@ impl<K: HasSerde, V: HasSerde> KTable<K, V> {
 
         let grace_ms = self.place.graph().window_grace_ms(self.place.id);
         let Some(wait_ms) = wait_ms(grace_ms) else {
+            // The builder keeps the error and returns it from `build`, so this table is only a placeholder.
             self.place.fail(TopologyError::NotWindowed(name));
             return self.clone();
         };
+        // While a key is buffered, later operators have to see its value from before.
         self.view.send_old_values(/* force */ true);
 
         let key = self.key.clone().unwrap_or_else(K::serde);
         let value = self.value.clone().unwrap_or_else(V::serde);
-        let mut spec = StoreBuilder::new(
+        let mut buffer_store = StoreBuilder::new(
             store.clone(),
             StoreKind::Changes,
             ValueFormat::Plain,
             key,
             value,
         );
-        spec.logged = buffer.is_logged;
+        buffer_store.logged = buffer.is_logged;
 
         let Buffer {
             records_max,
@@ -136,13 +141,15 @@ impl<K: HasSerde, V: HasSerde> KTable<K, V> {
         };
         let supplier: Supplier =
             Arc::new(move || Box::new(Suppress::<K, V>::new(settings.clone())));
-        let spec = ProcessorSpec::new(&name, supplier).with_store(Arc::new(spec));
+        let spec = ProcessorSpec::new(&name, supplier).with_store(Arc::new(buffer_store));
 
         let traits = Traits {
             versioned: Some(false),
+            // This makes `build` refuse a versioned table above.
             suppresses: true,
             ..Traits::default()
         };
+        // As in Kafka, later joins check co-partitioning against the parent's name in place of its sources.
         let parent = self.place.name.clone();
         let place = self
             .place

@@ -205,7 +205,8 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         K: HasSerde,
         V2: HasSerde,
     {
-        // A join may ask for a value from its own node, so the context belongs to no node.
+        // A join that reads this table runs the closure in the join's node, which is not connected to `stores`.
+        // A context with `OUTSIDE` as its node sees all stores of the task.
         let map: MapFn<K, V, V2> = Arc::new(move |context, key, value| {
             transform(
                 &ProcessorContext::new(Context {
@@ -216,7 +217,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
                 value,
             )
         });
-        // Kafka takes no number for a store without a name here.
+        // An unnamed store is not created. Here Kafka does not use up a number of the generated names for it either.
         let stored = stored.filter(|stored| stored.name.is_some());
         self.derive(
             "KTABLE-TRANSFORMVALUES-",
@@ -228,6 +229,10 @@ impl<K: 'static, V: 'static> KTable<K, V> {
     }
 
     /// Adds a table that is made from this one alone.
+    ///
+    /// `connected` names the stores that `map` uses. `value` is the values' serde if it is known.
+    /// `sends_old` says whether old values are forwarded, and later operators may still turn it on. With
+    /// `skips_empty_changes`, a delete of a row that the table did not have is dropped.
     fn derive<V2>(
         &self,
         prefix: &str,
@@ -244,6 +249,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
             .as_ref()
             .and_then(|stored| stored.value.clone())
             .or(value);
+        // With `None`, the table is versioned if its parent is.
         let versioned = stored.as_ref().map(|stored| stored.history_ms.is_some());
         let store = stored.and_then(|stored| self.derived_store(prefix, stored, value.clone()));
         let name = self.place.next(prefix);
@@ -270,8 +276,10 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         );
         spec.stores.extend(store.map(Into::into));
 
+        // `build` turns the switch on if the table above is versioned, and no delete is dropped then.
         let versioned_semantics = if skips_empty_changes {
-            vec![(None, versioned_semantics)]
+            let any_parent = None;
+            vec![(any_parent, versioned_semantics)]
         } else {
             Vec::new()
         };

@@ -64,11 +64,14 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         let store = stored.map(|stored| {
             let value = stored.value.clone().unwrap_or_else(R::serde);
             let serdes = (self.key.clone().unwrap_or_else(K::serde), value);
-            table_store(&mut self.place.graph(), stored, MERGE, serdes).0
+            let (store, _is_named) = table_store(&mut self.place.graph(), stored, MERGE, serdes);
+            store
         });
         let name = self.place.next(MERGE);
         let sources = self.place.copartition(&[&other.place.sources]);
 
+        // A row of an outer side has a result without a partner. When it is deleted, only its old value
+        // shows that there is a result to delete.
         if kind != JoinType::Inner {
             self.view.send_old_values(/* force */ true);
         }
@@ -76,6 +79,7 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
             other.view.send_old_values(/* force */ true);
         }
 
+        // Each table gets a node that joins its changes, and that sees this table as the left one.
         let (this_kind, other_kind) = match kind {
             JoinType::Inner => (JoinKind::Inner, JoinKind::Inner),
             JoinType::Left => (JoinKind::Left, JoinKind::Right),
@@ -96,6 +100,7 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
             (this, other)
         };
 
+        // A third node merges the results of both. It forwards old values once a later operator turns this on.
         let sends_old = Switch::default();
         let store_name = store.as_ref().map(|store| store.name.clone());
         let merge: Supplier = {
@@ -109,6 +114,7 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
 
         let traits = Traits {
             versioned: Some(is_versioned),
+            // `build` turns a side's switch on if its table is versioned. The side then drops out-of-order updates.
             versioned_semantics: vec![
                 (
                     Some(self.place.name.clone()),
@@ -144,7 +150,7 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
         KTable::new(
             place,
             self.key.clone(),
-            None,
+            /* value serde */ None,
             view as Arc<dyn TableView<K, R>>,
         )
     }

@@ -1,4 +1,8 @@
 //! Streams grouped by key and time.
+//!
+//! An aggregation shares its switch `sends_old` with its view, through which later operators read its
+//! table. One that needs old values turns the switch on. `place.fail` keeps an error for `build` to return,
+//! so the DSL's calls go on after it.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -73,6 +77,8 @@ impl Windows {
 }
 
 /// Describes a store of windows or sessions. Returns an error if rows would be forgotten too early.
+///
+/// `needed_ms` is the least retention, and the default. `kind` gets the retention that applies.
 pub(crate) fn time_store<K: 'static, A: 'static>(
     name: String,
     materialized: &Materialized<A>,
@@ -89,10 +95,12 @@ pub(crate) fn time_store<K: 'static, A: 'static>(
 
     let kind = kind(retention_ms);
     let format = match kind {
+        // A session's timestamp is its end, which is in its key.
         StoreKind::Session { .. } => ValueFormat::Plain,
         _ => ValueFormat::Timestamped,
     };
     let mut store = StoreBuilder::new(name, kind, format, key, value);
+    // This makes the application's settings for DSL stores apply to it.
     store.is_of_dsl = true;
     store.emits_closed = emit == EmitStrategy::OnWindowClose;
     store.in_memory = materialized.in_memory;
@@ -101,6 +109,7 @@ pub(crate) fn time_store<K: 'static, A: 'static>(
     store
         .topic_settings
         .clone_from(&materialized.topic_settings);
+    // A cache merges a window's updates before they are forwarded. With final results, no update is forwarded.
     store.cached = materialized.cached && emit == EmitStrategy::OnWindowUpdate;
     (Arc::new(store), error)
 }
@@ -129,7 +138,8 @@ pub(crate) fn window_store<K: 'static, A: 'static>(
     (store, error)
 }
 
-/// Makes the nodes of a windowed aggregation.
+/// Makes the nodes of a windowed aggregation, one for each task. A node opens its `output` when its task starts, and
+/// notes in `closing` how far it has sent final results.
 pub(crate) fn window_supplier<K, V, A, F>(
     store: &str,
     (windows, emit): (Windows, EmitStrategy),
@@ -332,6 +342,7 @@ impl<K: Clone + 'static, V: 'static> WindowedKStream<K, V> {
         });
         let traits = Traits {
             versioned: Some(false),
+            // `suppress` waits this long after a window's end.
             grace_ms: Some(self.windows.grace_ms()),
             ..Traits::default()
         };
@@ -536,6 +547,7 @@ impl<K: Clone + 'static, V: 'static> SessionWindowedKStream<K, V> {
         });
         let traits = Traits {
             versioned: Some(false),
+            // `suppress` waits this long after a session's end, since a record within the gap still extends it.
             grace_ms: Some(needed_ms),
             ..Traits::default()
         };

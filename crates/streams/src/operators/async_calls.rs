@@ -181,6 +181,7 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
                 None if self.in_flight.len() > left_max => oldest.await_result(context)?,
                 None => break,
             };
+            // This is `oldest`, so the queue is not empty.
             let Some(record) = self.in_flight.pop_front() else {
                 break;
             };
@@ -190,15 +191,18 @@ impl<K: Clone + 'static, V: 'static, R: Send + 'static> AsyncMap<K, V, R> {
             // An error, also of a sink below, is about this record and not about the one in process.
             let in_process = context.graph.source.replace(record.source);
             let context = context.at(record.timestamp, &record.headers);
+            // `Flow::nothing` makes a record without a key and a value.
             let flow =
                 Flow::nothing(record.timestamp, &record.headers).with_key(record.key.as_ref());
             let forwarded = result
                 .map_err(ProcessError::from_boxed)
                 .and_then(|value| context.forward(flow.with_value(value.as_ref())));
+            // The processing error handler either skips the record or fails the task.
             forwarded.or_else(|error| context.handle_error(flow, error))?;
             context.graph.source.replace(in_process);
         }
 
+        // The task takes no input while it counts a full operator.
         let is_full = self.in_flight.len() >= self.in_flight_max;
         let was_full = std::mem::replace(&mut self.is_full, is_full);
         context

@@ -3,6 +3,9 @@
 //! Operators do not look for them with each record, but at most once in an interval of wall-clock
 //! time, and always before the store forgets some. Java's operators lack the latter, and lose final
 //! results when stream time passes the retention between two looks.
+//!
+//! A task is congested when its outputs or async calls pile up. Sending then pauses, and its place is committed with
+//! the offsets as an `Unfinished`: the span's close time, and the number of its rows that are sent.
 
 use std::vec::IntoIter;
 
@@ -64,8 +67,8 @@ impl<T> Closing<T> {
 
     /// Sends the windows that have closed since the last time, until the task is congested.
     ///
-    /// `find` returns them in an order that a restart does not change; `None` if the span is too short
-    /// to count.
+    /// `find` returns them in an order that a restart does not change; `None` if no window can have
+    /// closed in the span.
     pub(crate) fn emit(
         &mut self,
         context: &Context<'_>,
@@ -74,6 +77,7 @@ impl<T> Closing<T> {
         find: impl Fn(ClosedSpan) -> ProcessResult<Option<Vec<T>>>,
         send: impl Fn(&T) -> ProcessResult,
     ) -> ProcessResult {
+        // A paused span may end before `close_time`. The next pass then sends the windows that have closed since.
         loop {
             // An earlier owner of the task may have paused. Its span comes first.
             let paused = context.take_unfinished(store);
@@ -90,17 +94,21 @@ impl<T> Closing<T> {
                 && !context.graph.is_congested()
                 && let Some(row) = rows.next()
             {
+                // A row that fails counts too, so that it does not come again after the error handler has skipped it.
                 place.sent += 1;
                 result = send(&row);
             }
 
             if rows.len() > 0 {
+                // A restart has to find the span's rows again, so the store must not let them expire. With
+                // `NO_TIME`, it keeps all rows.
                 store.keep_unsent(Some(sent_until(context, store).unwrap_or(NO_TIME)));
                 context.pause(store, place);
                 self.unsent = Some((rows, place));
                 return result;
             }
 
+            // The span is complete, and rows expire by the retention again.
             store.keep_unsent(None);
             let mut emitted = context.graph.emitted.borrow_mut();
             emitted.insert(store.stored_name.clone(), place.time);

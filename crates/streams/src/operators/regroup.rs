@@ -150,6 +150,7 @@ fn read_varint(bytes: &[u8]) -> Option<(usize, &[u8])> {
 /// Gives each row its new key and value, before the repartition topic.
 pub(crate) struct Regroup<F> {
     pub select: F,
+    /// On if the table is versioned.
     pub versioned_semantics: Switch,
 }
 
@@ -170,6 +171,7 @@ where
     let Some(key) = flow.key::<K>() else {
         return Err(OperatorError::NullKey(context.node_name().to_owned()).into());
     };
+    // An out-of-order update changes only the key's history, and the groups hold the latest rows.
     if regroup.versioned_semantics.is_on() && !flow.is_latest {
         return Ok(());
     }
@@ -178,12 +180,14 @@ where
         let selected = value
             .map(|value| (regroup.select)(key, value))
             .transpose()?;
+        // A row that gets a null key or value belongs to no group.
         let pair = selected.and_then(|(key, value)| Some((key?, value?)));
         ProcessResult::Ok(pair)
     };
     let new = select(flow.value())?;
     let old = select(flow.old())?;
 
+    // `with_change` takes the value to add, and then the value to subtract.
     match (&new, &old) {
         (Some((new_key, new)), Some((old_key, old))) if new_key == old_key => context.forward(
             flow.with_key(Some(old_key))

@@ -1,4 +1,7 @@
 //! A stream joined with itself, with one store instead of two.
+//!
+//! The node above stores a record only after this one has joined it, so a record never finds itself in the
+//! store. A stored record has its timestamp as the `start` of its window.
 
 use std::any::Any;
 use std::rc::Rc;
@@ -16,6 +19,7 @@ pub(crate) struct SelfJoin<K, V, U, R> {
     windows: JoinWindows,
     joiner: StreamJoiner<K, V, U, R>,
     stream_time: i64,
+    /// The store and its serdes. `init` sets them before the first record.
     slot: Option<(Rc<StoreSlot>, SharedSerde<K>, SharedSerde<V>)>,
 }
 
@@ -82,6 +86,8 @@ impl<K: 'static, V: 'static, U: 'static, R: 'static> Node for SelfJoin<K, V, U, 
         }
 
         // The record meets itself once, at its place in the order of time.
+        // A record past the store's retention gets no such result; the bound, with its `+ 1`, is Kafka's.
+        // `closing_time` is stream time, adjusted to the upstream watermark if the operator has one.
         let mut meets_itself =
             time > context.closing_time(self.stream_time) - self.windows.retention_ms() + 1;
         for found in window::fetch(

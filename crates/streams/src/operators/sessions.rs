@@ -193,6 +193,7 @@ where
         }
 
         if merged.end < close_time {
+            // This is false if the application has no `on_late` branch.
             if !context.forward_late(flow)? {
                 context.drop_record("its session is closed");
             }
@@ -200,6 +201,7 @@ where
         }
 
         // The merged session replaces its parts, whose deletion is forwarded.
+        // If it is only the record's own instant, a stored part has the same window and is overwritten below.
         if merged != own {
             for (window, value) in &sessions {
                 rows.put(context, &key_bytes, *window, None)?;

@@ -4,6 +4,8 @@
 //! one that ends with it (its left window) and one that starts just after it (its right window), if
 //! that holds anything. A new record joins the windows around it, and splits off those that begin
 //! or end with it.
+//!
+//! A window includes both its start and its end. Its row has the timestamp of its latest record.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -51,7 +53,9 @@ struct Around<A> {
     left: Value<A>,
     /// The aggregate of a window that reaches beyond the record.
     right: Value<A>,
+    /// Whether the record's left window exists.
     has_left: bool,
+    /// Whether the record's right window exists.
     has_right: bool,
     /// Time of the record before this one.
     previous: Option<i64>,
@@ -136,6 +140,7 @@ where
         let mut has_right = false;
         let mut previous = None;
 
+        // The last window of interest is the record's right window, which starts at `time + 1`.
         for found in window::fetch(
             &self.output.rows.slot,
             self.key_bytes,
@@ -145,6 +150,8 @@ where
             let (value, timestamp) = self.output.rows.decode(&found.row)?;
             starts.push(found.start);
             if found.start == 0 {
+                // All early records share this window. If it has a record at or after this one, the
+                // previous record has its right window already.
                 previous = (timestamp < time).then_some(timestamp);
                 first = Some((value, timestamp));
             } else if found.start <= time {
@@ -155,12 +162,15 @@ where
             }
         }
 
+        // The right window copies the last window that holds the record, as it was without the record. That
+        // may be the window at 0.
         if right.is_none() {
             right = first.clone().filter(|(_, timestamp)| *timestamp > time);
         }
         if !has_right {
             self.make_right(&right)?;
         }
+        // The previous record's right window was empty until now.
         if let Some(previous) = previous.filter(|previous| !starts.contains(&(previous + 1))) {
             self.start_new(previous + 1)?;
         }
@@ -175,6 +185,8 @@ where
     /// is needed.
     fn update_around(&self) -> ProcessResult<Option<Around<A>>> {
         let time = self.flow.timestamp;
+        // These are window starts. They reach from the left window of the earliest record that can share a
+        // window with this one, to this record's right window.
         let times = (
             time.saturating_sub(self.difference_ms.saturating_mul(2))
                 .max(0),
@@ -201,16 +213,19 @@ where
             if found.start > time {
                 around.has_right = true;
             } else if end > time {
+                // The newest such window has all later records that belong into the right window.
                 around.right = around.right.or_else(|| Some((value.clone(), timestamp)));
                 self.update(found.start, (Some(value), timestamp))?;
             } else if end == time {
                 around.has_left = true;
                 self.update(found.start, (Some(value), timestamp))?;
+                // Another record with this timestamp has made all windows that this one needs.
                 if timestamp >= time {
                     return Ok(None);
                 }
                 around.previous = Some(timestamp);
             } else {
+                // This is the last window that ends before the record. Older ones are not affected.
                 around.left = Some((value, timestamp));
                 around.previous = Some(timestamp);
                 break;
@@ -261,12 +276,14 @@ where
         key: &K,
         output: &WindowOutput<K, A>,
     ) -> ProcessResult {
+        // `observe` advances the operator's stream time and returns it. Windows that end before this are closed.
         let close_time = self
             .closing
             .observe(context, flow.timestamp, &output.rows.slot)
             - self.windows.grace_ms;
         let difference_ms = self.windows.difference_ms;
         if flow.timestamp.saturating_add(difference_ms) < close_time {
+            // Without an `on_late` branch to take the record, it is dropped.
             if !context.forward_late(flow)? {
                 context.drop_record("its window is closed");
             }
@@ -274,7 +291,8 @@ where
         }
 
         let emits_closed = self.emit == EmitStrategy::OnWindowClose;
-        // The last window that a record can add starts right after it.
+        // Storing a new window may expire old ones, so their final results are sent first. The last window that
+        // a record can add starts right after it.
         if emits_closed
             && output
                 .rows
@@ -297,12 +315,14 @@ where
             takes: PhantomData,
         };
         if flow.timestamp < difference_ms {
+            // Such a record closes no window, since the first one ends at `difference_ms`.
             return update.process_early();
         }
         if let Some(around) = update.update_around()? {
             update.split_off(around)?;
         }
 
+        // Closed windows are looked for once in an interval of wall-clock time.
         if emits_closed && self.closing.is_due(context) {
             self.emit_closed(context, flow, output, close_time)?;
         }

@@ -3,6 +3,10 @@
 //! Each side keeps its records in a window store, and each record looks for partners in the other
 //! side's. A record without a partner, in a left or outer join, waits in a store that both sides
 //! share until the window is closed, and then leaves with null.
+//!
+//! Windows close by `closing_time`: the join's stream time, adjusted to the upstream watermark if the join
+//! has one. A task is congested when its outputs or async calls pile up. The join then pauses until the
+//! next tick, which is the task's periodic call of `emit_due`.
 
 use std::marker::PhantomData;
 use std::ops::Bound;
@@ -134,6 +138,7 @@ impl<K, T, U, R> Clone for JoinSide<K, T, U, R> {
 /// One side of a join as it runs.
 pub(crate) struct StreamJoin<K, T, U, R> {
     side: JoinSide<K, T, U, R>,
+    /// `None` only before `init`.
     open: Option<Open<K, U>>,
     takes: PhantomData<fn(T) -> R>,
 }
@@ -162,7 +167,7 @@ impl<K, T, U, R> StreamJoin<K, T, U, R> {
 enum Search {
     /// As much as Kafka does when a record has come, which decides when the next record searches.
     ForRecord,
-    /// Only the closed ones, and at most those of one step.
+    /// Only the closed ones, and at most `OUTPUTS_PER_RUN` of them.
     ForTick,
 }
 
@@ -249,8 +254,9 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
             .set(graph.wall_clock.get() + graph.config.emit_interval_joins_ms());
 
         let closed = self.closed(clock, slot, time, search)?;
+        // A search for a tick that has reached its limit may have left closed records behind.
         let mut is_complete = search == Search::ForRecord || closed.len() < OUTPUTS_PER_RUN;
-        // Kafka deletes each record only after it has forwarded the next one.
+        // Each record is deleted only after the next one is forwarded, so outputs and tombstones have Kafka's order.
         let mut last: Option<Vec<u8>> = None;
         for (waiting, row) in closed {
             if graph.is_congested() {
@@ -269,14 +275,18 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         }
 
         if is_complete {
+            // This lets the watermark of the operators below advance; see `passes`.
             clock.swept_time.set(time);
         } else {
+            // The forwarded records are deleted, so the next sweep has none to skip.
             context.pause(slot, Unfinished { time, sent: 0 });
         }
         Ok(())
     }
 
     /// Returns the waiting records whose windows this time has closed, the oldest first.
+    /// Sets the clock's `min_time` to the time of the last record that it has looked at, or to `i64::MAX`
+    /// if none waits. `emit_closed` searches again only when that record's window has closed.
     fn closed(
         &self,
         clock: &JoinClock,
@@ -298,11 +308,14 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         let mut closed = Vec::new();
         clock.min_time.set(i64::MAX);
 
+        // The rows come in the order of time. Returning false ends the scan.
         let mut visit = |key: &[u8], row: &[u8]| {
             let Some((time, is_left, _)) = split_waiting_key(key) else {
+                // `waiting_key` makes no key that is this short.
                 return true;
             };
             clock.min_time.set(time);
+            // No later record is closed once even the shorter window is open, or once each side has an open record.
             let has_all =
                 closed.len() >= OUTPUTS_PER_RUN || !is_closed(time, before_ms.min(after_ms));
             if (left_is_open && right_is_open) || (search == Search::ForTick && has_all) {
@@ -319,6 +332,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
             true
         };
 
+        // The shared store is a key-value store, so this always matches.
         if let Contents::Rows(table, _) = &*slot.contents.borrow() {
             let result = table.scan(
                 Bound::Unbounded,
@@ -448,6 +462,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
 
         let key = flow.key::<K>();
         let value = flow.value::<T>();
+        // A record without a key can never find a partner, so it does not wait.
         if self.side.is_outer && key.is_none() && value.is_some() {
             return self.forward_joined(context, flow, None, (value, None));
         }
@@ -456,6 +471,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
             return Ok(());
         };
 
+        // An out-of-order record does not advance stream time, so it closes no window.
         if let Some(slot) = &open.waiting
             && time == open.clock.stream_time.get()
         {

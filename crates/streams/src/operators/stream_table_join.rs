@@ -159,6 +159,7 @@ pub(crate) struct BufferedJoin<K, V, U, R, F> {
     join: StreamTableJoin<K, K, V, U, R, F>,
     buffer: String,
     grace_ms: i64,
+    /// The buffer's store, whose contents are always `Contents::Joins`, and its serdes. `None` only before `init`.
     slot: Option<(Rc<StoreSlot>, SharedSerde<K>, SharedSerde<V>)>,
     takes: PhantomData<fn(V)>,
 }
@@ -193,12 +194,14 @@ where
             return Ok(());
         };
         while let Some((row_key, key, record)) = due(context, slot, self.grace_ms) {
-            // The buffer alone tells what is due, so nothing has to be noted for a restart.
+            // While outputs or async calls pile up, the join pauses until the task calls `emit_due`. The buffer
+            // alone tells what is due, so nothing has to be noted for a restart.
             if context.graph.is_congested() {
                 context.graph.has_paused.set(true);
                 break;
             }
 
+            // Errors and operators below see the buffered record's topic, partition and offset meanwhile.
             let before = context.graph.source.replace(record.source);
             let context = context.at(record.timestamp, &record.headers);
             let flow = Flow::nothing(record.timestamp, &record.headers);
@@ -257,6 +260,7 @@ where
         if !self.join.accepts(context, flow)? {
             return Ok(());
         }
+        // A left join accepts a null key, but the buffer cannot store one.
         let (Some((slot, key_serde, value_serde)), Some(key)) = (&self.slot, flow.key::<K>())
         else {
             return Err(OperatorError::UnbufferedNullKey(context.node_name().to_owned()).into());
@@ -268,6 +272,7 @@ where
             .map(|value| to_bytes(&**value_serde, value))
             .transpose()?;
         let new = new.as_deref().map(Into::into);
+        // The format is shared with `suppress`, which buffers changes of a table. A stream has no old values.
         let record = Buffered::of(context, Parts { old: None, new });
         let is_buffered = match &mut *slot.contents.borrow_mut() {
             Contents::Joins(buffer) => buffer.put(
@@ -283,6 +288,7 @@ where
         if is_buffered {
             self.join_due(context, slot)
         } else {
+            // The buffer has refused the record, since its grace period is over already.
             self.join.join(context, flow)
         }
     }

@@ -40,6 +40,7 @@ pub(crate) struct Suppress<K, V> {
     settings: SuppressSettings<K>,
     stream_time: i64,
     scratch: Scratch,
+    /// The buffer's store and its serdes; `None` only before `init`.
     slot: Option<(Rc<StoreSlot>, SharedSerde<K>, SharedSerde<V>)>,
 }
 
@@ -155,10 +156,12 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
         };
         let time = (self.settings.time)(key, flow.timestamp);
         let key = self.scratch.serialize(&**key_serde, key)?;
+        // A key that is buffered already gets the new record but keeps its time, so updates do not extend its wait.
         with_buffer(slot, |buffer| {
             buffer.put(time, key, Buffered::of(context, parts))
         });
 
+        // Records whose wait is over leave first, so that they do not count against the limits.
         self.emit_expired(context, slot)?;
         while self.is_full(slot) {
             if !self.settings.emits_early {

@@ -31,7 +31,9 @@ pub(crate) struct JoinView<K, T, U, R> {
     pub this: Arc<dyn TableView<K, T>>,
     pub other: Arc<dyn TableView<K, U>>,
     pub join: TableJoinFn<T, U, R>,
+    /// On if an operator below needs the previous result beside the new one.
     pub sends_old: Switch,
+    /// On if this side's table is versioned.
     pub versioned_semantics: Switch,
 }
 
@@ -167,6 +169,7 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for TableJoiner<K, T, 
         let old = flow.old::<T>();
         let other = self.other_row(context, key)?;
         let needs_other = matches!(self.view.kind, JoinKind::Inner | JoinKind::Right);
+        // The key had no result before this change and has none now, so there is no tombstone to send.
         if other.is_none() && (needs_other || (new.is_none() && old.is_none())) {
             return Ok(());
         }

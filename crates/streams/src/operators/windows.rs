@@ -138,16 +138,20 @@ where
         output: &WindowOutput<K, A>,
     ) -> ProcessResult {
         let store = &*output.rows.slot;
+        // `observe` returns the operator's stream time with this record. Windows that end by `close_time` are closed.
         let close_time =
             self.closing.observe(context, flow.timestamp, store) - self.windows.grace_ms();
         let key_bytes = output.rows.key_bytes(key)?;
 
+        // A record goes to the `on_late` branch only if all its windows are closed. Without such a branch,
+        // the loop below counts a drop for each window.
         let newest = self.windows.windows_for(flow.timestamp).last();
         if newest.is_some_and(|newest| newest.end <= close_time) && context.forward_late(flow)? {
             return Ok(());
         }
 
         let emits_closed = self.emit == EmitStrategy::OnWindowClose;
+        // If storing the newest window would expire old ones, their final results have to be sent now.
         if emits_closed && newest.is_some_and(|newest| store.forgets_at(newest.start)) {
             self.emit_closed(context, flow, output, close_time)?;
         }
@@ -160,6 +164,7 @@ where
             }
         }
 
+        // Otherwise they are looked for once in an interval of wall-clock time.
         if emits_closed && self.closing.is_due(context) {
             self.emit_closed(context, flow, output, close_time)?;
         }

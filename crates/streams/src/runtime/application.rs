@@ -104,10 +104,13 @@ impl Application {
             );
         }
 
+        // The name becomes that of a folder, and a part of the changelog's.
         for store in topology.store_specs() {
             check_name("a store's name", &store.name)?;
         }
 
+        // An engine is the application's own storage for a store, and needs a folder. An empty `state.dir`
+        // keeps all stores in memory.
         let has_no_folder =
             |store: &&StoreBuilder| store.in_memory || config.state_dir.as_os_str().is_empty();
         if let Some(store) = topology
@@ -122,8 +125,10 @@ impl Application {
             return Err(TopologyError::InvalidArgument(reason).into());
         }
 
+        // Invalid consumer and producer settings fail here, and not later in a stream thread.
         config.check_clients()?;
         Ok(Arc::new(Self {
+            // The random id becomes the process id unless the directory has one from an earlier start.
             dir: Arc::new(StateDir::open(&config, Uuid(environment.random()))?),
             start_id: Uuid(environment.random()),
             is_leaving: AtomicBool::new(false),

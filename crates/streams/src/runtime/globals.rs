@@ -22,6 +22,7 @@ use crate::task::{Task, TaskGraph, TaskId};
 #[derive(Default)]
 pub(super) struct Globals {
     pub stores: Vec<Rc<StoreSlot>>,
+    /// The consumer, and the task that writes its records to the stores; `None` without global stores.
     reading: Option<(Consumer, Task)>,
     /// Partitions whose end has never been reached.
     loading: BTreeSet<TopicPartition>,
@@ -56,8 +57,11 @@ impl Globals {
             let folder = application
                 .dir
                 .folder(format!("global-{thread}"), store, config);
+            // A store in memory has no folder.
             if let Some(folder) = folder {
-                store.attach(folder, None, environment.now_ms())?;
+                // Without a restore source the folder is emptied, as reading from the start needs it.
+                let restore_source = None;
+                store.attach(folder, restore_source, environment.now_ms())?;
             }
         }
 
@@ -90,6 +94,7 @@ impl Globals {
                 .map(|partition| (partition.clone(), StartAt::Earliest)),
         )?;
 
+        // For this task, the global stores are also its own.
         let graph = TaskGraph::new(
             TaskId::GLOBAL,
             config,
@@ -97,6 +102,7 @@ impl Globals {
             &stores,
             environment.now_ms(),
         );
+        // This runs the processors' `init`. `call_out` gives the application's code the background runtime.
         let task =
             application.call_out(|| topology.make_task(&topology.global_members(), graph))?;
         Ok(Self {
@@ -200,6 +206,7 @@ impl Globals {
                     task.add(raw_record(records.partition(), record?))?;
                     task.process(now_ms)?;
                 }
+                // This flushes the task's caches. No offset is ever committed for a global store.
                 task.prepare_commit()?;
                 // Every thread would send the same dead letters, so none does, as in Kafka.
                 task.take_outputs();
@@ -208,6 +215,7 @@ impl Globals {
                 self.loading.remove(&partition);
             }
             Ok(_) => {}
+            // The consumer has no reset policy, so this is how it reports a position that is out of range.
             Err(ConsumeError::NoOffset { partition }) => {
                 check_id(
                     &self.topics[&partition.topic],

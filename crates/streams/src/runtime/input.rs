@@ -1,6 +1,9 @@
 //! An input partition of a running task.
 //!
 //! Fetched batches wait here as they came, and are decoded one at a time.
+//!
+//! Notes are Klamm's part of an offset's committed metadata. A pipeline is a window behind a repartition
+//! topic with all inputs that lead to it. Each of these inputs has a clock, which keeps its watermark.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -64,7 +67,8 @@ impl Input {
             task.resume(queue, progress);
         }
 
-        // Without a watermark from before, windows have closed by the highest timestamp.
+        // The clock resumes at the committed watermark. A former owner that committed none has closed windows by
+        // the partition's highest timestamp, so the clock starts there.
         let notes = progress.and_then(|progress| progress.notes);
         let noted = notes.as_ref().and_then(|notes| notes.input);
         let time = noted.map_or(task.queue(queue).partition_time(), |noted| noted.time);
@@ -73,6 +77,8 @@ impl Input {
             if !part.is_repartition(&partition.topic) {
                 return InputClock::Source(SourceClock::new(time, &task.graph.config));
             }
+            // A mark is an upstream watermark that counts once the partition is processed up to the mark's
+            // offset. Those offsets mean nothing in a topic that was created again.
             let waiting = notes.as_ref().and_then(|notes| notes.waiting.as_ref());
             let waiting = waiting.filter(|waiting| waiting.topic_id == topic_id.to_string());
             let marks = waiting.map_or(&[][..], |waiting| &waiting.marks);

@@ -70,6 +70,7 @@ impl InputRows<'_> {
         }
 
         let context = ErrorContext {
+            // No operator runs during a restore, so the store's name stands in for one.
             node: self.store.spec.name(),
             task: self.task.to_string(),
             topic: Some(topic),
@@ -77,13 +78,14 @@ impl InputRows<'_> {
             offset: *offset,
             timestamp: record.timestamp,
             headers: &record.headers,
+            // The record could not be deserialized, so the handler gets only its bytes.
             key: None,
             value: None,
             error_type: SERIALIZATION_EXCEPTION,
             source_key: record.key.as_deref(),
             source_value: record.value.as_deref(),
         };
-        let (decision, _) = self
+        let (decision, _dead_letters) = self
             .config
             .deserialization_handler()
             .handle(&context, &error);

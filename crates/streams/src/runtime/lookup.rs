@@ -43,6 +43,8 @@ pub(super) struct Lookup {
 }
 
 impl Lookup {
+    /// Looks up the cluster's topics, the tasks' committed offsets and the ends of their changelogs.
+    /// `is_stale` says that the group has a newer topology than this instance.
     pub(super) async fn run(
         admin: Admin,
         member: GroupMetadata,
@@ -66,6 +68,7 @@ impl Lookup {
             ..Self::default()
         };
 
+        // Sources with a pattern get the topics that match it now.
         let plan = plan.following(&lookup.counts)?;
         lookup.plan = plan.clone();
         if is_stale {
@@ -81,10 +84,12 @@ impl Lookup {
         for (task, role) in &lookup.tasks {
             let part = plan.part(*task);
             let own_inputs = plan.inputs(*task, &lookup.counts);
+            // A table's store may have its input topic as its changelog.
             let restored = own_inputs
                 .iter()
                 .filter(|input| part.restored_inputs.contains(&input.topic));
             changelogs.extend(restored.map(|input| (input.clone(), OffsetSpec::Latest)));
+            // A standby needs the commits only if they limit its restore, or say which windows it has to keep.
             if *role == Role::Active || part.standbys_need_commits() {
                 inputs.extend(own_inputs);
             }
@@ -115,6 +120,7 @@ impl Lookup {
             lookup.tombstone_ms = tombstone_times(&admin, changelogs.keys()).await?;
         }
 
+        // A store without a known end would pass for restored. The thread repeats the look-up after this error.
         let unanswered = changelogs
             .keys()
             .find(|partition| !lookup.ends.contains_key(partition));
@@ -183,11 +189,15 @@ impl Lookup {
         let inputs = self.plan.inputs(task, &self.counts);
         let committed = inputs.iter().filter_map(|input| self.committed.get(input));
         let commits = Vec::from_iter(committed.filter_map(|at| Progress::decode(&at.metadata)));
+        // Notes are Klamm's addition to the committed metadata. Java's library writes none.
         let notes = || commits.iter().filter_map(|commit| commit.notes.as_ref());
 
+        // `kept` is the watermark of the task's stores, and the newest commit has the highest one. Without it, windows
+        // have closed by the highest timestamp. Without any commit, `NO_TIME` lets no row expire.
         let highest = commits.iter().map(|commit| commit.partition_time).max();
         let watermark = notes().filter_map(|notes| notes.kept).max().or(highest);
         for store in stores {
+            // The waiting stores are those behind a repartition topic, whose rows expire by the watermark.
             if self
                 .plan
                 .part(task)
@@ -197,13 +207,15 @@ impl Lookup {
                 store.set_watermark(watermark.unwrap_or(NO_TIME));
             }
 
+            // A store for final results also keeps the windows after the close time up to which those were sent.
             if store.spec.emits_closed {
                 let name = &store.stored_name;
                 let sent_until = commits
                     .iter()
                     .filter_map(|commit| commit.emitted.get(name))
                     .max();
-                // The task's first results may be under way, or begin before a standby looks again.
+                // Without such a time, the store keeps everything if the task has paused amid its first results. A
+                // standby assumes so, since that can happen before its next look-up. `None` keeps nothing extra.
                 let may_have_paused = self.tasks.get(&task) == Some(&Role::Standby)
                     || notes().any(|notes| notes.unfinished.contains_key(&NameHash::of(name)));
                 store.keep_unsent(sent_until.copied().or(may_have_paused.then_some(NO_TIME)));

@@ -130,6 +130,7 @@ impl Scope<'_> {
 }
 
 impl StreamThread {
+    /// Returns the thread's state, tasks and metrics, which its instance shows until the next report.
     pub(super) fn report(&self) -> Report {
         let mut report = Report {
             is_running: self.is_running(),
@@ -143,6 +144,7 @@ impl StreamThread {
         };
         self.measure_thread(&mut thread);
 
+        // A task for an input that only a newer version of the topology reads never runs here, and is left out.
         for (&id, role) in self
             .assigned
             .iter()
@@ -150,6 +152,7 @@ impl StreamThread {
             .filter(|(id, _)| !self.lacks_input_of(**id))
         {
             let mut task = thread.with("task-id", id);
+            // The restorer has a role for a task only once the ends of its changelogs are known.
             let mut lag = self.restorer.role(id).map(|_| self.restorer.lag(id));
             let mut state = if *role == Role::Active {
                 TaskState::Restoring
@@ -157,6 +160,8 @@ impl StreamThread {
                 TaskState::Standby
             };
             if let Some(active) = self.active.get(&id) {
+                // A table that has gained a store first fills it from its topic, up to the committed
+                // offset. That counts as restoring, and the rest of the fill is the lag.
                 if !active.is_filling() {
                     state = TaskState::Running;
                 }
@@ -201,6 +206,7 @@ impl StreamThread {
         thread.counter(OWN, "offset-resets-total", totals.offset_resets as f64);
         thread.counter(OWN, "restored-records-total", self.restorer.restored as f64);
 
+        // A holder is the slowest of the input partitions that a window behind a repartition topic waits for.
         for holder in self.watermarks.holders.values() {
             let mut topic = thread.with("topic", &holder.partition.topic);
             let mut partition = topic.with("partition", holder.partition.partition);
@@ -225,6 +231,7 @@ impl StreamThread {
         task.gauge(TASK, "active-buffer-count", active.task.buffered() as f64);
         task.gauge(TASK, "cache-size-bytes-total", active.cached_bytes() as f64);
 
+        // These two sum up how far each record was behind stream time, and behind the wall clock.
         task.counter(
             OWN,
             "lateness-seconds-total",
@@ -235,11 +242,13 @@ impl StreamThread {
             "e2e-latency-seconds-total",
             active.task.age_ms / 1000.0,
         );
+        // Keys with another schema id than earlier ones may be on the wrong partition.
         task.counter(
             OWN,
             "other-key-schema-records-total",
             graph.key_schemas.borrow().others as f64,
         );
+        // These are stream records behind a repartition topic that were joined with a much newer row of a table.
         task.counter(
             OWN,
             "newer-row-joins-total",
@@ -247,6 +256,7 @@ impl StreamThread {
         );
         task.gauge(OWN, "stream-time-ms", graph.stream_time.get() as f64);
 
+        // Sources do not count their records, so the filter leaves them out, along with operators that have had none.
         for node in graph.nodes.iter().filter(|node| node.processed.get() > 0) {
             let mut scope = task.with("processor-node-id", &node.name);
             scope.counter(NODE, "process-total", node.processed.get() as f64);
@@ -318,7 +328,7 @@ impl Application {
                 page.family(
                     &format!("{prefix}{group}-{name}").replace('-', "_"),
                     kind,
-                    "",
+                    /* help */ "",
                 );
             }
 
@@ -332,9 +342,11 @@ impl Application {
         page.into_string()
     }
 
+    /// Returns the instance's own metrics and those of each thread's last report, sorted by group and name.
     fn typed_metrics(&self) -> Vec<(Kind, Metric)> {
         let mut metrics = Vec::new();
         let state = *self.state.borrow();
+        // The board is the state that the threads share under a lock.
         self.read(|board| {
             let mut client = Scope {
                 metrics: &mut metrics,
@@ -352,6 +364,7 @@ impl Application {
                 board.failed_threads as f64,
             );
 
+            // A stall is a wait of a thread or task that has lasted unusually long.
             let stalls = self.stalls(board);
             client.gauge(OWN, "stalls", stalls.len() as f64);
             let mut longest = BTreeMap::new();

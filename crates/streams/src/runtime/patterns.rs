@@ -3,6 +3,8 @@
 //! A streams group knows only the names that it was created with, and makes tasks for their partitions. Each
 //! task also reads its partition of every later match. A topic that would leave a partition unread stops the
 //! instance.
+//!
+//! A `Plan` has a `Part` for each sub-topology. A topic is announced if the group knows it by name.
 
 use std::sync::Arc;
 
@@ -57,9 +59,12 @@ impl Plan {
         let mut parts = self.0.clone();
         let mut taken = Vec::new();
         for part in parts.values_mut() {
+            // Earlier matches are removed and found again, so that deleted topics drop out and only
+            // announced topics decide the number of tasks.
             let later: Vec<_> = part.later_inputs().cloned().collect();
             part.inputs.retain(|topic, _| !later.contains(topic));
             let Some(tasks) = part.task_count(counts) else {
+                // All announced inputs are missing, which the caller's check of the topics reports.
                 continue;
             };
 
@@ -71,6 +76,8 @@ impl Plan {
                     taken.push(topic);
                     source.check(topic, counts[topic], tasks)?;
                     part.inputs.insert(topic.as_str().into(), source.reset);
+                    // If windows behind a repartition topic wait for this source's time, they wait for the
+                    // new topic too.
                     let pipeline = source.pipeline.map(|id| (topic.as_str().into(), id));
                     part.pipelines.extend(pipeline);
                 }

@@ -1,4 +1,7 @@
 //! The topics of each sub-topology, as the threads use them and as the coordinator is told of them.
+//!
+//! A pipeline is a window, join or `suppress` behind a repartition topic, with all nodes that lead to it. A store's
+//! description is committed with the offsets, so that a later version can check whether the stored rows fit it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -101,6 +104,7 @@ impl Plan {
         let mut parts = BTreeMap::new();
         for (id, members) in topology.subtopologies() {
             let part = planner.part(id, members);
+            // Named topics are inputs whether they exist or not, so only a pattern can leave none.
             if part.inputs.is_empty() {
                 return Err(StreamsError::MissingTopics(format!(
                     "No topics match the pattern of sub-topology {id}."
@@ -128,7 +132,8 @@ impl Plan {
 
         let ids: Vec<_> = self.0.values().map(known_id).collect();
         let distinct: BTreeSet<_> = ids.iter().flatten().collect();
-        // A sub-topology was split, which the group refuses under any numbers.
+        // Without any match, as in a new group, there are no ids to keep. An id that is matched twice means that
+        // a sub-topology was split, which the group refuses under any numbers.
         if distinct.is_empty() || distinct.len() < ids.iter().flatten().count() {
             return self;
         }
@@ -277,6 +282,7 @@ impl Planner<'_> {
                         });
                     }
                     for topic in self.read_by(node) {
+                        // No record of a repartition topic may be skipped, whatever the reset policy is.
                         let reset = if self.is_internal(&topic) {
                             Some(OffsetReset::Earliest)
                         } else {
@@ -286,6 +292,7 @@ impl Planner<'_> {
                     }
                 }
                 NodeKind::Sink { topic, .. } => {
+                    // A sink that chooses a topic for each record has none here.
                     sinks.extend(
                         topic
                             .iter()
@@ -296,6 +303,7 @@ impl Planner<'_> {
             }
         }
 
+        // These empty stores are made only to read their names and topics.
         let stores = self.topology.make_stores(&members, self.config);
         let topics = Subtopology {
             id: id.to_string(),
@@ -317,10 +325,12 @@ impl Planner<'_> {
             copartitioned: self.copartitioned(|topic| inputs.contains_key(topic)),
         };
 
+        // A store that is restored although it has no changelog mirrors an input topic.
         let mirrors = stores.iter().filter(|store| store.changelog.is_none());
         let restored_inputs = mirrors
             .filter_map(|store| store.restored_from.clone())
             .collect();
+        // The stored name differs from the topology's if a generated name had another number in an earlier version.
         let names = stores.iter().map(|store| NameHash::of(&store.stored_name));
         let described = |name| Some((name, self.descriptions.get(&name)?.clone()));
         let mut part = Part {
@@ -339,6 +349,7 @@ impl Planner<'_> {
             has_final_results: stores.iter().any(|store| store.spec.emits_closed),
         };
 
+        // A task needs `tables` to fill a table's store from its topic if that store is new.
         let logged = self.topology.logged_stores();
         for store in logged.filter(|store| part.stores.contains(&store.spec.name)) {
             let table = self.topology.table_of(store);

@@ -13,6 +13,7 @@ pub(super) struct Processed {
 }
 
 /// Kafka deletes records by the topic's name, so this first asks whether the name still has the same topic.
+/// Failures are only logged, since the next purge covers the same records.
 pub(super) async fn purge(admin: Admin, processed: Vec<Processed>) {
     let names: BTreeSet<_> = processed
         .iter()

@@ -119,6 +119,7 @@ impl Rates {
                 ))
             };
 
+            // Both divisors are at least 1, since no time may have passed or no event may have happened.
             for (rate, _) in RATES.iter().filter(|(_, source)| source == total) {
                 add(*rate, growth(*total) / (now - since).as_secs_f64().max(1.0));
             }
@@ -127,6 +128,7 @@ impl Rates {
             }
         }
 
+        // Growth counts from the older sample, so it covers between one and two sample lengths.
         if now - self.newer.started_at >= METRICS_SAMPLE {
             let newest = Sample {
                 started_at: now,

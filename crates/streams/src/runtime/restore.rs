@@ -60,6 +60,7 @@ impl Restorer {
         self.followers.insert(task, Follower { stores, goal: None });
     }
 
+    /// Begins to restore a task's stores. `lookup` has the task's committed offsets and the ends of its changelogs.
     pub(super) fn follow(
         &mut self,
         task: TaskId,
@@ -67,11 +68,14 @@ impl Restorer {
         role: Role,
         lookup: &Rc<Lookup>,
     ) {
+        // Restoring newer rows must not expire windows that are still open, or whose final results are not sent.
         lookup.hold_expiry(task, &stores.slots);
         for store in &stores.slots {
+            // A store without a changelog or a mirrored input topic has nothing to restore.
             let Some((partition, end)) = lookup.restore_range(task, store) else {
                 continue;
             };
+            // A store that is behind for longer than this may miss tombstones; see `wipe_outdated`.
             store.age_ms_max.set(lookup.age_ms_max(&partition.topic));
             let reading = Reading {
                 task,
@@ -84,6 +88,7 @@ impl Restorer {
 
             if !reading.is_done() {
                 let offset = store.offset.get();
+                // An empty store has offset 0, which retention may have deleted from the topic.
                 let start = if offset == 0 {
                     StartAt::Earliest
                 } else {
@@ -216,18 +221,22 @@ impl Restorer {
         next: i64,
         records: Option<&Records>,
     ) -> Result<(), StreamsError> {
+        // A partition without a reading belongs to a task that has been removed.
         let Some(reading) = self.readings.get_mut(partition) else {
             return Ok(());
         };
+        // A standby's end moves with the changelog, and its lag is measured against that.
         if reading.is_endless() {
             reading.end = next.max(self.consumer.high_watermark(partition).unwrap_or(0));
         }
 
         for record in records.into_iter().flatten() {
             let record = record?;
+            // A record without a key is no row. In a mirrored input topic, those from `end` on are yet to be processed.
             if let Some(key) = record.key.filter(|_| record.offset < reading.end) {
                 let task = reading.task;
                 let store = &*reading.store;
+                // A store with a `source` mirrors an input topic, whose records are converted to the store's serdes.
                 match store.source.as_deref() {
                     Some(reader) => InputRows {
                         task,
@@ -262,6 +271,7 @@ impl Restorer {
 }
 
 impl Reading {
+    /// Returns whether a standby follows a changelog. A mirrored input topic is read only to its committed offset.
     fn is_endless(&self) -> bool {
         self.role == Role::Standby && self.store.changelog.is_some()
     }

@@ -130,16 +130,19 @@ impl Sender {
         Ok(())
     }
 
+    /// Hands one record to the producer and counts it. A record without a timestamp gets `now_ms`.
     async fn produce(&mut self, output: &Output<'_>, now_ms: i64) -> Result<Delivery, SendError> {
         let Output {
             topic, key, value, ..
         } = *output;
         let partition = match (output.partitioning, key) {
             (Partitioning::Exact(partition), _) => Some(*partition),
+            // A windowed key is hashed without its window, so that all windows of a key share a partition.
             (Partitioning::KeyPrefix(length), Some(key)) => {
                 let count = self.producer.topic(topic).await?.partitions.len() as i32;
                 Some(partition_for_key(key.get(..*length).unwrap_or(key), count))
             }
+            // The producer's partitioner chooses.
             _ => None,
         };
 
@@ -160,6 +163,8 @@ impl Sender {
 
         let delivery = match self.producer.try_send(&record)? {
             Some(delivery) => delivery,
+            // The buffer is full, or the topic's metadata is missing. The box keeps this rare wait's state
+            // out of the future that every record needs.
             None => Box::pin(self.wait_for_room(record)).await?,
         };
 

@@ -67,6 +67,7 @@ impl StateDir {
             lock: Mutex::default(),
             uses: Mutex::default(),
         };
+        // An empty `state.dir` keeps all stores in memory.
         if config.state_dir.as_os_str().is_empty() {
             return Ok(dir);
         }
@@ -85,6 +86,7 @@ impl StateDir {
         dir.process_id = keep_process_id(&mut file, new_id).map_err(|error| root.error(error))?;
         dir.root = Some(root);
         dir.lock = Mutex::new(Some(file));
+        // This is `state.cleanup.dir.max.age.ms`. It comes after the lock, so no other process uses those stores.
         if let Some(age) = config.folder_age_max {
             dir.remove_stores_older_than(age)?;
         }

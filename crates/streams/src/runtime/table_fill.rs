@@ -59,7 +59,7 @@ impl TableFill {
         self.next >= self.committed.offset
     }
 
-    /// Stores the rows of a batch. Returns the number of its records.
+    /// Stores the rows of a batch. Returns the number of its records below the committed offset.
     pub(super) fn take(
         &mut self,
         partition: &TopicPartition,
@@ -81,6 +81,8 @@ impl TableFill {
                 break;
             }
             count += 1;
+            // `restore` writes the record to the store with the store's serdes, and returns those bytes for the
+            // changelog. It returns `None` for an unreadable record that the deserialization handler skips.
             if record.key.is_some()
                 && let Some(row) = rows.restore(record)?
                 && let (Some(changelog), Some(key)) = (&self.store.changelog, &row.key)

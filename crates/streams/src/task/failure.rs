@@ -53,6 +53,9 @@ pub(crate) fn handle(
 }
 
 /// Asks a handler and does what it says.
+///
+/// `key` and `value` are deserialized, if there are any. `error_type` names the error for the handler. A
+/// serde's error always gets Kafka's name instead.
 pub(crate) fn ask(
     context: &Context<'_>,
     handler: &dyn ErrorHandler,
@@ -63,7 +66,8 @@ pub(crate) fn ask(
     let graph = context.graph;
     let source = graph.source.borrow().clone();
     if let Some(failure) = outage::take_failure() {
-        // Every record would fail like this one.
+        // A serde has given up on its service, such as a schema registry. Every record would fail like this one,
+        // so no handler may skip it.
         return Err(graph.fatal(context.node, source, Box::new(failure)));
     }
 

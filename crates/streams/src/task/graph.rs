@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::call_overlap::CallOverlap;
-use super::clock::Clock;
+use super::clock::{Clock, NO_TIME};
 use super::context::Context;
 use super::drop_warnings::DropWarnings;
 use super::failure::{self, Failed};
@@ -139,7 +139,8 @@ pub(crate) struct TaskGraph {
 }
 
 impl TaskGraph {
-    /// A graph that has stores, but no operators yet.
+    /// A graph that has stores, but no operators yet. It never pauses and has no limit on its outputs, unless a
+    /// stream thread sets those fields.
     pub(crate) fn new(
         id: TaskId,
         config: &Arc<StreamsConfig>,
@@ -157,7 +158,7 @@ impl TaskGraph {
             outputs: RefCell::default(),
             source: RefCell::new(Source::none()),
             punctuations: RefCell::default(),
-            stream_time: Cell::new(-1),
+            stream_time: Cell::new(NO_TIME),
             wall_clock: Cell::new(now),
             dropped: Cell::new(0),
             newer_row_joins: Cell::new(0),
@@ -181,7 +182,7 @@ impl TaskGraph {
             punctuating: Cell::new(None),
             repeats_punctuation: Cell::new(false),
             is_backdated: Cell::new(false),
-            followed_time: Cell::new(-1),
+            followed_time: Cell::new(NO_TIME),
             ignores_upstream: Cell::new(false),
             pulse: Arc::default(),
         }

@@ -143,8 +143,8 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
         let graph = context.graph;
-        // Sinks of internal topics see values of other types than `V`; nothing there looks at the
-        // record.
+        // Sinks of internal topics may see values of other types than `V`. So the value is cast to `V` only for a
+        // function that chooses the topic or the partitions.
         let record = Record {
             key: flow.key(),
             value: None,
@@ -158,11 +158,13 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
         let topic: &Arc<str> = match (&self.topic, &self.full_topic) {
             (SinkTopic::Chosen(choose), _) => &choose(&record).into(),
             (SinkTopic::Named(_), Some(topic)) => topic,
+            // This does not happen after `init`.
             (SinkTopic::Named(topic), None) => &topic.as_str().into(),
         };
 
         self.key_bytes.clear();
         self.value_bytes.clear();
+        // Serdes see the topic here, and may change the headers that are sent.
         let mut target = SerdeContext::of_key(topic, flow.headers).internal(self.is_internal);
         let written = write_part(&*self.key, &mut target, flow.key(), &mut self.key_bytes)
             .and_then(|has_key| {
@@ -180,10 +182,12 @@ impl<K: 'static, V: 'static> Node for SinkNode<K, V> {
                     context,
                     &*handler,
                     (flow.key, flow.value),
+                    // The error's type stays empty, since `ask` names that of a serde's error itself.
                     "",
                     Box::new(error),
                 );
             }
+            // The error then counts as one of the operator above, and goes to the processing error handler.
             Err(error) => return Err(error.into()),
         };
 

@@ -235,6 +235,8 @@ impl<K: 'static, V: 'static> TypedQueue<K, V> {
 
         let timestamp = raw.timestamp;
         let headers = &raw.headers;
+        // The schema's id is part of a key's bytes, so equal keys with different ids may be on different
+        // partitions. The task warns if it sees that.
         let context = SerdeContext::of_key(&raw.topic, headers);
         if let Some(prefix) = raw
             .key
@@ -260,6 +262,7 @@ impl<K: 'static, V: 'static> TypedQueue<K, V> {
         };
 
         if timestamp < 0 {
+            // The warning names the task's current record, so this one takes that place for a moment.
             let before = graph.source.replace(source_of(&raw));
             graph
                 .context(node, timestamp, headers)
@@ -323,6 +326,7 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
     }
 
     fn process(&mut self, graph: &TaskGraph, node: usize) -> ProcessResult {
+        // The task calls this only after `head` has found a record.
         let Some(Head {
             raw,
             key,
@@ -344,6 +348,7 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
             headers,
             ..
         } = raw;
+        // Errors, dead letters and processors take the record's origin and raw bytes from here.
         graph.source.replace(Source {
             topic: Some(topic),
             partition,

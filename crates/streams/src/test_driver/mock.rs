@@ -106,6 +106,7 @@ impl<K: Clone + 'static, V: Clone + 'static> MockProcessorContext<K, V> {
     /// Names the children, for a processor that calls [`ProcessorContext::forward_to`].
     #[must_use]
     pub fn with_children(mut self, names: &[&str]) -> Self {
+        // The new children replace the former ones. Each only records what it gets, under its own name.
         self.graph.nodes.truncate(PROCESSOR + 1);
         self.graph.nodes[PROCESSOR].children = (PROCESSOR + 1..=names.len()).collect();
         for name in names {

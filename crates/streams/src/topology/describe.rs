@@ -29,7 +29,7 @@ struct DescribedNode {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum What {
-    /// Topics, or a pattern.
+    /// Its pattern and its topics. One of the two is empty.
     Source(String, Vec<String>),
     /// Its stores.
     Processor(Vec<String>),
@@ -40,6 +40,7 @@ enum What {
 /// A node while its place among the others is computed: nodes with more below them come first.
 struct Ranked<'t> {
     node: &'t TopologyNode,
+    /// The node itself and all below it, once for each path.
     size: usize,
     predecessors: ShapedSet,
     successors: ShapedSet,
@@ -56,7 +57,9 @@ impl Topology {
         TopologyDescription { subtopologies }
     }
 
+    /// Describes the sub-topology whose nodes have the indexes `members`.
     fn describe_group(&self, members: &[usize]) -> Subtopology {
+        // `hash_order` is the order of Java's hash tables. Kafka copies the names from a `HashSet` into a `HashMap`.
         let names = hash_order(hash_order(
             members
                 .iter()
@@ -75,6 +78,8 @@ impl Topology {
             successors: ShapedSet::default(),
         };
         let mut ranked: Vec<_> = names.iter().map(new).collect();
+        // A `ShapedSet` is Java's `TreeSet`, and places a node by its size at that moment. Sizes grow with
+        // each edge, so the edges have to be added in Kafka's order.
         for i in 0..ranked.len() {
             for parent in &ranked[i].node.parents {
                 connect(&mut ranked, index[parent.as_str()], i);
@@ -84,6 +89,7 @@ impl Topology {
         let mut order: Vec<_> = (0..ranked.len()).collect();
         order.sort_by(|&a, &b| rank(&ranked, a).cmp(&rank(&ranked, b)));
         let is_global = members.iter().any(|&member| self.is_global(member));
+        // Kafka prints a global store's source first.
         if is_global {
             order.sort_by_key(|&i| !matches!(ranked[i].node.kind, NodeKind::Source { .. }));
         }
@@ -139,6 +145,7 @@ fn described(ranked: &[Ranked<'_>], i: usize) -> DescribedNode {
             String::new(),
             owned(hash_order(topics.iter().map(String::as_str))),
         ),
+        // Kafka copies the stores from one `HashSet` into another.
         NodeKind::Processor { stores, .. } => What::Processor(owned(hash_order(hash_order(
             stores.iter().map(String::as_str),
         )))),

@@ -94,11 +94,14 @@ impl Topology {
         let sources = nodes
             .clone()
             .filter(|&node| self.repartition_topic_of(node).is_some());
+        // The first search goes downstream from the sources of repartition topics.
         let behind_repartition = reach(sources, |above| {
             let depends = |&node: &usize| flow.bounds(node).any(|bound| bound == above);
             nodes.clone().filter(depends).collect()
         });
 
+        // The nodes there whose stores go by time need a watermark. The second search goes upstream from
+        // them, to all nodes that have to pass it on.
         let timed = self
             .stores
             .iter()
@@ -108,6 +111,7 @@ impl Topology {
             .filter(|node| behind_repartition.contains(node));
         let members = reach(closing, |node| flow.bounds(node).collect());
 
+        // Connected members form one pipeline, whose number is the lowest index among its nodes.
         let mut groups = Groups::new(self.nodes.len());
         for &node in &members {
             for bound in flow.bounds(node) {

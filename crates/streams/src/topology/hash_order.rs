@@ -83,16 +83,20 @@ impl ShapedSet {
         link.is_some_and(|link| self.links[link].is_red)
     }
 
+    /// Repairs the tree after the red `link` was added, so that no red link has a red parent.
     fn balance(&mut self, mut link: usize) {
         while let Some(parent) = self.links[link]
             .parent
             .filter(|parent| self.links[*parent].is_red)
         {
+            // The root is black, so a red parent always has a parent.
             let Some(grandparent) = self.links[parent].parent else {
                 break;
             };
+            // This is the parent's side, `LEFT` or `RIGHT`, and `1 - side` is the other one.
             let side = usize::from(self.links[grandparent].children[RIGHT] == Some(parent));
             let uncle = self.links[grandparent].children[1 - side];
+            // With a red uncle, a change of colours moves the conflict two levels up.
             if let Some(uncle) = uncle.filter(|uncle| self.is_red(Some(*uncle))) {
                 self.links[parent].is_red = false;
                 self.links[uncle].is_red = false;
@@ -101,6 +105,7 @@ impl ShapedSet {
                 continue;
             }
 
+            // Otherwise an inner child is first rotated to the outside. Then `top` takes the grandparent's place.
             let mut top = parent;
             if self.links[parent].children[1 - side] == Some(link) {
                 self.rotate(parent, side);

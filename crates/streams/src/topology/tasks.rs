@@ -101,6 +101,8 @@ impl Topology {
 
         let new = |&member: &usize| {
             let node = &self.nodes[member];
+            // Only processors give their errors to the processing error handler, and only they are wrapped
+            // in the application's interceptor.
             let (made, stores, handles_errors) = match &node.kind {
                 NodeKind::Source { .. } => {
                     let pass_on =
@@ -121,6 +123,7 @@ impl Topology {
                 name: node.name.clone(),
                 children: Vec::new(),
                 late_child: None,
+                // `add_clocks` sets these two.
                 clock: None,
                 is_behind_repartition: false,
                 stores,
@@ -133,9 +136,11 @@ impl Topology {
         let mut nodes: Vec<_> = members.iter().map(new).collect();
         for (i, &member) in members.iter().enumerate() {
             for parent in &self.nodes[member].parents {
+                // A parent is always in its child's sub-topology.
                 let Some(&parent) = position.get(&**parent) else {
                     continue;
                 };
+                // The first node of an `on_late` branch gets only the records that are too late for its parent.
                 if self.late_branches.contains(&self.nodes[member].name) {
                     nodes[parent].late_child = Some(i);
                 } else {
@@ -157,14 +162,18 @@ impl Topology {
             let NodeKind::Processor { stores, .. } = &self.nodes[member].kind else {
                 continue;
             };
+            // Kafka opens a processor's stores in the order of a Java `HashSet`, and the order of results follows it.
             for name in hash_order(stores.iter().map(String::as_str)) {
                 if opened.iter().any(|slot| slot.spec.name == name) {
                     continue;
                 }
+                // Only the tasks' own stores are listed there. `make_global_stores` makes the global ones.
                 let Some(entry) = self.stores.iter().find(|entry| entry.spec.name == name) else {
                     continue;
                 };
 
+                // A table's store may be restored from its input topic in place of a changelog. It then
+                // needs that source's reader to deserialize the records.
                 let source_topic = entry.source_topic.as_ref();
                 let source = source_topic.map(|topic| self.full_topic(topic, config).into());
                 let changelog = entry

@@ -1,4 +1,7 @@
 //! The left table's part: sending subscriptions, and joining what comes back.
+//!
+//! A subscription has the hash of the left value, and its responses repeat that. A response also names the
+//! foreign key that it is about in a header, its `Origin`. Responses from Java's library have none.
 
 use std::sync::Arc;
 
@@ -22,6 +25,7 @@ pub(crate) struct Subscribe<K, V, F> {
     pub foreign_key: SharedSerde<F>,
     pub value: SharedSerde<V>,
     pub is_left: bool,
+    /// On if the left table is versioned.
     pub versioned_semantics: Switch,
 }
 
@@ -93,10 +97,13 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
         let new = self.foreign_key(key, value)?;
         let hash = self.hash(value)?;
         let row = (key, &hash);
+        // This ends the subscription to the old foreign key without a response. The new key's response
+        // replaces the result.
         let quietly = Instruction::DeleteQuietly;
 
         // A left join has a result even without a right row, so it always needs an answer.
         if self.is_left {
+            // A delete of a row that did not exist has no result to take back.
             if value.is_none() && flow.old::<V>().is_none() {
                 return Ok(());
             }
@@ -113,6 +120,7 @@ impl<K: Clone + 'static, V: 'static, F: 'static> Node for Subscribe<K, V, F> {
             );
         }
 
+        // This only counts and logs the record. Its old subscription still has to end below.
         if value.is_some() && new.is_none() {
             context.drop_record("its value has no foreign key");
         }
@@ -154,6 +162,7 @@ impl<K: Clone + 'static, V: 'static, F: 'static, U: 'static, R: 'static> Node
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
+        // The right side sends no response with a null key or value.
         let (Some(key), Some(response)) = (flow.key::<K>(), flow.value::<Response<U>>()) else {
             return Ok(());
         };
@@ -163,14 +172,15 @@ impl<K: Clone + 'static, V: 'static, F: 'static, U: 'static, R: 'static> Node
             ..flow
         };
 
+        // The row is read without changes that a cache holds back. Those send their own subscriptions later.
         let current = self
             .table
             .get_forwarded(context, key)?
             .value
-            .map(|(value, _)| value);
+            .map(|(value, _timestamp)| value);
 
         // A response is superseded only if neither its hash nor its foreign key fits the row as it
-        // is now. See `origin` for why the hash alone does not suffice.
+        // is now. The hash alone does not suffice, since equal values may serialize to different bytes.
         let hash = self.subscribe.hash(current.as_ref())?;
         if hash != response.hash {
             let foreign_key = self.subscribe.foreign_key(key, current.as_ref())?;
@@ -179,7 +189,7 @@ impl<K: Clone + 'static, V: 'static, F: 'static, U: 'static, R: 'static> Node
                 context.skip_superseded();
                 if origin == Some(Origin::NoForeignKey) && !self.subscribe.is_left {
                     // This response was to delete the joined row. The row's new subscription is answered
-                    // only if it has a match, so it asks again.
+                    // only if it has a match, so the row subscribes again, through the node that sends subscriptions.
                     let request = (foreign_key.as_ref(), Instruction::AnswerAlways);
                     self.subscribe.send(
                         &context.of(&self.subscribe_name)?,
@@ -192,6 +202,7 @@ impl<K: Clone + 'static, V: 'static, F: 'static, U: 'static, R: 'static> Node
             }
         }
 
+        // Without a right value, only a left join whose left row still exists has a result.
         let is_deleted = response.value.is_none() && !(self.subscribe.is_left && current.is_some());
         let joined = if is_deleted {
             None

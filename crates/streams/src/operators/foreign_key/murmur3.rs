@@ -26,7 +26,7 @@ fn little_endian(bytes: &[u8]) -> u64 {
         .fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// Returns the hash as 16 bytes.
+/// Returns the hash as 16 bytes. The steps, rotations and constants are those of `MurmurHash3_x64_128`.
 pub(crate) fn hash128(data: &[u8]) -> [u8; 16] {
     let mut h1 = SEED;
     let mut h2 = SEED;
@@ -46,6 +46,7 @@ pub(crate) fn hash128(data: &[u8]) -> [u8; 16] {
             .wrapping_add(0x3849_5ab5);
     }
 
+    // A missing half reads as zero and mixes to zero, so the tail needs no cases by its length.
     let rest = blocks.remainder();
     let (low, high) = rest.split_at(rest.len().min(8));
     h1 ^= mix_first(little_endian(low));
@@ -59,6 +60,7 @@ pub(crate) fn hash128(data: &[u8]) -> [u8; 16] {
     h1 = h1.wrapping_add(h2);
     h2 = h2.wrapping_add(h1);
 
+    // Kafka writes the two halves as Java's big-endian longs.
     let mut hash = [0; 16];
     hash[..8].copy_from_slice(&h1.to_be_bytes());
     hash[8..].copy_from_slice(&h2.to_be_bytes());

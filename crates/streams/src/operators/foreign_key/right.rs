@@ -33,6 +33,7 @@ impl<K: 'static, F: 'static> Node for Receive<K, F> {
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
+        // Neither is missing: the left side sends no null values, and `init` has opened the store.
         let (Some(subscription), Some(store)) = (flow.value::<Subscription<K>>(), &self.open)
         else {
             return Ok(());
@@ -46,6 +47,7 @@ impl<K: 'static, F: 'static> Node for Receive<K, F> {
                     Some(subscription).filter(|subscription| !subscription.instruction.deletes());
                 store.put(context, &row, kept, flow.timestamp)?;
             }
+            // A left row without a foreign key has nothing to subscribe to, but still needs its null answer.
             None if subscription.instruction == Instruction::AnswerAlways => {}
             None => {
                 context.drop_record("its foreign key is null");
@@ -69,10 +71,12 @@ impl<K: 'static, F: 'static, U: 'static> Node for Answer<K, F, U> {
     }
 
     fn process(&mut self, context: &Context<'_>, flow: Flow<'_>) -> ProcessResult {
+        // `Receive` forwards no null values.
         let Some(subscription) = flow.value::<Subscription<K>>() else {
             return Ok(());
         };
 
+        // The row is read without changes that a cache holds back. `Announce` sends those when they are flushed.
         let found = flow
             .key::<F>()
             .map(|key| self.table.get_forwarded(context, key))
@@ -89,11 +93,13 @@ impl<K: 'static, F: 'static, U: 'static> Node for Answer<K, F, U> {
             Instruction::AnswerAlways | Instruction::AnswerIfFound => found.map(|(value, _)| value),
         };
         let response = Response {
+            // The left side compares this with its value's hash to recognize an outdated response.
             hash: subscription.hash,
             value,
             partition: subscription.partition,
         };
 
+        // A header names the foreign key that the row is subscribed to. The left side goes by it if the hash differs.
         let subscribed = flow
             .key::<F>()
             .filter(|_| !subscription.instruction.deletes());
@@ -114,6 +120,7 @@ impl<K: 'static, F: 'static, U: 'static> Node for Answer<K, F, U> {
 pub(crate) struct Announce<K, F, U> {
     pub store: String,
     pub foreign_key: SharedSerde<F>,
+    /// On if the right table is versioned.
     pub versioned_semantics: Switch,
     pub takes: PhantomData<fn(K, U)>,
 }
@@ -129,9 +136,11 @@ impl<K: 'static, F: 'static, U: Clone + 'static> Node for Announce<K, F, U> {
             return Ok(());
         }
 
+        // Opening checks the store's kind. The text names the expected kind in the error.
         let fits = |kind| matches!(kind, StoreKind::KeyValue { .. });
         let store = Handle::open(*context, &self.store, "subscription store", fits)?;
         let store = KeyValueStore::<Vec<u8>, Subscription<K>>(store);
+        // The responses get the same header as those of `Answer`.
         let headers = Origin::of(&self.foreign_key, Some(foreign_key))?.added_to(flow.headers);
         let flow = Flow {
             headers: &headers,

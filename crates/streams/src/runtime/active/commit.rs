@@ -1,4 +1,7 @@
 //! A task's part in a commit: when it needs one, how it settles, and the offsets that it names.
+//!
+//! Notes are the metadata that is committed with each offset, such as watermarks and the descriptions of stores. An
+//! input is filling while a table that has gained a store reads the records below the committed offset again.
 
 use std::collections::BTreeMap;
 
@@ -220,6 +223,7 @@ impl Active {
             let input = &self.inputs[index];
             let notes = input.notes(&of_task);
             let position = input.position(&self.task);
+            // This repeats the choice that `offsets` has made, and skips the inputs that were not in the commit.
             let Some(position) = position.filter(|at| self.is_due(input, *at, &notes)) else {
                 continue;
             };
@@ -230,6 +234,7 @@ impl Active {
             let input = &mut self.inputs[index];
             input.committed = Some(position);
             input.committed_notes = Some(notes);
+            // The fill may begin now. After a crash, the notes show that the store is incomplete.
             if let Some(fill) = &mut input.fill {
                 fill.is_noted = true;
             }
@@ -244,6 +249,7 @@ impl Active {
 
         self.phase = Phase::Working;
         self.has_sent = false;
+        // The thread asks for this from time to time, so that unchanged offsets do not expire.
         self.renews_offsets = false;
         self.steps.begin_next(self.processed);
         has_moved

@@ -2,6 +2,10 @@
 //!
 //! Records are processed in the order of their timestamps, so a task waits while one of its partitions
 //! has records on the broker and none here. `commit` has the task's part in a commit.
+//!
+//! Calls are those of `map_values_async`. An operator pauses in a burst of outputs. A tick lets it go on,
+//! passes the inputs' watermarks down the graph, and sends the results of windows that have closed. A
+//! pipeline is a window behind a repartition topic with all inputs that lead to it.
 
 mod commit;
 
@@ -91,6 +95,7 @@ impl Active {
 
     /// Gives the task its turn. Returns the number of records that it has processed.
     pub(super) fn process(&mut self, now_ms: i64) -> Result<usize, StreamsError> {
+        // A task on its way to a commit takes no input. It only flushes its caches and collects its calls.
         if self.phase != Phase::Working {
             return self.settle(now_ms).map(|()| 0);
         }
@@ -114,11 +119,14 @@ impl Active {
 
         let (count, wait) = self.run(now_ms)?;
         self.processed += count as u64;
+        // The next run's limits and the thread's next survey of watermarks use the clocks of external
+        // topics. Those of repartition topics can wait for the next tick.
         for input in &mut self.inputs {
             if matches!(input.clock, Some(InputClock::Source(_))) {
                 input.advance_clock(&self.task);
             }
         }
+        // A wait is reported as a stall when it lasts. A task that has processed a record is not stalled.
         self.note_wait(wait.filter(|_| count == 0));
         Ok(count)
     }
@@ -144,6 +152,8 @@ impl Active {
                 ));
             }
 
+            // This counts the queues with records. One that runs empty has to be refilled first, since its
+            // next record may be the oldest.
             let filled = self.task.filled_queues();
             while self.task.filled_queues() == filled {
                 if let Some(wait) = self.wait_of_next(&limits) {

@@ -69,7 +69,7 @@ pub(super) struct Terms {
 type Read<'r, T> = &'r dyn Fn(&StoreReader<'_>) -> ProcessResult<T>;
 
 impl StreamThread {
-    /// `None` while the thread is not in its group.
+    /// Returns the answers of this thread's partitions of the store; `None` while the thread is not in its group.
     pub(super) fn answer<T>(&self, terms: &Terms, read: Read<'_, T>) -> Option<Answers<T>> {
         if self
             .globals
@@ -77,9 +77,10 @@ impl StreamThread {
             .iter()
             .any(|store| store.spec.name == terms.store)
         {
+            // A global store answers as the single partition 0, and has no position.
             let is_usable = self.globals.is_loaded() || terms.allows_stale;
             let value = if is_usable {
-                self.read(TaskId::GLOBAL, &[], read)
+                self.read(TaskId::GLOBAL, /* task's stores */ &[], read)
             } else {
                 Err(QueryError::NotActive(0))
             };
@@ -92,6 +93,8 @@ impl StreamThread {
 
         let mut answers = Answers::new();
         for (&task, &role) in self.assigned.as_ref()? {
+            // A standby reports `NotActive` unless stale answers are allowed. That must not fail a query of
+            // all partitions.
             let is_wanted = match terms.partition {
                 Some(partition) => partition == task.partition,
                 None => role == Role::Active || terms.allows_stale,
@@ -113,15 +116,18 @@ impl StreamThread {
         let stores = match (self.active.get(&task), self.restorer.followers.get(&task)) {
             (Some(active), _) => {
                 let inputs = active.inputs.iter();
+                // An input's position is its next offset, and a query's position is the last processed one.
                 position.extend(inputs.filter_map(|input| {
                     Some((input.partition.clone(), input.position(&active.task)? - 1))
                 }));
                 &active.stores
             }
+            // A follower is a standby, or an active task that still restores.
             (None, Some(follower)) if terms.allows_stale => &follower.stores,
             (None, _) => return Err(QueryError::NotActive(task.partition)),
         };
 
+        // Only the task's own inputs count. An unknown position is taken as -1, which is before the first record.
         for (partition, offset) in &terms.bound {
             if self.plan.reader_of(partition) == Some(task)
                 && position.get(partition).unwrap_or(&-1) < offset

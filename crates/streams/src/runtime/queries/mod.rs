@@ -326,6 +326,7 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         }
     }
 
+    /// Lets the stream threads run `read` on their partitions of the store, and collects the answers.
     async fn ask<T: Send + 'static>(
         &self,
         read: impl Fn(&StoreReader<'_>, &str) -> ProcessResult<T> + Send + Sync + 'static,
@@ -339,6 +340,7 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
 
         let query = Arc::new((self.terms.clone(), read));
         let (reply, mut replies) = mpsc::unbounded_channel();
+        // The closure takes `reply` with it, so the channel closes once every question is answered or dropped.
         let asked = self.application.read(move |board| {
             for thread in board.threads.values().take(asked_max) {
                 let query = query.clone();
@@ -349,6 +351,7 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
                     let (terms, read) = &*query;
                     let _ = reply.send(thread.answer(terms, &|stores| read(stores, &terms.store)));
                 });
+                // The thread then only queues the question, and answers it after its next commit.
                 if needs_commit {
                     question =
                         Box::new(move |thread| thread.after_commit.borrow_mut().push(question));
@@ -359,6 +362,7 @@ impl<K: Send + Sync + 'static, V: Send + 'static> StoreQuery<K, V> {
         });
 
         let mut answers = Answers::new();
+        // Without any thread, one pass finds the channel closed and fails. A thread outside its group replies `None`.
         for _ in 0..asked.max(1) {
             answers.extend(
                 replies

@@ -42,12 +42,13 @@ impl Changelog {
         let topic = application
             .topology
             .changelog_topic(store.spec.name(), config);
-        let Some(&count) = earlier.topics.get(&topic) else {
+        let Some(&partitions) = earlier.topics.get(&topic) else {
             return Ok(None);
         };
 
-        let starts = list_offsets(admin, &topic, count, OffsetSpec::Earliest).await?;
-        let ends = list_offsets(admin, &topic, count, OffsetSpec::Latest).await?;
+        let starts = list_offsets(admin, &topic, partitions, OffsetSpec::Earliest).await?;
+        let ends = list_offsets(admin, &topic, partitions, OffsetSpec::Latest).await?;
+        // One partition serves as the sample, and the fullest has the most rows to look at.
         let fullest = ends
             .into_iter()
             .map(|(partition, end)| {
@@ -60,6 +61,7 @@ impl Changelog {
             return Ok(None);
         };
 
+        // The application's `restore.consumer.` settings apply.
         let settings = config.consumer(&application.client_id(), "restore")?;
         Ok(Some(Self {
             consumer: application.environment.consumer(settings)?,

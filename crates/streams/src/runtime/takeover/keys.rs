@@ -24,12 +24,17 @@ struct Keyed<'t> {
 }
 
 /// Returns the prefix that the keys of each store have from now on, if they have a schema.
+///
+/// The prefix is the leading bytes of a key that name its schema. `earlier` has what former versions of the
+/// application have committed about their stores.
 pub(super) async fn keep_schemas<'t>(
     application: &'t Application,
     admin: &Admin,
     earlier: &Earlier,
 ) -> Result<BTreeMap<&'t str, Vec<u8>>, StreamsError> {
     let topology = &application.topology;
+    // Stores whose keys have one schema now must keep one id, so they are grouped by their present prefix.
+    // A store that no processor uses is never created, and is left out.
     let mut by_schema = BTreeMap::<_, Vec<_>>::new();
     for store in topology
         .stores
@@ -41,6 +46,7 @@ pub(super) async fn keep_schemas<'t>(
         };
         let earlier = match earlier.description(topology, store) {
             Some(description) => description.key.clone(),
+            // Java's library commits no descriptions, so a key from the changelog has to show the prefix.
             None => last_key(application, admin, earlier, store).await?,
         };
         by_schema
@@ -53,6 +59,7 @@ pub(super) async fn keep_schemas<'t>(
     for (own, stores) in by_schema {
         keep_one(application, &own, &stores)?;
         for Keyed { store, .. } in stores {
+            // `keep_one` may have switched the serde to the earlier id, so it is asked again.
             let kept = prefix(application, store)?;
             prefixes.extend(kept.map(|kept| (store.spec.name(), kept)));
         }

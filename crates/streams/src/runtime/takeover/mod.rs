@@ -2,6 +2,9 @@
 //!
 //! It runs before an instance joins its group, so a version that is refused has changed nothing. It
 //! asks only for what every coordinator has: the group's topology, its offsets, and the topics.
+//!
+//! Tasks commit a description of each store in their offsets' metadata: its kind of rows, the prefix that
+//! names its keys' schema, and its topics. Java's library commits none.
 
 mod changelog;
 mod keys;
@@ -44,6 +47,8 @@ pub(super) async fn take_over(
         topology, config, ..
     } = application;
     let earlier = Earlier::read(admin, &config.application_id).await?;
+    // An added operator shifts the numbers in generated names. Stores and topics keep their former names,
+    // and all checks below look them up by those.
     topology
         .former_names
         .get_or_init(|| names::former(topology, config, known, &earlier));
@@ -51,6 +56,7 @@ pub(super) async fn take_over(
     let flow = topology.record_flow();
     let prefixes = keys::keep_schemas(application, admin, &earlier).await?;
     let mut descriptions = Descriptions::new();
+    // A store that no processor uses is never created.
     for store in topology
         .stores
         .iter()
@@ -65,10 +71,13 @@ pub(super) async fn take_over(
         let before = earlier.description(topology, store);
         let conflict = match before {
             Some(before) => difference(before, &description),
+            // The store is new, or was written without a description. Rows of its changelog may show other windows.
             None => windows::conflict(application, admin, &earlier, store)
                 .await?
                 .or_else(|| earlier.missing_rows(topology, config, &flow, store)),
         };
+        // A generated name may also lead to another store's rows: `doubt` finds a shifted name that is
+        // ambiguous, and `swap` finds two stores that have changed places.
         let conflict = conflict
             .or_else(|| names::doubt(topology, &flow, store, before))
             .or_else(|| names::swap(topology, store, &description, &earlier));

@@ -3,6 +3,8 @@
 //! A generated name has the number of its operator, so a filter in front of it renames it. Such names
 //! keep their order though. If a version has as many of a kind as its predecessor, they are probably the
 //! same ones. A store takes its earlier rows only if its description leaves no [`doubt`] about that.
+//!
+//! A store's description is committed with the offsets. It has the kind of its rows, and its input and output topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +20,7 @@ const DIGITS: usize = 10;
 const CHANGELOG: &str = "-changelog";
 
 /// Returns the earlier name of each store and repartition topic whose number has shifted.
+/// `known` is the topology that the group has. `earlier` has the cluster's topics and the committed descriptions.
 pub(super) fn former(
     topology: &Topology,
     config: &StreamsConfig,
@@ -37,7 +40,8 @@ pub(super) fn former(
         topics.extend(earlier.topics.keys());
     }
 
-    // So are the changelogs that an earlier reset has abandoned, which no commit describes.
+    // The cluster's topics include changelogs that an earlier reset has abandoned, which would spoil the counts.
+    // No commit describes their stores. That tells them apart only if there are descriptions at all.
     let is_abandoned = |topic: &str| {
         let descriptions = &earlier.descriptions;
         let store = topic.strip_suffix(CHANGELOG).map(NameHash::of);
@@ -46,13 +50,13 @@ pub(super) fn former(
             && store.is_some_and(|store| !descriptions.contains_key(&store))
     };
     let prefix = format!("{}-", config.application_id);
-    let earlier = topics
+    let former_topics = topics
         .iter()
         .filter_map(|topic| topic.strip_prefix(&prefix));
-    let earlier = earlier.filter(|topic| !is_abandoned(topic));
+    let former_topics = former_topics.filter(|topic| !is_abandoned(topic));
 
     let mut names = BTreeMap::new();
-    for (now, before) in pair_up(own.iter().map(String::as_str), earlier) {
+    for (now, before) in pair_up(own.iter().map(String::as_str), former_topics) {
         tracing::info!(
             "the generated name {now} has shifted; going on with topic {prefix}{before}"
         );
@@ -72,12 +76,13 @@ pub(super) fn doubt(
 ) -> Option<String> {
     let name = store.spec.name();
     let former = topology.stored_name(name);
-    // The name of a table's store has its topic in it.
+    // The name of a table's store has its topic in it, so it cannot be taken for another.
     if former == name || topology.table_of(store).is_some() {
         return None;
     }
 
     let now = describe(topology, flow, store);
+    // The first node that uses a store is the one that writes it.
     let writer = |store: &StoreEntry| topology.users_of(store).first().copied();
     let may_be_confused = |other: &StoreEntry| {
         if other.spec.name() == name || generated_kind(other.spec.name()) != generated_kind(name) {

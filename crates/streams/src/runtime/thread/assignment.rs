@@ -1,6 +1,11 @@
 //! The life of a task in a thread: assigned, looked up, restored, running, and given up.
 //!
 //! Stores stay open when a task changes between active and standby.
+//!
+//! A look-up fetches the cluster's topics, the tasks' committed offsets and the ends of their changelogs in
+//! the background. A follower is a task that has stores but does not run, and a look-up gives it its role
+//! in the restorer. Clearing `last.lookup` or `last.report` makes the next look-up, or the next report of
+//! the thread's state, due at once.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -98,22 +103,27 @@ impl StreamThread {
         if let Some(found) = self.lookup.try_join_next() {
             self.looked_up(found)?;
         }
+        // A look-up needs an assignment, and only one runs at a time.
         let Some(assigned) = self.assigned.as_ref().filter(|_| self.lookup.is_empty()) else {
             return Ok(());
         };
 
         let since = self.last.lookup.map_or(Duration::MAX, |at| at.elapsed());
+        // The interval is short before the first success, and after a failure.
         let interval = if self.knows_topics && self.unanswered_since.is_none() {
             self.lookup_interval
         } else {
             RETRY_PAUSE
         };
+        // Periodic look-ups find changed topics. They rest while the coordinator reports an obstacle to the
+        // assignment, such as a missing topic.
         let is_due = since >= interval && self.obstacle.is_none();
 
         let needs_lookup = |task: TaskId| match self.restorer.role(task) {
-            // The topics of this version may gain partitions, too.
+            // The task exists only for an input of a newer topology, but this one's topics may gain its partition.
             None if self.lacks_input_of(task) => is_due,
             None => !self.active.contains_key(&task),
+            // Some standbys go by the active task's commits in how far they restore, or which windows they keep.
             Some(role) => {
                 is_due && role == Role::Standby && self.plan.part(task).standbys_need_commits()
             }
@@ -124,6 +134,7 @@ impl StreamThread {
         if (is_due || (!tasks.is_empty() && since >= RETRY_PAUSE))
             && let Some(member) = self.member.as_ref().and_then(StreamsMember::group_metadata)
         {
+            // The thread is stale if its group has a newer topology.
             let is_stale = self.deployment.is_stale();
             self.unanswered_since.get_or_insert_with(Instant::now);
             self.lookup.spawn(Lookup::run(
@@ -157,6 +168,7 @@ impl StreamThread {
         self.unanswered_since = None;
         self.check_store_topics(&lookup)?;
         self.plan = lookup.plan.clone();
+        // Each task that was looked up is now either in `tasks`, or has no input in this version of the topology.
         self.deployment
             .without_input
             .retain(|task| !lookup.tasks.contains_key(task));
@@ -174,10 +186,12 @@ impl StreamThread {
             ..
         } = &*self.application;
         self.knows_topics = true;
+        // Interactive queries and watermarks take the partition counts from the instance's shared state.
         self.application
             .change(|board| board.counts = lookup.counts.clone());
 
         for (&task, &role) in &lookup.tasks {
+            // A follower keeps its open stores. Any other task opens those in its folder.
             let stores = match self.restorer.remove(task, RestoreStage::Suspended) {
                 Some(follower) => Some(follower.stores),
                 None => dir.claim(
@@ -194,9 +208,12 @@ impl StreamThread {
             }
         }
 
+        // A running task that has gained or lost an input restarts after its next commit.
         for (task, active) in &mut self.active {
             active.task.graph.partition_counts = Some(lookup.counts.clone());
             let inputs = self.plan.inputs(*task, &lookup.counts);
+            // `is_later` marks a topic that only a pattern has found. Other inputs notice a new topic id as
+            // they fetch or commit.
             let is_gone = |input: &Input| {
                 input.is_later
                     && lookup.topic_ids.get(&input.partition.topic) != Some(&input.topic_id)
@@ -272,6 +289,7 @@ impl StreamThread {
     /// commits. A coordinator with lower ones may be deposed, so the thread joins its group again
     /// before it considers a commit lost.
     fn believes(&mut self, lookup: &Lookup) -> Result<bool, StreamsError> {
+        // This forgets the commits for topics that were deleted or created again.
         self.own_commits.note_topics(&lookup.topic_ids);
         let active = lookup
             .tasks
@@ -303,6 +321,7 @@ impl StreamThread {
                 found,
             });
         }
+        // The commit is lost. At-least-once allows its records to be processed again.
         self.own_commits.forget();
         Ok(true)
     }
@@ -325,12 +344,16 @@ impl StreamThread {
             self.now_ms(),
         );
         graph.partition_counts = Some(lookup.counts.clone());
+        // Operators may stop in a burst of outputs, since this thread keeps calling them until they have finished.
         graph.may_pause = true;
+        // An operator that blocks reports its activity through the pulse, and finds the deadline for closing there.
         graph.pulse = self.pulse.clone();
         let part = lookup.plan.part(id);
+        // `call_out` gives the processors' `init` the background runtime.
         let mut task = self
             .application
             .call_out(|| topology.make_task(&part.members, graph))?;
+        // Windows behind a repartition topic, and the operators that lead to them, get watermarks.
         topology.add_clocks(&part.members, &mut task.graph);
 
         let mut inputs = Vec::new();
@@ -345,11 +368,13 @@ impl StreamThread {
         }
 
         let mut active = Active::new(task, stores, inputs, part);
-        // A look-up during the restore may have missed a topic. Its records would find no task then.
+        // The inputs are those of the look-up before the restore. If the thread's plan has lost one since, its
+        // records would find no task, so the task has to restart.
         let is_unknown = |input: &Input| self.plan.reader_of(&input.partition).is_none();
         active.has_new_inputs = active.inputs.iter().any(is_unknown);
 
         self.warn_of_lost_offsets(&active);
+        // The stores have just caught up. Their checkpoints keep this time, to tell whether they may miss tombstones.
         for store in &active.stores.slots {
             store.current_at_ms.set(self.now_ms());
         }
@@ -359,7 +384,8 @@ impl StreamThread {
         Ok(())
     }
 
-    /// Returns the fill that the table of this input needs, if any.
+    /// Returns the fill that the table of this input needs, if any. A table that has gained a store fills it from
+    /// the records below the committed offset.
     fn table_fill(
         &self,
         input: &Input,

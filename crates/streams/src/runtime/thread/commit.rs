@@ -1,4 +1,8 @@
 //! Commits, the housekeeping that must follow one, and rolling back to the last one.
+//!
+//! For a commit, a task goes from `Working` to `Settling`, in which it takes no input, flushes its caches and waits for
+//! its async calls. It is `Settled` when its outputs reflect all processed records. A task is *needed* if it is about
+//! to close, so that the commit cannot go on without it. `pulse` shows other threads what this one is doing.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,10 +60,14 @@ async fn deletion(
 }
 
 impl StreamThread {
+    /// Commits if anything calls for it, and then does the work that is safe only right after a commit.
     pub(super) async fn commit_if_due(&mut self) -> Result<(), StreamsError> {
         let config = self.application.config.clone();
+        // Stores keep their changes in memory, and may save only committed ones. So a thread that is over
+        // its share of that memory has to commit.
         let share = self.application.share(config.unsaved_bytes_max);
         let is_full = self.unsaved_bytes() > share;
+        // These are interactive queries that want to see only committed changes.
         let is_awaited = !self.after_commit.get_mut().is_empty()
             && self.last.commit.elapsed() >= QUERY_COMMIT_INTERVAL;
         let is_due = self.last.commit.elapsed() >= self.commit_interval();
@@ -75,8 +83,11 @@ impl StreamThread {
 
         self.commit_all(|_| false).await?;
         if is_full {
+            // Going down to half leaves room, so that the next records do not force another commit.
             self.save_largest_stores(share / 2)?;
         }
+        // A task restarts when its inputs have changed or its new table is filled. The restorer keeps its stores open
+        // until it starts again. One that is still settling has uncommitted work, and has to wait.
         for (task, active) in self.active.extract_if(.., |_, active| {
             active.phase == Phase::Working && active.must_restart()
         }) {
@@ -86,6 +97,7 @@ impl StreamThread {
             );
         }
 
+        // Housekeeping deletes unused task folders, so a short `state.cleanup.delay.ms` makes it more frequent.
         if self.last.housekeeping.elapsed() >= HOUSEKEEPING_INTERVAL.min(config.cleanup_delay) {
             self.keep_house()?;
         }
@@ -152,7 +164,8 @@ impl StreamThread {
         self.pulse.begin(Activity::Committing);
         self.sender.flush(&mut self.active).await?;
 
-        // Each repeat has at least one more input that begins again at offset 0.
+        // The commit is repeated if an input topic was created again. Each repeat marks at least one more input as
+        // replaced, which then commits offset 0, so the loop ends.
         loop {
             let settled = || {
                 self.active
@@ -163,6 +176,7 @@ impl StreamThread {
                 .flat_map(|active| active.offsets(&self.consumer))
                 .collect();
             self.leave_out_deleted_topics(&mut offsets)?;
+            // Records that were sent need their transaction committed even without offsets.
             if offsets.is_empty() && !settled().any(|active| active.has_sent) {
                 break;
             }
@@ -173,6 +187,8 @@ impl StreamThread {
                 break;
             }
             for (partition, id) in replaced {
+                // This marks the input. It does not for a topic that only a pattern has found, and the
+                // error then makes the thread roll back.
                 if !self.stops_at_other_id(&partition, Some(id))? {
                     return Err(unknown(format!("the former topic `{}`", partition.topic)).into());
                 }
@@ -180,6 +196,7 @@ impl StreamThread {
         }
 
         for active in self.active.values_mut() {
+            // The task goes back to work. Only a commit that has covered records or results ends a series of failures.
             if active.phase == Phase::Settled && active.note_committed() {
                 self.failures = None;
             }
@@ -199,6 +216,7 @@ impl StreamThread {
         let began = Instant::now();
         let mut newly_settling = BTreeSet::new();
         for (id, active) in &mut self.active {
+            // `begin_commit` returns false for a task that has been settling since an earlier commit.
             if is_wanted(active) && active.begin_commit(is_needed(*id)) {
                 newly_settling.insert(*id);
             }
@@ -210,6 +228,7 @@ impl StreamThread {
             let mut waits = false;
             for (id, active) in &mut self.active {
                 self.pulse.begin(Activity::Processing(*id));
+                // This does not block, and does nothing for a task that is not settling.
                 self.application.call_out(|| active.settle(now_ms))?;
                 self.pulse.begin(Activity::Waiting);
                 self.sender.send(active).await?;
@@ -221,6 +240,7 @@ impl StreamThread {
             if !waits {
                 return Ok(());
             }
+            // The wait may be long, so the thread goes on reporting its state and metrics.
             self.publish();
             sleep(CALL_POLL_INTERVAL).await;
         }
@@ -233,6 +253,7 @@ impl StreamThread {
         offsets: &BTreeMap<TopicPartition, GroupOffset>,
     ) -> Result<TopicIds, StreamsError> {
         let inputs = self.active.values().flat_map(|active| &active.inputs);
+        // A replaced input commits the start of the new topic, so the former topic's id must not be checked.
         let inputs =
             inputs.filter(|input| !input.is_replaced && offsets.contains_key(&input.partition));
         let read_from = inputs
@@ -464,8 +485,11 @@ impl StreamThread {
         Ok(())
     }
 
+    /// Saves or compacts stores, deletes unused task folders, and tells the coordinator how much state is on disk.
     fn keep_house(&mut self) -> Result<(), StreamsError> {
         for (store, compaction) in self.stores() {
+            // A checkpoint shortens the next restore. One that is too old would be discarded after a
+            // restart, since it may have missed tombstones.
             if store.unsaved_offsets() >= UNSAVED_OFFSETS_MAX
                 || store.unsaved_ms() >= UNSAVED_MS_MAX
             {

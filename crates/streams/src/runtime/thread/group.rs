@@ -18,7 +18,8 @@ use crate::runtime::plan::Plan;
 use crate::runtime::takeover::{Descriptions, take_over};
 use crate::topology::Topics;
 
-/// Returns the instance's plan; the first thread makes it.
+/// Returns the instance's plan, which has the topics of each sub-topology. Threads that start together may each
+/// make one, and all use the first that is finished.
 pub(super) async fn prepare(
     application: &Application,
     admin: &Admin,
@@ -38,6 +39,7 @@ pub(super) async fn prepare(
         .any(|(topics, _)| matches!(topics, Topics::Pattern(_)));
     let known = match topology_of_group(admin, &config.application_id).await {
         Ok(known) => known,
+        // The plan is kept for good, and without the group's topics its patterns could match the wrong ones.
         Err(error) if has_patterns => return Err(error),
         // Joining runs into the same refusal, and explains it.
         Err(_) => Vec::new(),
@@ -61,7 +63,9 @@ pub(super) async fn prepare(
     if let Some(count) = config.standby_replicas {
         ask_for_standbys(admin, &config.application_id, count).await;
     }
+    // Sub-topologies keep the ids that the group has for them, and with those their tasks and folders.
     let made = Plan::new(topology, config, &existing, &descriptions)?.numbered_like(&known);
+    // The changelogs of a group that exists may have an earlier version's settings.
     if !known.is_empty() {
         warn_of_short_retention(admin, &made).await;
     }
@@ -112,6 +116,8 @@ async fn topology_of_group(admin: &Admin, group: &str) -> Result<Vec<Subtopology
 async fn warn_of_short_retention(admin: &Admin, plan: &Plan) {
     for topic in plan.0.values().flat_map(|part| &part.topics.changelogs) {
         for name in ["retention.ms", "min.compaction.lag.ms"] {
+            // Most changelogs need neither setting. An unlimited retention of -1 does not parse, and is
+            // skipped here and below.
             let Some(needed_ms) = topic
                 .configs
                 .get(name)
@@ -178,6 +184,7 @@ async fn ask_for_standbys(admin: &Admin, group: &str, count: u16) {
 impl StreamThread {
     /// Joins once the global stores are loaded, and acts on the coordinator's news.
     pub(super) async fn hear_group(&mut self) -> Result<(), StreamsError> {
+        // A topology of only global stores has an empty plan, and needs no group.
         if self.member.is_none() && self.globals.is_loaded() && !self.plan.0.is_empty() {
             self.deployment.saved_offsets = self.task_offsets();
             self.member = Some(self.join()?);
@@ -186,7 +193,9 @@ impl StreamThread {
         while let Some(news) = self.member.as_ref().and_then(StreamsMember::poll) {
             match news {
                 StreamsNews::Assigned(tasks) => {
+                    // From now on the member's tags tell the coordinator that it has been in the group before.
                     self.note_membership();
+                    // Revoked tasks are committed and closed before the acknowledgement lets another member have them.
                     self.assign(&tasks).await?;
                     if let Some(member) = &self.member {
                         member.acknowledge(&tasks);
@@ -197,6 +206,8 @@ impl StreamThread {
                         thread = self.name,
                         "fenced from the group; discarding uncommitted work and rejoining"
                     );
+                    // The coordinator that accepts the new membership is current. If it still reports
+                    // offsets below this thread's commits, those are lost.
                     self.own_commits.has_rejoined = true;
                     self.assigned = None;
                     self.roll_back().await?;
@@ -214,6 +225,7 @@ impl StreamThread {
             }
         }
 
+        // The thread fails if the coordinator has reported missing topics for too long.
         self.check_obstacle()
     }
 
@@ -223,12 +235,14 @@ impl StreamThread {
         let AdminError::Refused { refusal, .. } = &mut error else {
             return error;
         };
+        // The coordinator refuses a changed topology with this code.
         if refusal.code != ErrorCode::INVALID_REQUEST {
             return error;
         }
 
         let admin = self.consumer.admin();
         let group = &self.application.config.application_id;
+        // The thread fails in any case, so it waits only briefly, and otherwise warns in general words.
         let remark = match timeout(FAREWELL_PATIENCE, admin.describe_streams_application(group)).await {
             Ok(Ok(known)) => {
                 let kept = || self.plan.0.values().flat_map(|part| &part.topics.changelogs);
@@ -263,10 +277,12 @@ impl StreamThread {
             background,
             ..
         } = &*self.application;
+        // These are the application's own settings for the main consumer, which still have `group.instance.id`.
         let chosen = config.chosen_consumer("main")?;
         let profile = StreamsProfile {
             group_id: config.application_id.clone(),
             member_id: Uuid::from_u128(environment.random()).to_string(),
+            // Each thread is a member of its own, so each needs another static id.
             instance_id: chosen
                 .group_instance_id
                 .map(|id| format!("{id}-{}", self.number)),
@@ -283,9 +299,11 @@ impl StreamThread {
             task_offsets: self.deployment.saved_offsets.clone(),
         };
 
-        // The member gets connections of its own, which the background runtime drives.
+        // The member gets connections of its own, which the background runtime drives. So heartbeats go on
+        // while this thread is busy.
         let _entered = background.get().map(Handle::enter);
         let connections = environment.consumer(config.consumer(&self.name, "main")?)?;
+        // Heartbeats and commits go to one coordinator, and a failure of either makes both look it up again.
         connections.share_coordinators(&self.consumer);
         Ok(StreamsMember::join(&connections, profile))
     }

@@ -21,7 +21,9 @@ use crate::task::Pulse;
 pub(in crate::runtime) struct Orders {
     pub number: usize,
     pub questions: mpsc::UnboundedReceiver<Question>,
+    /// Tells the thread to close, and how much time it has for that.
     pub stop: oneshot::Receiver<Duration>,
+    /// Shared with the instance, which sets the deadline for closing in it.
     pub pulse: Arc<Pulse>,
 }
 
@@ -51,8 +53,11 @@ pub(in crate::runtime) async fn run(application: Arc<Application>, orders: Order
     };
 
     let deadline = async {
+        // If the sender is dropped, the thread gets no time to close.
         let patience = stop.await.unwrap_or_default();
         let _ = stopping.set(());
+        // The deadline counts from the request, which a blocked thread hears late. There is none if the
+        // sender was dropped, or if the patience overflows an `Instant`.
         match pulse.deadline.get() {
             Some(deadline) => sleep_until(*deadline).await,
             None => sleep(patience).await,
@@ -60,16 +65,21 @@ pub(in crate::runtime) async fn run(application: Arc<Application>, orders: Order
         StreamsError::CloseTimedOut(patience)
     };
 
+    // A thread that has finished wins over its deadline. The box keeps its large state out of this future.
     let result = tokio::select! {
         biased;
         result = Box::pin(without_panics(life.live())) => result,
         error = deadline => Err(error),
     };
+    // This removes the thread from its instance. An error closes the other threads too.
     application.change(|board| board.dismiss(number, result));
 }
 
 impl Life<'_> {
+    /// Runs a `StreamThread`, and a new one after each failure that the handler answers with `ReplaceThread`.
     async fn live(mut self) -> Result<(), StreamsError> {
+        // A replacement inherits both, so that it tells the coordinator that it rejoins, and so that
+        // repeated failures are reported as one series.
         let mut has_joined = false;
         let mut failures = None;
         loop {
@@ -83,13 +93,15 @@ impl Life<'_> {
             let result = without_panics(self.work(&mut thread)).await;
             has_joined = thread.deployment.has_joined;
             if result.is_err() && self.pulse.is_overdue() {
-                // An operator has given up a call. The deadline reports that, and no handler is asked.
+                // The time for closing is over, which fails an operator that waits for an async call. No handler is
+                // asked: the deadline in `run` fires next, and reports the time-out.
                 return std::future::pending().await;
             }
 
             let response = result.as_ref().err().map(|error| self.decide(error));
             if let Err(error) = &result {
                 thread.note_failure(error);
+                // This aborts the transaction and drops the running tasks.
                 thread.give_up(error).await;
             }
             failures = thread.failures.take();

@@ -9,6 +9,9 @@
 //!   start again from the committed offsets.
 //! - Heartbeats, commits and look-ups go to one coordinator. After a failed commit the thread leaves its
 //!   group and joins again, and with exactly-once it starts no task below an offset that it has committed.
+//!
+//! A look-up fetches topics and offsets for the tasks, and a survey reads the watermarks that other tasks have
+//! committed. Both run in the background. `call_out` wraps the application's code, and gives it the background runtime.
 
 mod assignment;
 mod commit;
@@ -72,6 +75,7 @@ pub(super) struct StreamThread {
     pub after_commit: RefCell<Vec<Question>>,
     pub watermarks: Watermarks,
     number: usize,
+    /// Shows other threads what this one is doing, so that they can report where it is stuck.
     pulse: Arc<Pulse>,
     failures: Option<Failures>,
     /// `None` until the global stores are loaded, and always if the topology has nothing but those.
@@ -137,11 +141,13 @@ impl StreamThread {
         let name = application.thread_name(number);
         let mut main = config.consumer(&name, "main")?;
         // A task goes on with one input once the others are at their end, and a follower's end may be outdated.
+        // So only the leader may report the end. With a negative `max.task.idle.ms`, tasks never wait for one.
         if config.task_idle_ms_max >= 0 && application.topology.has_task_with_several_inputs() {
             main.set("enable.follower.eof", "false")?;
         }
         let consumer = environment.consumer(main)?;
 
+        // Look-ups find new topics and partitions, so they follow `metadata.max.age.ms` within bounds.
         let client = config.chosen_consumer("main")?.client;
         let lookup_interval = Duration::from_millis(client.metadata_max_age_ms as u64)
             .clamp(RETRY_PAUSE, LOOKUP_INTERVAL);
@@ -153,7 +159,12 @@ impl StreamThread {
                 environment.consumer(config.consumer(&name, "restore")?)?,
                 config.clone(),
             ),
-            sender: transactional_id::new_sender(&application, number, 0, &consumer)?,
+            sender: transactional_id::new_sender(
+                &application,
+                number,
+                /* spare */ 0,
+                &consumer,
+            )?,
             spare_ids: 0,
             totals: Totals {
                 started_at_ms: environment.now_ms(),
@@ -295,9 +306,12 @@ impl StreamThread {
         let now_ms = self.now_ms();
         let is_paused = self.is_paused();
         let before = self.totals.processed;
+        // The tasks divide the bytes that a transaction can send before it would time out.
         let output_bytes_max = self.transaction_size.share(self.active.len());
+        // Tasks before `first` had their turn in the last round. `None` compares below every id.
         let first = self.next_turn.take();
 
+        // A task sends nothing until it knows an input offset, since only a commit with offsets fences a zombie.
         for (id, active) in self
             .active
             .iter_mut()
@@ -307,6 +321,7 @@ impl StreamThread {
             if self.next_turn.is_none() && first < Some(*id) && began.elapsed() >= ROUND_TIME_MAX {
                 self.next_turn = Some(*id);
             }
+            // The application can hold single tasks back. A commit that one has begun still has to finish.
             let is_held = is_paused || self.application.config.holds(*id);
             let may_work = !is_held || active.phase == Phase::Settling;
             if may_work && first <= Some(*id) && self.next_turn.is_none() {
@@ -318,6 +333,7 @@ impl StreamThread {
                 self.totals.punctuated += active.task.graph.punctuated.take();
             }
 
+            // Also without a turn, a partition is paused while too many of its records wait, and outputs are sent.
             for input in &mut active.inputs {
                 input.throttle(&self.consumer)?;
             }
@@ -326,6 +342,7 @@ impl StreamThread {
         }
 
         self.shrink_caches().await?;
+        // Acknowledgements are taken in the order of sending, so one slow partition lets unsettled records pile up.
         self.sender.settle(&self.active)?;
         if self.sender.unsettled() > UNSETTLED_MAX {
             self.sender.flush(&mut self.active).await?;
@@ -436,8 +453,10 @@ impl StreamThread {
         let commit = self
             .commit_interval()
             .saturating_sub(self.last.commit.elapsed());
+        // An async call that ends does not wake the thread, so calls are polled. That also covers the next survey.
         let has_calls = self.active.values().any(|active| active.task.has_calls());
         let calls = has_calls.then_some(CALL_POLL_INTERVAL);
+        // The lower bound keeps the thread from spinning on work that is due but cannot be done yet.
         let pause = punctuation
             .min(commit)
             .min(
@@ -451,6 +470,7 @@ impl StreamThread {
         let news = futures_util::future::OptionFuture::from(member.map(StreamsMember::changed));
         tokio::select! {
             biased;
+            // The next round reads the coordinator's news.
             Some(()) = news => Ok(()),
             Some(found) = self.lookup.join_next() => self.looked_up(found),
             Some(found) = self.watermarks.survey.join_next() => self.watermarks.surveyed(found, &mut self.active),

@@ -28,9 +28,11 @@ impl StreamThread {
         });
     }
 
+    /// Returns the waits of the thread and its tasks that have lasted long enough to be reported.
     pub(in crate::runtime) fn stalls(&self) -> Vec<Stall> {
+        // This gives `None` for a wait that is still short.
         let stall = |cause, since, reason: &dyn Fn() -> String| {
-            Stall::after_patience(&self.name, None, cause, since, reason)
+            Stall::after_patience(&self.name, /* task */ None, cause, since, reason)
         };
         let mut stalls = Vec::new();
 
@@ -58,6 +60,7 @@ impl StreamThread {
             }));
         }
 
+        // A holder is the slowest input of a window. It holds nothing back if it is level with the fastest one.
         for holder in self
             .watermarks
             .holders
@@ -73,6 +76,7 @@ impl StreamThread {
             }));
         }
 
+        // The tasks of a paused application get no turns, so their last waits are outdated.
         if !self.is_paused() {
             stalls.extend(
                 self.active

@@ -11,6 +11,8 @@
 //! - Only an input's own task declares it idle, and only after its leader has confirmed that it has no
 //!   records. The input's time then follows that of the others, so its task closes its own windows
 //!   before those downstream close.
+//!
+//! A pipeline is a window, join or `suppress` behind a repartition topic, with all inputs that lead to it.
 
 mod repartition;
 mod source;
@@ -124,6 +126,7 @@ impl Watermarks {
                 tracing::debug!(%error, "could not read the watermarks of other tasks; trying again");
                 return Ok(());
             }
+            // A lasting error, such as a missing right, would keep all windows open for ever.
             Err(error) => {
                 let inputs = tasks.values().flat_map(|active| &active.inputs);
                 let pipelines = inputs.filter_map(|input| input.pipeline).collect();
@@ -134,6 +137,7 @@ impl Watermarks {
             }
         };
 
+        // Only some surveys check the members. An empty set turns all watermarks on again.
         if let Some(unsupported) = &survey.unsupported {
             self.members_checked_at = Some(Instant::now());
             let reason =
@@ -142,6 +146,7 @@ impl Watermarks {
         }
         self.note_holders(&survey);
         for active in tasks.values_mut() {
+            // The task passes the new times to its inputs' clocks, or ignores upstream time if it is unsupported.
             active.hear(&survey, &self.unsupported);
         }
         Ok(())

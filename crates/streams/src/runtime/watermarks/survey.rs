@@ -2,6 +2,10 @@
 //!
 //! The order matters. Times are taken first, and the ends of partitions second. So each end lies beyond
 //! every record that was written before those times.
+//!
+//! A pipeline is a window, join or `suppress` behind a repartition topic, with all inputs that lead to it.
+//! Tasks publish their times in notes, which are metadata of their committed offsets. An input is idle if
+//! it has no records, and its time then follows the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,6 +57,7 @@ pub(in crate::runtime) struct Front {
     pub latest: i64,
     /// The highest time that an idle one has taken from the others.
     pub followed: i64,
+    /// Whether a processor in the pipeline has given a record an earlier timestamp.
     pub is_backdated: bool,
 }
 
@@ -143,6 +148,8 @@ impl Questions {
         };
         let moved = self.repartitions.iter().filter_map(has_moved);
 
+        // One request serves two needs. A new watermark counts only once its partition is processed up to
+        // the present end. An input counts as idle only if it has fetched up to its end.
         for (partition, end) in ends(admin, moved.chain(self.may_be_idle.clone())).await? {
             if let Some(&time) = watermarks.get(&partition.topic) {
                 survey.marks.insert(partition, Mark { offset: end, time });
@@ -166,6 +173,7 @@ impl Questions {
         lacking.map(|sink| sink.pipeline).collect()
     }
 
+    /// Returns the input partitions of the thread's pipelines on all instances, with their committed notes.
     async fn readings(&self, admin: &Admin) -> Result<Vec<Reading>, StreamsError> {
         let mut readings = Vec::new();
         for (&subtopology, part) in &self.plan.0 {
@@ -190,7 +198,7 @@ impl Questions {
             }
         }
 
-        // The last readers of a pipeline tell nothing that anybody waits for.
+        // The notes on a repartition topic matter only if its reader passes time on to another repartition topic.
         readings.retain(|reading| {
             let part = self.plan.part(reading.task);
             !part.timed_sinks.is_empty() || !part.is_repartition(&reading.partition.topic)
@@ -219,6 +227,7 @@ impl Questions {
             let part = self.plan.part(reading.task);
             !part.is_repartition(&reading.partition.topic)
         };
+        // A partition without a committed time counts as the oldest, and so holds the pipeline back.
         let unknown = InputTime {
             time: NO_TIME,
             idle: false,
@@ -239,6 +248,7 @@ impl Questions {
             followed: idle.map(|(_, input)| input.time).max().unwrap_or(NO_TIME),
             holder: (*holder).clone(),
             oldest: oldest.time,
+            // If all inputs are idle, none holds the others back.
             slowest: busy.map(|(_, input)| input.time).min().unwrap_or(latest),
             latest,
             is_backdated: readings().any(|reading| reading.notes.backdated),

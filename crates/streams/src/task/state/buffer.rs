@@ -108,7 +108,8 @@ impl Buffered {
         bytes
     }
 
-    /// Reads a changelog value: the record and its buffer time.
+    /// Reads a changelog value: the record, and its buffer time, from which its wait counts. `None` if the
+    /// value is malformed.
     fn decode(bytes: &[u8]) -> Option<(Self, i64)> {
         let (timestamp, rest) = read_i64(bytes)?;
         let (offset, rest) = read_i64(rest)?;
@@ -311,6 +312,7 @@ impl JoinBuffer {
         key: &[u8],
         record: Buffered,
     ) -> bool {
+        // `closing_time` is the highest timestamp, adjusted to the upstream watermark if the operator has one.
         if self
             .observed
             .is_some_and(|observed| context.closing_time(observed) - grace_ms > record.timestamp)
@@ -319,16 +321,19 @@ impl JoinBuffer {
         }
 
         self.observed = self.observed.max(Some(record.timestamp));
+        // The number tells records of one key and time apart. The mask makes it wrap to 0.
         self.sequence = self.sequence.wrapping_add(1) & i32::MAX;
         let time = record.timestamp.to_be_bytes();
         let row_key = [&[0], &time[..], key, &self.sequence.to_be_bytes()].concat();
 
         if let Some(changelog) = changelog {
+            // Only `suppress` reads the buffer time back.
+            let buffer_time = 0;
             context.graph.log(
                 changelog,
                 &row_key,
-                Some(&record.encode(0)),
-                None,
+                Some(&record.encode(buffer_time)),
+                /* timestamp */ None,
                 Headers::NONE,
             );
         }

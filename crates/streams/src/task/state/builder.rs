@@ -271,6 +271,7 @@ impl StoreBuilder {
 
     /// Settings of the changelog topic.
     pub(crate) fn changelog_settings(&self, config: &StreamsConfig) -> BTreeMap<String, String> {
+        // The margin is `windowstore.changelog.additional.retention.ms`.
         let longer = |retention: i64| {
             retention
                 .saturating_add(config.additional_retention_ms)
@@ -278,10 +279,12 @@ impl StoreBuilder {
         };
         let (policy, retention) = match self.kind {
             StoreKind::KeyValue { .. } | StoreKind::Changes | StoreKind::Joins => ("compact", None),
+            // All versions have the same key, so compaction must spare them while the store keeps them.
             StoreKind::Versioned { retention_ms } => (
                 "compact",
                 Some(("min.compaction.lag.ms", longer(retention_ms))),
             ),
+            // Each key has a sequence number of its own, so compaction would remove nothing.
             StoreKind::Window(WindowSettings {
                 retention_ms,
                 duplicates: true,

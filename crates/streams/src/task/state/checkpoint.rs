@@ -9,6 +9,9 @@
 //! Compaction removes tombstones after `delete.retention.ms`, so a store that is behind for longer would keep deleted
 //! rows. The checkpoint's time of modification is set to the time at which the store was last up to date, and a store
 //! that is too old is restored from the start too.
+//!
+//! A key-value or versioned store has one table, with the number 0. A window or session store has one for
+//! each segment of time.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -19,6 +22,7 @@ use super::files::{Compaction, Folder};
 use super::slot::{Contents, StoreSlot};
 use super::table::Table;
 use crate::error::TableError;
+use crate::task::NO_TIME;
 
 const FILE: &str = "checkpoint";
 const FORMAT: &str = "1";
@@ -117,6 +121,7 @@ impl StoreSlot {
         source: Option<RestoreSource>,
         now_ms: i64,
     ) -> Result<(), TableError> {
+        // The buffers of `suppress` and of stream-table joins are always in memory.
         if self.spec.in_memory
             || matches!(
                 *self.contents.borrow(),
@@ -127,6 +132,7 @@ impl StoreSlot {
         }
 
         let folder = folder.of_store(self.spec.engine.clone());
+        // A store without a source starts empty, since every checkpoint lies beyond an end of -1.
         let RestoreSource {
             topic_id,
             end,
@@ -152,6 +158,7 @@ impl StoreSlot {
             );
         }
         let mut found = saved.filter(|found| found.identity == identity && found.offset <= end);
+        // A file without a readable time counts as very old. Age does not matter for a store that has every record.
         let mut current_at_ms = Checkpoint::current_at_ms(&folder).unwrap_or(0);
         let is_outdated =
             |found: &Checkpoint| found.offset < end && now_ms - current_at_ms > age_ms_max;
@@ -171,12 +178,13 @@ impl StoreSlot {
                 current_at_ms = now_ms;
                 let empty = Checkpoint {
                     identity,
-                    observed: -1,
+                    observed: NO_TIME,
                     ..Checkpoint::default()
                 };
                 (BTreeMap::new(), empty)
             }
         };
+        // A crash during a save can leave tables that the checkpoint does not list.
         remove_other_tables(&folder, &checkpoint.tables)?;
 
         match &mut *self.contents.borrow_mut() {
@@ -234,6 +242,7 @@ impl StoreSlot {
         self.save_with(|table| table.copy_to_disk(compaction))
     }
 
+    /// Saves each table with `save`, and then writes the checkpoint. Does nothing for a store in memory.
     fn save_with(
         &self,
         save: impl Fn(&mut Table) -> Result<(), TableError>,
@@ -253,6 +262,7 @@ impl StoreSlot {
         for (number, table) in contents.tables() {
             save(table)?;
             live.push(number);
+            // An empty table is not listed, since opening a table without rows counts as damage.
             if table.has_saved_rows() {
                 checkpoint.tables.push(number);
             }
@@ -267,6 +277,7 @@ impl StoreSlot {
         checkpoint
             .write(folder, *current_at_ms)
             .map_err(|error| folder.error(error))?;
+        // The folders of expired segments are deleted only now that the checkpoint no longer lists them.
         remove_other_tables(folder, &live)
     }
 

@@ -147,6 +147,8 @@ pub(crate) struct StoreSlot {
 }
 
 impl StoreSlot {
+    /// Makes an empty store in memory. `source_topic` is the input topic that a table's store is restored
+    /// from in place of a changelog.
     pub(crate) fn new(
         spec: Arc<StoreBuilder>,
         (changelog, source_topic): (Option<Arc<str>>, Option<Arc<str>>),
@@ -158,6 +160,9 @@ impl StoreSlot {
             0
         };
         let segments = |retention_ms| {
+            // Rows past the retention stay until their segment is dropped. As in Java's stores, a cached
+            // store still reads them all, a persistent one for final results reads those that are just
+            // closing, and others read none.
             let reads = match (cache_size_max > 0, spec.emits_closed && !spec.in_memory) {
                 (true, _) => Reads::WhateverIsThere,
                 (false, true) => Reads::Closed,
@@ -178,6 +183,7 @@ impl StoreSlot {
 
         Self {
             cache_size_max,
+            // `keeps_headers` is `dsl.store.format=HEADERS`.
             deletes_have_headers: spec.values == ValueFormat::Headers
                 || (spec.is_of_dsl && config.keeps_headers),
             stored_name: spec.name.clone(),
@@ -504,23 +510,26 @@ impl StoreSlot {
         timestamp: i64,
         headers: &Headers,
     ) -> Result<(), OperatorError> {
+        // One row holds all versions of a key, so the record is merged into it.
         if let StoreKind::Versioned { retention_ms } = self.spec.kind {
             return super::versions::put(self, key, value, timestamp, retention_ms).map(|_| ());
         }
 
-        let mut buffer = self.restored_row.borrow_mut();
-        buffer.clear();
+        // This undoes `log_row`: the record's timestamp and headers go before the value, if the format has them.
+        let mut row_bytes = self.restored_row.borrow_mut();
+        row_bytes.clear();
         self.spec
             .values
-            .write_prefix(timestamp, headers, &mut buffer);
-        buffer.extend_from_slice(value.unwrap_or_default());
-        let row = value.map(|_| &buffer[..]);
+            .write_prefix(timestamp, headers, &mut row_bytes);
+        row_bytes.extend_from_slice(value.unwrap_or_default());
+        let row = value.map(|_| &row_bytes[..]);
         if let (StoreKind::Window(_), Some(sequence)) = (self.spec.kind, key.last_chunk()) {
             // Numbering on from here keeps a new value from replacing one of the same key and time.
             self.sequence
                 .set(self.sequence.get().max(i32::from_be_bytes(*sequence)));
         }
 
+        // A restore writes no changelog records and counts no drops, so it ignores evicted keys and expired rows.
         match &mut *self.contents.borrow_mut() {
             Contents::Rows(table, recent) => put_row(table, recent, key, row).map(drop),
             Contents::Segments(segments) => segments.put(self.time_of(key), key, row).map(drop),

@@ -18,6 +18,7 @@ pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// The memory that a row takes in either map, beside what its blobs have on the heap.
 const ROW_BYTES: usize = 96;
+/// The rows that `sorted` copies at a time.
 const GATHERED_ROWS: usize = 256;
 
 #[derive(Default)]
@@ -238,6 +239,8 @@ fn sorted(rows: &BlobMap<Option<Blob>>) -> impl Iterator<Item = (Blob, Option<Bl
             .count()
     });
 
+    // The number is the 8 bytes after the prefix that all keys share, padded with zeros. Only keys with
+    // equal numbers have to be compared whole.
     let number = |key: &Blob| {
         u64::from_be_bytes(std::array::from_fn(|at| {
             *key.get(common + at).unwrap_or(&0)
@@ -263,6 +266,9 @@ fn sorted(rows: &BlobMap<Option<Blob>>) -> impl Iterator<Item = (Blob, Option<Bl
 }
 
 /// Visits the rows of both sources in order. An unsaved row hides the saved row of its key.
+///
+/// `is_due` says whether an unsaved key comes before a saved one in the scan's direction, or equals it. The
+/// scan ends when `visit` returns false.
 fn merge<'r>(
     unsaved: impl Iterator<Item = (&'r Blob, &'r Option<Blob>)>,
     saved: impl Iterator<Item = Result<SavedRow, TableError>>,

@@ -91,6 +91,7 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
         row.clear();
         self.key.serialize(key, &mut key_bytes)?;
         if let Some(value) = value {
+            // The row begins with its timestamp if the store's format has one. Operators store no headers.
             self.slot
                 .spec
                 .values
@@ -108,6 +109,7 @@ impl<K: 'static, V: 'static> TableStore<K, V> {
                 (timestamp, retention_ms),
             )?,
             _ => {
+                // This writes the changelog too. Without versions, the last put is the newest whatever its timestamp.
                 self.slot.write(context, &key_bytes, row_or_none)?;
                 VALID_TO_UNDEFINED
             }

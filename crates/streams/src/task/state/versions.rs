@@ -86,12 +86,15 @@ pub(crate) fn put(
     retention_ms: i64,
 ) -> Result<i64, OperatorError> {
     let observed = observed(slot)?;
+    // The retention counts back from the store's highest timestamp. Behind a repartition topic the
+    // watermark limits that, since a slower upstream task may still send older records.
     if timestamp < observed.min(slot.watermark()).saturating_sub(retention_ms) {
         return Ok(NOT_PUT);
     }
 
     let mut entries = entries(slot, key)?;
     let position = entries.partition_point(|(time, _)| *time < timestamp);
+    // A version with the same timestamp is replaced.
     if entries
         .get(position)
         .is_some_and(|(time, _)| *time == timestamp)
@@ -107,6 +110,7 @@ pub(crate) fn put(
     cut_off(&mut entries, observed.min(slot.watermark()), retention_ms);
 
     let mut contents = slot.contents.borrow_mut();
+    // A versioned store always has this kind of contents.
     let Contents::Rows(table, _) = &mut *contents else {
         return Ok(NOT_PUT);
     };
