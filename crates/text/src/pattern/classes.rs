@@ -54,7 +54,9 @@ pub(super) enum Item {
 
 /// Reads a class whose `[` was taken.
 pub(super) fn bracketed(reader: &mut Reader<'_>) -> Result<ClassUnicode, PatternError> {
+    // Classes nest by recursion, so `enter` limits the depth.
     reader.enter()?;
+    // Under `(?x)`, `eat` skips spaces and `ahead` does not. Only a `^` directly after the `[` negates.
     let is_negated = reader.ahead(0) == Some('^') && reader.eat('^');
 
     // The intersection of the operands before the last `&&`, and the union of the members after it.
@@ -65,6 +67,7 @@ pub(super) fn bracketed(reader: &mut Reader<'_>) -> Result<ClassUnicode, Pattern
             .take()
             .ok_or_else(|| reader.error("Unclosed character class"))?
         {
+            // A `]` before the first member is an ordinary character.
             ']' if earlier.is_some() || operand.is_some() => break,
             '&' if reader.eat('&') => {
                 earlier = intersection(earlier, operand.take());
@@ -156,6 +159,7 @@ pub(super) fn escape(reader: &mut Reader<'_>) -> Result<Item, PatternError> {
     Ok(Item::Set(negated_if(letter.is_ascii_uppercase(), set)))
 }
 
+/// Reads the `{Name}` or the single letter after `\p` or `\P`, and returns the characters with that property.
 fn property(reader: &mut Reader<'_>) -> Result<ClassUnicode, PatternError> {
     let is_braced = reader.eat('{');
     let name = if is_braced {
@@ -170,6 +174,7 @@ fn property(reader: &mut Reader<'_>) -> Result<ClassUnicode, PatternError> {
     let flags = reader.flags;
     let bare = name.strip_prefix("Is").unwrap_or(&name);
     let is_unicode = flags.unicode_classes || bare != name;
+    // Java ignores the case of a POSIX name only in its Unicode meaning.
     let posix = POSIX
         .iter()
         .find(|(known, ..)| *known == bare || is_unicode && known.eq_ignore_ascii_case(bare));

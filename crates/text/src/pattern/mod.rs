@@ -184,6 +184,7 @@ impl Pattern {
         }
     }
 
+    /// Replaces the first `count_max` matches.
     fn replace(
         &self,
         text: &str,
@@ -199,11 +200,13 @@ impl Pattern {
             let Some(groups) = self.search(engine, text, from)? else {
                 break;
             };
+            // Every match has group 0.
             let Some(found) = groups[0].clone() else {
                 break;
             };
 
             result.push_str(&text[copied..found.start]);
+            // A group that took no part in the match gives an empty text.
             let group = |index: usize| {
                 groups
                     .get(index)

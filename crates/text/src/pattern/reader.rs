@@ -160,6 +160,7 @@ impl<'s> Reader<'s> {
             'r' => return Ok(0x0d),
             't' => return Ok(0x09),
             '0' => {
+                // An octal escape is at most `\0377`, so only one that starts with 0 to 3 has a third digit.
                 let count_max = if matches!(self.peek(), Some('0'..='3')) {
                     3
                 } else {
@@ -170,6 +171,7 @@ impl<'s> Reader<'s> {
                     "Illegal octal escape sequence",
                 )
             }
+            // Flipping this bit turns a letter into its control character: `\cA` is 1.
             'c' => (
                 self.take().map(|c| u32::from(c) ^ 64),
                 "Illegal control escape sequence",
@@ -186,6 +188,7 @@ impl<'s> Reader<'s> {
                 (code, "Illegal hexadecimal escape sequence")
             }
             'x' => (self.number(16, 2, 2), "Illegal hexadecimal escape sequence"),
+            // Java reserves these for escapes with a meaning. Any other character stands for itself.
             c if c.is_ascii_alphanumeric() => {
                 return Err(self.error("Illegal/unsupported escape sequence"));
             }

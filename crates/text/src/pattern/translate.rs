@@ -159,6 +159,7 @@ impl Translator<'_> {
 
         if *atom == Atom::ZeroWidth {
             // The backtracking engine cannot repeat an assertion, and a second round would change nothing.
+            // So it stays as it is, or becomes `(?:X|)` if it is optional. A count without an atom has no text to wrap.
             if min == 0 && self.out.text.len() > start {
                 self.out.text.insert_str(start, "(?:");
                 self.write("|)");
@@ -171,6 +172,7 @@ impl Translator<'_> {
             "{{{min},{max}}}{}",
             if is_lazy { "?" } else { "" }
         ));
+        // A possessive quantifier is a greedy one inside an atomic group.
         if is_possessive {
             self.out.needs_backtracking = true;
             self.out.text.insert_str(start, "(?>");
@@ -235,10 +237,12 @@ impl Translator<'_> {
     /// Returns how the group opens for the engine. `None` for flags that last to the end of the outer group.
     fn opening(&mut self) -> Result<Option<String>, PatternError> {
         if !self.reader.eat('?') {
+            // This is a capturing group without a name.
             self.out.group_names.push(None);
             return Ok(Some("(".to_owned()));
         }
 
+        // Look-arounds and the atomic `(?>` are copied. Any other `(?<` begins a group's name.
         let is_behind = self.reader.eat('<');
         if let Some(kind) = self
             .reader
@@ -255,6 +259,8 @@ impl Translator<'_> {
             return self.named_opening().map(Some);
         }
 
+        // The rest is `(?flags:` or `(?flags)`, where flags after a `-` are turned off. They are not passed to the
+        // engine, since the translation of each atom applies them. `set` returns false for an unknown letter.
         let mut on = true;
         loop {
             match self.reader.take() {
@@ -339,6 +345,7 @@ impl Translator<'_> {
         })
     }
 
+    /// Translates `\1` or `\k<name>` into a reference by number. `first` is the digit or the `k`, which was taken.
     fn back_reference(&mut self, first: char) -> Result<Atom, PatternError> {
         let mut number = match first.to_digit(10) {
             Some(digit) => digit as usize,
@@ -355,7 +362,7 @@ impl Translator<'_> {
             }
         };
 
-        // A number takes as many digits as name a group that was opened before.
+        // A further digit belongs to the number only if a group with that number was opened before.
         while let Some(digit) = self.reader.peek().and_then(|c| c.to_digit(10))
             && first != 'k'
             && number * 10 + digit as usize <= self.out.group_names.len()
@@ -365,6 +372,7 @@ impl Translator<'_> {
         }
 
         self.out.needs_backtracking = true;
+        // The captured text is known only during the match, so here the engine itself has to ignore case.
         self.write(&format!(
             r"(?{}:\{number})",
             if self.reader.flags.ignores_case {
