@@ -1,4 +1,6 @@
 //! Pairs the columns of a table with those of its copy, and reads both sides as rows of the same form.
+//!
+//! The source is a database. A copy is a table or topic that connectors keep equal to one of its tables.
 
 use klamm_connect_api::{Context, Error};
 use ring::digest::{SHA256, digest};
@@ -55,6 +57,8 @@ pub(crate) struct Row<'r> {
 pub(crate) type OnRow<'v> = &'v mut dyn FnMut(Row<'_>) -> Result<(), Error>;
 
 impl Plan {
+    /// Reads the columns of both sides, and decides which are compared and which are the key. `hidden` has
+    /// the columns that the connectors leave out or mask.
     pub(crate) fn new(
         pair: &Pair,
         source: &mut dyn Tables,
@@ -67,6 +71,7 @@ impl Plan {
         let own = own.ok_or_else(|| {
             Error::new("the source has no such table, or hides it from this user")
         })?;
+        // A topic has no columns of its own, and takes the source's. `None` means that the copy lacks the table.
         let copied = copy
             .describe_copy(&pair.copy, &own)
             .context("could not read the copy")?;
@@ -84,13 +89,15 @@ impl Plan {
             if hidden.covers(&pair.source.to_string(), &column.name)? {
                 skipped.push(format!("{} (hidden)", column.name));
             } else if column.is_generated && place_in_copy(column).is_none() {
+                // Change events need not carry generated columns, so a copy without one is not wrong.
                 skipped.push(format!("{} (generated)", column.name));
             } else {
                 compared.push(index);
             }
         }
 
-        // The key comes first. A part of a key names no row, so the table then counts as one without a key.
+        // The key comes first. If one of its columns is skipped or is missing in the copy, the rest identifies no
+        // row, and the table counts as one without a key. A copy that lacks the whole table does not spoil the key.
         let is_usable = |index: &usize| {
             compared.contains(index) && place_in_copy(&own.columns[*index]).is_some()
         };
@@ -107,7 +114,8 @@ impl Plan {
         let mut columns = Vec::from_iter(compared.iter().map(|index| own.columns[*index].clone()));
         let places = Vec::from_iter(columns.iter().map(place_in_copy));
         for (column, place) in columns.iter_mut().zip(&places) {
-            // MariaDB's JSON is a text, and a JSON column of the copy keeps none of its blanks.
+            // MariaDB's JSON is a text, and a JSON column of the copy keeps none of its blanks. So both are
+            // compared as JSON.
             if column.kind == Kind::Text
                 && place.is_some_and(|place| of_copy[place].kind == Kind::Json)
             {
@@ -197,6 +205,7 @@ impl Plan {
         Ok(())
     }
 
+    /// Visits the rows of one side that meet `condition`, or all, each with its key and hash.
     fn read(
         &self,
         half: &Half,
@@ -217,6 +226,8 @@ impl Plan {
             bytes.clear();
             let mut key_end = 0;
             for (place, (column, value)) in self.columns.iter().zip(&mut values).enumerate() {
+                // The copy may use another type, such as a text for a number. Both sides convert to the
+                // plan's kind, so that equal values get equal bytes.
                 *value = column.kind.adopt(std::mem::replace(value, Value::Null));
                 value.encode(&mut bytes);
                 if place < self.key_length {

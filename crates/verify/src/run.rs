@@ -1,4 +1,7 @@
 //! Compares tables in turn. Their suspects wait for the pipeline together, since each wait can take a minute.
+//!
+//! A suspect is a key whose rows differed in the scan, perhaps only because a change was still on its way
+//! to the copy. An `Inquiry` is a scanned table that has suspects.
 
 use std::collections::VecDeque;
 
@@ -34,6 +37,7 @@ impl Comparison<'_> {
         let mut open: Vec<Inquiry> = Vec::new();
 
         while !due.is_empty() || !open.is_empty() {
+            // Suspects are kept in memory, so the next table is scanned only while there are few enough.
             let has_room = open.iter().map(Inquiry::suspects).sum::<usize>() < SUSPECTS_MAX;
             let ended = match due.pop_front_if(|_| has_room) {
                 Some(index) => Vec::from_iter(self.begin(index, &tables[index], &mut open)),

@@ -136,6 +136,7 @@ impl Inquiry {
             }
         });
         round.looks += 1;
+        // Even with a copy that has caught up, a round takes several looks, so that `watch` notices rows that flip.
         let has_looked_enough = round.looks >= LOOKS_MIN;
         let is_overdue = round.began.elapsed() >= options.patience;
 

@@ -13,7 +13,9 @@ pub(crate) enum Kind {
     Float32,
     Float64,
     Bytes,
+    /// A date or a timestamp.
     Moment,
+    /// The value of a `TIME` column.
     Clock,
     Json,
     /// A shape of MySQL: four bytes of its reference system, and its well-known binary.
@@ -52,6 +54,8 @@ impl Kind {
         }
     }
 
+    /// Returns the value in a form in which equal values are identical, however their sides write them.
+    /// `None` if the text stays as it is, because this kind is `Text` or the text is no value of it.
     fn parse(&self, text: &str) -> Option<Value> {
         Some(match self {
             Self::Text => return None,
@@ -61,6 +65,7 @@ impl Kind {
                 _ => return None,
             },
             Self::Number => Value::Number(number::normalized(text)?),
+            // The text is rounded to 32 bits first, since `0.1` is another number there than in 64 bits.
             Self::Float32 => Value::float(text.parse::<f32>().ok()?.into()),
             Self::Float64 => Value::float(text.parse().ok()?),
             // PostgreSQL writes hexadecimal digits, and JSON has Base64.
@@ -71,6 +76,7 @@ impl Kind {
             Self::Moment => Value::Moment(time::parse_moment(text)?),
             Self::Clock => Value::Clock(time::parse_clock(text)?),
             Self::Json => Value::Json(json::normalized(text)?),
+            // A change event has a shape as JSON. MySQL stores 0 for a shape without a reference system.
             Self::Geometry => {
                 let shape: serde_json::Value = serde_json::from_str(text).ok()?;
                 let binary = BASE64_STANDARD.decode(shape["wkb"].as_str()?).ok()?;

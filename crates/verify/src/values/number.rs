@@ -6,7 +6,8 @@ const ZEROS_MAX: i64 = 100;
 /// Returns the text of a number such as `-01.50e2` without needless zeros. `None` if it is no number.
 pub(crate) fn normalized(text: &str) -> Option<String> {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
-    // Most numbers are integers that are in their form already.
+    // Most numbers are integers that are normalized already. The length covers every `i64`, and is too short for
+    // more than `ZEROS_MAX` zeros.
     if is_digits(unsigned)
         && !unsigned.is_empty()
         && !unsigned.starts_with('0')
@@ -27,6 +28,7 @@ pub(crate) fn normalized(text: &str) -> Option<String> {
     let significant = all.trim_start_matches('0');
     let digits = significant.trim_end_matches('0');
     let shift = exponent - fraction.len() as i64 + (significant.len() - digits.len()) as i64;
+    // So many digits stand before the decimal point. A negative count is the zeros between the point and `digits`.
     let point = digits.len() as i64 + shift;
     let zeros = |count: i64| "0".repeat(count as usize);
 

@@ -131,6 +131,8 @@ impl Database {
         visit: Visit<'_>,
     ) -> Result<Option<Vec<Vec<u8>>>, Error> {
         let Layout { columns, from, .. } = &reading.layout;
+        // The next chunk starts behind the last key, so key columns are selected even if they are not
+        // compared. They come last, and `visit` does not get them.
         let mut wanted = reading.columns.clone();
         wanted.extend(key.iter().filter(|index| !reading.columns.contains(index)));
         let mut expressions =
@@ -159,6 +161,8 @@ impl Database {
             visit(values)
         })?;
 
+        // Returning `None` here would end the scan early. An empty `key` gives `Some`, so a query without
+        // chunks passes.
         if rows >= CHUNK_ROWS && last.is_none() {
             return Err(Error::new("a row has a null in its primary key"));
         }

@@ -116,8 +116,10 @@ impl Dialect for MySql {
         Ok(())
     }
 
+    /// Returns the table's columns and primary key; `None` if the catalog shows this user no such table.
     fn layout(&mut self, table: &TableName) -> Result<Option<Layout>, Error> {
-        // The catalog's collation ignores case. The plain comparison lets the server open only that one table.
+        // The catalog's collation ignores case, so names are compared as bytes. The plain comparison beside that
+        // lets the server open only that one table.
         let is = |column: &str, name: &str| {
             format!(
                 "{column} = {0} AND CAST({column} AS BINARY) = {0}",
@@ -144,6 +146,7 @@ impl Dialect for MySql {
              WHERE {is_table} AND index_name = 'PRIMARY'"
         );
         let parts = catalog_rows(self, query)?;
+        // `key_by_places` orders the columns by `seq_in_index`, and leaves out those whose place is no number.
         let no_place = String::new();
         let place = |column: &Column| {
             parts
@@ -243,12 +246,15 @@ impl Dialect for MySql {
 
 /// Reads a row of the catalog: the name, the type, the character set, and the precision.
 fn column(row: &[String]) -> Column {
+    let charset = row[2].as_str();
+    let precision = row[3].as_str();
     let mut type_name = row[1].to_ascii_lowercase();
     let kind = match type_name.as_str() {
         "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "decimal" | "year" => {
             Kind::Number
         }
-        "bit" if row[3] == "1" => Kind::Number,
+        // A single bit is compared as 0 or 1, and wider ones as a text of binary digits.
+        "bit" if precision == "1" => Kind::Number,
         "float" => Kind::Float32,
         "double" => Kind::Float64,
         "binary" | "varbinary" | "tinyblob" | "blob" | "mediumblob" | "longblob" => Kind::Bytes,
@@ -261,9 +267,10 @@ fn column(row: &[String]) -> Column {
         _ => Kind::Text,
     };
 
+    // The name carries what `selected` and `is_ordered` need to know. A `BIT` has at most 64 bits.
     match type_name.as_str() {
-        "bit" => type_name = format!("bit({})", row[3].parse().unwrap_or(64_u32)),
-        "char" | "varchar" if EXACT_CHARSETS.contains(&row[2].as_str()) => {
+        "bit" => type_name = format!("bit({})", precision.parse().unwrap_or(64_u32)),
+        "char" | "varchar" if EXACT_CHARSETS.contains(&charset) => {
             type_name = EXACT_TEXT.to_owned()
         }
         _ => {}

@@ -122,6 +122,7 @@ impl Dialect for Postgres {
         Ok(())
     }
 
+    /// Returns the table's columns and primary key; `None` if there is no such table.
     fn layout(&mut self, table: &TableName) -> Result<Option<Layout>, Error> {
         let parts = table.schema.iter().chain([&table.table]);
         let name = Vec::from_iter(parts.map(|part| self.quoted(part))).join(".");
@@ -135,6 +136,8 @@ impl Dialect for Postgres {
         };
 
         // Each step goes from a domain to its base, or from an array to its items. The last step has the type.
+        // Only arrays with commas between their items are taken apart, and only once. A row has the four cells that
+        // `column` reads, and then the column's place in the primary key, which is empty for other columns.
         let query = format!(
             "WITH RECURSIVE step (attnum, type, is_array, depth) AS (
                  SELECT attnum, atttypid, false, 0 FROM pg_attribute
@@ -153,7 +156,8 @@ impl Dialect for Postgres {
         let rows = catalog_rows(self, query)?;
 
         // A table that others inherit from is copied without their rows. A partitioned one has no rows of its own.
-        let only = if class[0] == "r" { "ONLY " } else { "" };
+        let is_ordinary_table = class[0] == "r";
+        let only = if is_ordinary_table { "ONLY " } else { "" };
         Ok(Some(Layout {
             columns: rows.iter().map(|row| column(row)).collect(),
             key: key_by_places(rows.iter().map(|row| &row[4])),

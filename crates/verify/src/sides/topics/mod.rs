@@ -1,6 +1,8 @@
 //! The topics of a copy, as a reader sees them who keeps the last record of each key.
 //!
 //! A topic has no index, so each look at some rows reads it whole. Its last records are found in temporary files.
+//!
+//! A copy's topic has the change events of one table of a database, which is the source.
 
 mod events;
 
@@ -55,7 +57,12 @@ impl Tables for Topics {
         }))
     }
 
-    fn read(&mut self, reading: &Reading, _: Option<&str>, visit: Visit<'_>) -> Result<(), Error> {
+    fn read(
+        &mut self,
+        reading: &Reading,
+        _condition: Option<&str>,
+        visit: Visit<'_>,
+    ) -> Result<(), Error> {
         let Layout { columns, from, .. } = &reading.layout;
         let names = reading
             .columns
@@ -64,13 +71,17 @@ impl Tables for Topics {
         let mut events = Events::new(names.collect());
 
         let mut spill = Spill::new();
+        // A key's form is the names of its fields, and which of them are texts. This is the form of the
+        // newest row's key.
         let mut present_form = Vec::new();
         let mut encoded = Vec::new();
         let mut on_record = |key: Option<&[u8]>, value: Option<&[u8]>| {
+            // A record that has only the table's definition changes no row.
             let Some(Entry { key, row }) = events.read(key, value)? else {
                 return Ok(());
             };
-            // An empty payload stands for a deleted row, so a row begins with a value.
+            // An empty payload stands for a deleted row. A row begins with an extra null, so that one without
+            // columns is not empty.
             encoded.clear();
             if let Some(row) = row {
                 Value::Null.encode(&mut encoded);
@@ -85,6 +96,7 @@ impl Tables for Topics {
             .block_on(consume(&mut self.consumer, from, &mut on_record))?;
 
         // After a change of the key, the source sends all rows again. The rows under keys of the old form are void.
+        // `Spills` takes the files of two sides, of which the second is empty here, and returns the keys in portions.
         let mut spills =
             Spills::new(spill, Spill::new(), SPILL_FILE_BYTES_MAX).context(SPILL_FAILED)?;
         while let Some(last) = spills.take_last_payloads().context(SPILL_FAILED)? {
@@ -92,6 +104,7 @@ impl Tables for Topics {
                 if key.starts_with(&present_form) && !encoded.is_empty() {
                     let mut row =
                         Value::decode_all(&encoded).ok_or_else(|| Error::new(SPILL_FAILED))?;
+                    // This is the extra null.
                     row.remove(0);
                     visit(row)?;
                 }
@@ -131,6 +144,7 @@ async fn consume(
                     on_record(record.key, record.value)
                         .context(format!("the record at offset {}", record.offset))?;
                 }
+                // The first high watermark stays the end, or a busy topic might never be finished.
                 end = end.or(consumer.high_watermark(&partition));
                 if end.is_some_and(|end| records.next_offset() >= end) {
                     break;
@@ -140,5 +154,6 @@ async fn consume(
             _ => {}
         }
     }
+    // The consumer is kept for the next read, and must not fetch meanwhile.
     consumer.assign([]).context(failed)
 }
