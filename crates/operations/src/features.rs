@@ -1,4 +1,6 @@
 //! Feature levels: those of the cluster, and those that all its brokers support.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::BTreeMap;
 
@@ -26,9 +28,13 @@ pub struct Feature {
 pub fn describe(admin: &Admin) -> Operation<'_, BTreeMap<String, Feature>> {
     Box::pin(async move {
         // The client learns the brokers' addresses only from metadata.
-        admin.list_topics(false).await?;
+        admin.list_topics(/* include_internal */ false).await?;
         let mut answers = Vec::new();
-        for node in admin.describe_cluster(false).await?.brokers {
+        for node in admin
+            .describe_cluster(/* include_fenced */ false)
+            .await?
+            .brokers
+        {
             let id = node.broker.id;
             answers.push((
                 id,
@@ -53,6 +59,7 @@ pub fn describe(admin: &Admin) -> Operation<'_, BTreeMap<String, Feature>> {
             .flat_map(|(_, answer)| &answer.supported_features)
             .map(|feature| &feature.name)
         {
+            // Each broker's highest level, which is 0 if it does not know the feature.
             let highest = answers.iter().map(|(id, answer)| {
                 (
                     *id,

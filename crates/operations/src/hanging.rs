@@ -1,4 +1,6 @@
 //! Finds and aborts open transactions, above all those that no coordinator will ever end.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use klamm_client::{Admin, OpenTransaction, TopicPartition, TransactionFilter};
 
@@ -14,11 +16,13 @@ pub fn find<'a>(
     longer_than_ms: i64,
     now_ms: i64,
 ) -> Operation<'a, Vec<OpenTransaction>> {
+    // The future may outlive `topics`.
     let names = topics.to_vec();
     Box::pin(async move {
         let topics = if names.is_empty() {
-            admin.list_topics(true).await?
+            admin.list_topics(/* include_internal */ true).await?
         } else {
+            // A named topic that is missing or refused fails the call.
             let described = all(admin.describe_topics(names).await?, |name| {
                 format!("topic {name}")
             })?;

@@ -102,12 +102,13 @@ pub struct Findings {
     pub under_min_isr: Vec<TopicPartition>,
     /// Partitions with replicas out of sync. Replicas that a move is still copying do not count.
     pub under_replicated: Vec<TopicPartition>,
-    /// Disks that are full or silent, each with its broker. Only [`check`] asks for them.
+    /// Disks that are full or do not respond (silent), each with its broker. Only [`check`] asks for them.
     pub stopped_disks: Vec<(i32, Disk)>,
     /// Serving brokers that refused or failed to report the state of their disks, each with the
     /// reason.
     pub unchecked_brokers: Vec<(i32, String)>,
     /// Suspect replicas, lost offsets, waiting elections and scrubs. Only [`check`] asks for them.
+    /// A suspect replica lacks offsets, or may lack them, and is not repaired yet.
     pub copies: Survey,
 }
 
@@ -191,7 +192,7 @@ impl Picture {
             .iter()
             .chain(&quorum.observers)
             .find(|replica| replica.id == id);
-        let leader_end = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
+        let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
         let endpoint = quorum
             .endpoints
             .get(&id)
@@ -206,8 +207,9 @@ impl Picture {
                 .map(|node| address(&node.broker.host, node.broker.port))
                 .or(endpoint.map(|(host, port)| address(host, *port))),
             rack: broker.and_then(|node| node.broker.rack.clone()),
+            // The end offset is -1 until the replica has fetched from this leader.
             metadata_lag: replica
-                .zip(leader_end)
+                .zip(leader)
                 .filter(|(replica, _)| replica.log_end_offset >= 0)
                 .map(|(replica, leader)| (leader.log_end_offset - replica.log_end_offset).max(0)),
         }

@@ -1,4 +1,9 @@
 //! Mirrors as one cluster knows them, without their file and without the other cluster.
+//!
+//! An exact mirror copies topics with the same offsets. It records its progress on the target, as the committed offsets
+//! of one group for each source. The metadata of each offset is a `Recorded`, with the source's end offset.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -83,14 +88,16 @@ pub fn exact<'a>(admin: &'a Admin, policies: &'a Policies) -> Operation<'a, Vec<
             let is_copy = |exact: &&mut Exact| exact.peer == peer && exact.role.is_mirrored();
             let mut seen_ms = None;
             let offsets = admin
-                .list_group_offsets(&format!("{GROUP_PREFIX}{peer}"), None)
+                .list_group_offsets(&format!("{GROUP_PREFIX}{peer}"), /* partitions */ None)
                 .await;
             for (name, committed) in offsets.unwrap_or_default() {
+                // An offset that no mirror has committed has other metadata.
                 let Some(recorded) = Recorded::parse(&committed.metadata) else {
                     continue;
                 };
                 // Only partitions that have changed are recorded, so the newest time stands for all.
                 seen_ms = seen_ms.max(Some(recorded.seen_ms));
+                // The group may still have offsets of a topic that is no longer a copy.
                 let Some(copy) = all.get_mut(&*name.topic).filter(is_copy) else {
                     continue;
                 };
@@ -119,6 +126,7 @@ pub fn flows<'a>(admin: &'a Admin, topics: &'a [Arc<Topic>]) -> Operation<'a, Ve
             .iter()
             .filter_map(|topic| topic.name.strip_suffix(".checkpoints.internal"))
         {
+            // The topics named `SOURCE.REST`, each with that rest.
             let own = || {
                 topics.iter().filter_map(|topic| {
                     Some((topic.name.strip_prefix(source)?.strip_prefix('.')?, topic))
@@ -130,6 +138,7 @@ pub fn flows<'a>(admin: &'a Admin, topics: &'a [Arc<Topic>]) -> Operation<'a, Ve
                 let Some((_, topic)) = own().find(|(rest, _)| *rest == name) else {
                     continue;
                 };
+                // MirrorMaker creates these topics with one partition.
                 let specs = [(
                     TopicPartition::new(&topic.name, 0),
                     OffsetSpec::MaxTimestamp,
@@ -146,11 +155,12 @@ pub fn flows<'a>(admin: &'a Admin, topics: &'a [Arc<Topic>]) -> Operation<'a, Ve
             let topics = own()
                 .filter(|(rest, _)| *rest != "heartbeats" && !rest.ends_with(".internal"))
                 .count();
+            let [heartbeat_ms, checkpoint_ms] = times;
             flows.push(Flow {
                 source: source.to_owned(),
                 topics,
-                heartbeat_ms: times[0],
-                checkpoint_ms: times[1],
+                heartbeat_ms,
+                checkpoint_ms,
             });
         }
         Ok(flows)

@@ -1,5 +1,7 @@
 //! The offsets of partitions and of groups. Share groups have requests of their own, and look like any other
 //! group here.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -99,6 +101,8 @@ impl<'a> GroupOffsets<'a> {
             if self.is_share {
                 let summaries = self.admin.list_share_group_offsets(self.group).await?;
                 // A stored start offset often names a finished record, whose age would pass for the group's lag.
+                // The partitions' leaders know the first unfinished one. If they cannot be asked, the stored offset
+                // stands.
                 let states = shares::read(self.admin, self.group)
                     .await
                     .unwrap_or_default();
@@ -113,8 +117,10 @@ impl<'a> GroupOffsets<'a> {
                     );
                 }
             } else {
-                for (partition, committed) in
-                    self.admin.list_group_offsets(self.group, None).await?
+                for (partition, committed) in self
+                    .admin
+                    .list_group_offsets(self.group, /* partitions */ None)
+                    .await?
                 {
                     progress.insert(
                         partition,
@@ -187,6 +193,7 @@ impl<'a> GroupOffsets<'a> {
                     .iter()
                     .map(|partition| partition.topic.to_string()),
             );
+            // Deleting a topic's offsets must not take along a partition that the caller has not named.
             let mut known = self.progress().await?.into_keys();
             if let Some(spared) = known.find(|partition| {
                 topics.contains(&*partition.topic) && !partitions.contains(partition)

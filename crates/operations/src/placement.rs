@@ -85,6 +85,7 @@ pub fn place(
             });
         }
 
+        // A preferred leader that stays keeps that role.
         let after = if after.first() == before.first() {
             after
         } else {
@@ -116,6 +117,7 @@ pub fn spread(current: &Assignment, places: &Places) -> Result<Assignment, TooFe
             });
         }
 
+        // The next broker of the ring leads.
         let mut free = ring.clone();
         free.rotate_left((start + turn) % ring.len());
         let mut after = vec![free.remove(0)];
@@ -123,6 +125,7 @@ pub fn spread(current: &Assignment, places: &Places) -> Result<Assignment, TooFe
         let shift = (turn / ring.len()) % free.len().max(1);
         free.rotate_left(shift);
 
+        // Each follower is the first free broker among those whose rack has the fewest of the partition's replicas.
         while after.len() < before.len() {
             let on_same_rack = |at: &usize| {
                 let rack = &places[&free[*at]].rack;
@@ -156,6 +159,7 @@ fn place_one(before: &[i32], places: &Places, count: usize, load: &mut Load) -> 
         .copied()
         .filter(|id| places.contains_key(id))
         .collect();
+    // A lower replication factor drops the last replicas, so the preferred leader stays.
     for dropped in after.split_off(count.min(after.len())) {
         load.entry(dropped)
             .and_modify(|held| *held = held.saturating_sub(1));
@@ -177,6 +181,7 @@ fn place_one(before: &[i32], places: &Places, count: usize, load: &mut Load) -> 
             .iter()
             .filter(|(id, place)| place.takes_more && !after.contains(id));
         let held = |id: &i32| load.get(id).copied().unwrap_or(0);
+        // A new rack counts first, then the fewest replicas. The id breaks ties.
         let best = free.min_by_key(|(id, place)| (crowded(place), held(id), **id));
         let Some((&chosen, _)) = best else { break };
         *load.entry(chosen).or_default() += 1;

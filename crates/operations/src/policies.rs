@@ -1,4 +1,6 @@
 //! How topics keep their records: retention, compaction, tiers and mirrors.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::BTreeMap;
 
@@ -57,8 +59,14 @@ pub fn of_topics<'a>(admin: &'a Admin, topics: &'a [String]) -> Operation<'a, Po
                 resources: resources.collect(),
                 ..Default::default()
             };
-            let results = admin.connection(None).await?.call(&request).await?.results;
+            let results = admin
+                .connection(/* broker */ None)
+                .await?
+                .call(&request)
+                .await?
+                .results;
 
+            // A topic that is refused all the same, such as a missing one, is left out.
             for result in results
                 .iter()
                 .filter(|result| result.error_code.check().is_ok())
@@ -77,6 +85,7 @@ pub fn of_topics<'a>(admin: &'a Admin, topics: &'a [String]) -> Operation<'a, Po
                         .ok()
                         .filter(|ms| *ms >= 0 && cleanup.contains("delete")),
                     is_tiered: remote.eq_ignore_ascii_case("true"),
+                    // The setting is empty for a topic without a role in a mirror, and then does not parse.
                     mirror: mirror.parse().ok(),
                 };
                 policies.insert(result.resource_name.to_string(), policy);

@@ -1,4 +1,6 @@
 //! Finds the changes of settings that delete records, since those cannot be taken back.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ResourceType};
 use klamm_config::setting::Scope;
@@ -65,15 +67,22 @@ pub fn deleting<'a>(
             _ => return Ok(Vec::new()),
         };
 
-        // The default of all brokers shows only what is set there, and a broker shows what applies.
+        // The default of all brokers, whose name is empty, shows only what is set there. So any broker is asked for the
+        // values that apply.
         let mut shown = resource.clone();
         if shown.name.is_empty() {
-            let brokers = admin.describe_cluster(false).await?.brokers;
+            let brokers = admin
+                .describe_cluster(/* include_fenced */ false)
+                .await?
+                .brokers;
             shown = ConfigResource::broker(brokers.first().map(|node| node.broker.id));
         }
-        let described = all(admin.describe_configs(&[shown], false).await?, |resource| {
-            resource.name.clone()
-        })?;
+        let described = all(
+            admin
+                .describe_configs(&[shown], /* include_documentation */ false)
+                .await?,
+            |resource| resource.name.clone(),
+        )?;
         let entries: Vec<_> = described
             .into_iter()
             .flat_map(|(_, entries)| entries)
@@ -92,6 +101,7 @@ pub fn deleting<'a>(
             .iter()
             .filter(|change| !is_never_compacted || !is_of_compaction(&change.name));
 
+        // A change is not reported if its old or its new value is unknown.
         let deleting = relevant.filter_map(|change| {
             let entry = entries.iter().find(|entry| entry.name == change.name)?;
             let old = entry.value.clone().or_else(|| inherited(scope, entry))?;
@@ -99,6 +109,7 @@ pub fn deleting<'a>(
                 ConfigChange::Set(value) => value.clone(),
                 ConfigChange::Delete => inherited(scope, entry)?,
                 ConfigChange::Append(items) => format!("{old},{items}"),
+                // Removing a policy from `cleanup.policy` deletes no records.
                 ConfigChange::Subtract(_) => return None,
             };
             keeps_less(&change.name, &old, &new).then(|| format!("{}: {old} -> {new}", change.name))

@@ -2,6 +2,8 @@
 //!
 //! The controller answers once a change is committed, and each broker learns of it a moment later.
 //! The next request may go to a broker that is behind.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +32,7 @@ pub fn by_every_broker<'a>(
     has_change: HasChange<'a>,
 ) -> BoxFuture<'a, ()> {
     let wait = async move {
-        let Ok(cluster) = admin.describe_cluster(false).await else {
+        let Ok(cluster) = admin.describe_cluster(/* include_fenced */ false).await else {
             return;
         };
 

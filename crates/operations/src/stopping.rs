@@ -117,6 +117,7 @@ impl Harm {
         node: i32,
         others: Others,
     ) -> Self {
+        // The quorum needs a voter unless the other voters that keep up are a majority.
         let mut harm = Self {
             quorum: match others {
                 _ if quorum.leader < 0 => Some("the metadata quorum has no leader".to_owned()),
@@ -135,6 +136,7 @@ impl Harm {
                 continue;
             }
 
+            // A topic whose settings cannot be seen counts with a minimum of 1.
             let left_count = in_sync.len() - 1;
             if left_count == 0 {
                 harm.offline.push(name);

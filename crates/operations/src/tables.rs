@@ -86,11 +86,13 @@ pub fn of_connectors(answer: &Value) -> Vec<Table> {
 }
 
 fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
+    // A job is the connector itself or one of its tasks. Their statuses have the same members.
     let jobs: Vec<&Value> = [&status["connector"]]
         .into_iter()
         .chain(items(&status["tasks"]))
         .collect();
 
+    // Several tasks may report on one topic. A report that cannot be read counts as none.
     let mut tables: BTreeMap<String, Table> = BTreeMap::new();
     let reports = jobs.iter().flat_map(|job| items(&job["facts"]["tables"]));
     for report in reports.filter_map(|report| Table::deserialize(report).ok()) {
@@ -119,6 +121,7 @@ fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
     }
 
     let has = |state: &&str| jobs.iter().any(|job| job["state"] == *state);
+    // The states are listed from the worst to the best.
     let worst = [
         "FAILED",
         "STOPPED",
@@ -136,6 +139,7 @@ fn of_connector(name: &str, config: &Value, status: &Value) -> Vec<Table> {
         .filter_map(Value::as_str);
     let warnings: Vec<String> = warnings.map(str::to_owned).collect();
 
+    // `append` is the default mode. A job's failure takes precedence over a table's own error.
     let complete = |table: Table| Table {
         connector: name.to_owned(),
         mode: config["mode"].as_str().unwrap_or("append").to_owned(),

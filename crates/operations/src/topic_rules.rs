@@ -1,4 +1,9 @@
 //! A cluster's rules for topics, and the topics that break them. The controller judges with the same code.
+//!
+//! A rule covers topics by their names, and has clauses that limit their partitions, replicas or settings. Each clause
+//! is stored as a default setting of all brokers.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::BTreeMap;
 
@@ -70,6 +75,7 @@ pub fn survey(admin: &Admin) -> Operation<'_, Survey> {
         }
 
         let topics = covered_topics(admin, &rules, &mut survey.unread).await?;
+        // The name alone decides whether a rule covers a topic, so the unread topics count too.
         for name in topics.keys().chain(&survey.unread) {
             for rule in rules.covering(name) {
                 survey.rules.entry(rule.to_owned()).or_default().topic_count += 1;
@@ -207,7 +213,15 @@ pub(crate) async fn covered_topics(
         ..Default::default()
     };
 
-    for result in admin.connection(None).await?.call(&request).await?.results {
+    for result in admin
+        .connection(/* broker */ None)
+        .await?
+        .call(&request)
+        .await?
+        .results
+    {
+        // Each topic is taken out, and put back only if its settings were shown. One that was deleted meanwhile is
+        // dropped.
         let Some(mut topic) = topics.remove(&*result.resource_name) else {
             continue;
         };

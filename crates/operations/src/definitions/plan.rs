@@ -60,6 +60,8 @@ impl Plan {
         )
     }
 
+    /// Like `between`, with the present and the wanted rules for topics: the limits on partitions, replicas and
+    /// settings that the controller enforces. A part that is `None` in `want` is left as it is.
     pub(super) fn with_rules(
         have: &Definitions,
         want: &Definitions,
@@ -86,6 +88,8 @@ impl Plan {
             }
         }
 
+        // Existing rules change before the topics, so that one file can loosen a rule and use that. New rules are held
+        // back until after the topics, so that they do not refuse the older topics of an export.
         let new_rules = plan.topic_rules(rules);
         if let Some(want) = &want.topics {
             plan.topics(have.topics.as_ref().unwrap_or(&BTreeMap::new()), want);
@@ -123,6 +127,7 @@ impl Plan {
         }
     }
 
+    /// Adds the changes to the settings of brokers, groups or client metrics, each given by its name.
     fn resources(
         &mut self,
         kind: ResourceType,
@@ -144,6 +149,7 @@ impl Plan {
         let none = Settings::new();
         for (name, wanted) in want {
             match have.get(name) {
+                // `have` names every serving broker, also one without settings.
                 None if is_broker && name != ALL_BROKERS && !wanted.is_empty() => {
                     self.obstacles.push(format!(
                         "broker {name} has settings, and is not serving in this cluster"
@@ -182,6 +188,7 @@ impl Plan {
                 &wanted.settings,
             ));
 
+            // A number that the wanted topic leaves out stays as it is.
             match present.partitions.zip(wanted.partitions) {
                 Some((from, to)) if from < to => {
                     self.changes
@@ -203,6 +210,7 @@ impl Plan {
             }
         }
 
+        // Services keep their state in topics such as `_schemas`, so those are never pruned.
         let unnamed = have
             .keys()
             .filter(|name| !want.contains_key(*name) && !name.starts_with('_'));
@@ -212,6 +220,7 @@ impl Plan {
     }
 
     fn quotas(&mut self, have: &[Quota], want: &[Quota]) {
+        // The limits become texts, so that they can be compared like settings.
         let by_entity = |quotas: &[Quota]| -> BTreeMap<QuotaEntity, Settings> {
             let limits = |quota: &Quota| {
                 quota
@@ -239,6 +248,7 @@ impl Plan {
             }
         }
 
+        // Only the entities that `want` does not name are left.
         for (entity, present) in have {
             self.prune(Change::Quotas(
                 entity,

@@ -22,8 +22,9 @@ use crate::{Error, Operation};
 const RESOURCES_MAX: usize = 500;
 /// ListConfigResources' code for groups.
 const GROUPS: i8 = 32;
-/// The balancer sets these while a wave is under way. The second names the rates that are its own.
+/// The balancer sets this while its reassignments are under way.
 pub(super) const IN_FLIGHT: &str = "klamm.balance.in.flight";
+/// Lists the throttle settings that the balancer has set on a broker, and not a user.
 const BALANCERS_RATES: &str = "klamm.balance.replication.throttled.rates";
 
 /// Whether definitions hold a setting. Throttles and drains belong to a running operation, and the state to an
@@ -134,20 +135,26 @@ async fn brokers(
     Ok(brokers)
 }
 
-/// Returns the groups or subscriptions that have settings. A broker that cannot list them has none.
+/// Returns the groups or client-metrics subscriptions that have settings. A broker that cannot list them has none.
 async fn listed(
     admin: &Admin,
     kind: ResourceType,
     unread: &mut Vec<String>,
 ) -> Result<BTreeMap<String, Settings>, Error> {
     // Version 0 has no types, and lists the subscriptions.
-    let (resource_types, version) = if kind == ResourceType::Group {
+    let (resource_types, version_max) = if kind == ResourceType::Group {
         (vec![GROUPS], 1)
     } else {
         (Vec::new(), 0)
     };
     let request = ListConfigResourcesRequest { resource_types };
-    let frame = match admin.connection(None).await?.send(&request, version).await {
+    let frame = match admin
+        .connection(/* broker */ None)
+        .await?
+        .send(&request, version_max)
+        .await
+    {
+        // The broker lacks the request, or has only version 0, in which the type cannot be encoded.
         Err(RequestError::Unsupported { .. } | RequestError::Encode { .. }) => {
             return Ok(BTreeMap::new());
         }
@@ -179,6 +186,7 @@ async fn listed(
 }
 
 /// Returns the own settings of resources of one kind, by name. A topic that is gone by now is left out.
+/// Each secret value gets a sentence in `unread`.
 async fn settings(
     admin: &Admin,
     resources: Vec<ConfigResource>,
@@ -186,27 +194,30 @@ async fn settings(
 ) -> Result<BTreeMap<String, Settings>, Error> {
     let mut found = BTreeMap::new();
     for chunk in resources.chunks(RESOURCES_MAX) {
-        let mut outcomes = admin.describe_configs(chunk, false).await?;
+        let mut outcomes = admin
+            .describe_configs(chunk, /* include_documentation */ false)
+            .await?;
         outcomes.retain(|(_, outcome)| {
             !outcome
                 .as_ref()
                 .is_err_and(|refusal| refusal.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
         });
 
+        // Any other refusal fails the whole call.
         for (resource, entries) in all(outcomes, name_of)? {
             let mut own = Settings::new();
-            let record = entries
+            let rate_names = entries
                 .iter()
                 .find(|entry| entry.name == BALANCERS_RATES && is_own(&resource, entry));
-            let of_balancer = record
+            let of_balancer = rate_names
                 .and_then(|entry| entry.value.clone())
                 .unwrap_or_default();
-            let is_users =
+            let is_set_by_user =
                 |name: &str| is_managed(name) && !of_balancer.split(',').any(|rate| rate == name);
 
             for entry in entries
                 .into_iter()
-                .filter(|entry| is_own(&resource, entry) && is_users(&entry.name))
+                .filter(|entry| is_own(&resource, entry) && is_set_by_user(&entry.name))
             {
                 match entry.value {
                     Some(value) if !entry.is_sensitive => {

@@ -1,4 +1,6 @@
 //! The requests that read and change the definitions in a schema registry, Klamm's or Confluent's.
+//!
+//! The empty subject name stands for the registry's own settings.
 
 use std::collections::BTreeSet;
 
@@ -34,6 +36,7 @@ const SUBJECTS_IN_FLIGHT_MAX: usize = 8;
 
 /// Reads all subjects. A registry lists none without versions, so those of `names` are asked for too.
 pub(super) async fn read(client: &Client, mut names: BTreeSet<String>) -> Result<Schemas, Error> {
+    // The prefix is `:*:`, which matches the subjects of all contexts.
     let listed = client
         .request(
             "GET",
@@ -43,6 +46,8 @@ pub(super) async fn read(client: &Client, mut names: BTreeSet<String>) -> Result
         )
         .await?;
     names.extend(texts(&listed).map(str::to_owned));
+    // A context has settings like a subject, under the name `:.NAME:`. Those of the default context `.` are the
+    // registry's own.
     let contexts = get(client, &["contexts"], "").await?;
     names.extend(
         texts(&contexts)
@@ -65,6 +70,7 @@ pub(super) async fn read(client: &Client, mut names: BTreeSet<String>) -> Result
             .await?,
     };
 
+    // Definitions leave out the default mode, and the names that have neither settings nor versions.
     schemas
         .settings
         .retain(|name, value| (name.as_str(), value.as_str()) != (MODE, READ_WRITE));
@@ -156,6 +162,7 @@ pub(super) async fn change_settings(
     let (mode, fields): (Vec<_>, Vec<_>) = differences
         .iter()
         .partition(|difference| difference.name == MODE);
+    // The mode has a path of its own. It goes first, since a read-only subject refuses a new config.
     if let Some(mode) = mode.first() {
         set_mode(client, subject, mode.new.as_deref()).await?;
     }
@@ -164,6 +171,7 @@ pub(super) async fn change_settings(
     }
 
     let path = path("config", subject);
+    // A subject shows a level as long as it has any config. A plan removes the level only with all other fields.
     if fields
         .iter()
         .any(|difference| difference.name == COMPATIBILITY && difference.new.is_none())
@@ -174,6 +182,7 @@ pub(super) async fn change_settings(
             .map(drop);
     }
 
+    // A removed field is sent as null. Text that should be JSON and is not is left for the registry to judge.
     let value = |difference: &Difference| match &difference.new {
         Some(text) if !TEXT_FIELDS.contains(&&*difference.name) => {
             text.parse().unwrap_or_else(|_| json!(text))

@@ -2,6 +2,9 @@
 //!
 //! Rules that exist change before the topics, so that one file can loosen a rule and use that. New rules come after the
 //! topics, so that the export of a cluster with older topics rebuilds it.
+//!
+//! A rule limits the partitions, replicas, settings or deletion of topics. Each of its clauses is stored as a default
+//! setting of all brokers.
 
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigResource, ResourceType};
 use klamm_config::topic_rules::{TopicFacts, TopicRules, by_rule, is_clause, setting_name, split};
@@ -86,6 +89,7 @@ impl Plan {
     }
 
     /// Finds the obstacles that the cluster cannot name in advance, and warns of topics that a new rule would refuse.
+    /// `present` has the settings that hold the cluster's rules now.
     pub(super) async fn check_topic_rules(
         &mut self,
         admin: &Admin,
@@ -98,7 +102,7 @@ impl Plan {
             .filter(|change| change.topic_rule().is_some())
         {
             if let Change::Settings(_, differences) = change {
-                make(differences, &mut settings);
+                apply(differences, &mut settings);
             }
         }
         if settings.is_empty() {
@@ -111,20 +115,25 @@ impl Plan {
             return Ok(());
         }
 
+        // While the topics change, only the rules that exist already are in force, with the plan's changes to them.
         let at_the_end = TopicRules::read(&settings);
         let existing = by_rule(present);
         settings.retain(|name, _| split(name).is_some_and(|(rule, _)| existing.contains_key(rule)));
         let in_force = TopicRules::read(&settings);
         let is_checked_by_cluster = !self.outdates_rule_checks(present);
-        let topics = covered_topics(admin, &at_the_end, &mut Vec::new()).await?;
+        // A topic whose settings the user may not see is left to the cluster's own check.
+        let mut unread = Vec::new();
+        let topics = covered_topics(admin, &at_the_end, &mut unread).await?;
 
         for change in &self.changes {
+            // DeleteTopics has no dry run.
             if let Change::DeleteTopic(name) = change {
                 let refusal = in_force.check_deletion(name).err();
                 self.obstacles
                     .extend(refusal.map(|refusal| refusal.to_string()));
             }
 
+            // Other changes concern no topic, or an existing one that is not among `topics`.
             let Some(after) = topic_after(change, |name| topics.get(name).cloned()) else {
                 continue;
             };
@@ -139,6 +148,7 @@ impl Plan {
                 (Ok(()), Err(refusal)) => self.warnings.push(format!(
                     "{refusal}; it is accepted, because a new rule begins after the file's topics"
                 )),
+                // The change is allowed, or the cluster's dry run will name the refusal.
                 _ => {}
             }
         }
@@ -177,14 +187,14 @@ fn topic_after(
         }),
         Change::Settings(resource, differences) if resource.kind == ResourceType::Topic => {
             let mut topic = present(&resource.name)?;
-            make(differences, &mut topic.own);
+            apply(differences, &mut topic.own);
             Some(topic)
         }
         _ => None,
     }
 }
 
-fn make(differences: &[Difference], settings: &mut Settings) {
+fn apply(differences: &[Difference], settings: &mut Settings) {
     for difference in differences {
         match &difference.new {
             Some(value) => settings.insert(difference.name.clone(), value.clone()),

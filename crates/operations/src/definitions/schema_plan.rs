@@ -2,6 +2,8 @@
 //!
 //! A registered version never changes, and an id never gets another schema: records name it. The order is
 //! settings, versions after those that they refer to, deletions, and last the modes that forbid changes.
+//!
+//! A wanted version with an id is imported under that id. Every registered version has an id and a number.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +17,13 @@ impl Plan {
     pub(super) fn schemas(&mut self, have: &Schemas, want: &Schemas) {
         let none = Subject::default();
         let mut locks = Vec::new();
+        // The empty name stands for the registry itself, which keeps the settings that `want` does not name.
         let mut present = have.settings.clone();
         present.retain(|name, _| want.settings.contains_key(name));
         self.subject_settings("", &present, &want.settings, &mut locks);
 
+        // The subject and the schema that hold each id of each context. Wanted ids are added below, so that they cannot
+        // collide with each other either.
         let mut ids = BTreeMap::new();
         for (name, subject) in &have.subjects {
             ids.extend(subject.versions.iter().filter_map(|version| {
@@ -46,6 +51,7 @@ impl Plan {
 
                 match find(present, version) {
                     Err(obstacle) => self.obstacles.push(format!("subject {name}: {obstacle}")),
+                    // Registering it again would not help, since the registry drops the rules of a request.
                     Ok(Some(found)) if has_rules(&version.schema) && !has_rules(&found.schema) => {
                         self.obstacles.push(format!(
                             "subject {name}: the registry has this schema without its rules"
@@ -55,6 +61,8 @@ impl Plan {
                     Ok(Some(found)) if version.is_deleted => {
                         deleted.extend(found.version.map(|number| (found.id, name, number)))
                     }
+                    // The version is missing, or is soft-deleted and wanted back. A missing one that is wanted as
+                    // deleted is registered and then deleted.
                     Ok(_) => {
                         new.push((name, version));
                         deleted.extend(
@@ -69,7 +77,7 @@ impl Plan {
         }
 
         self.register(new);
-        // A schema has a higher id than those that it refers to, and has to go before them.
+        // A schema must be deleted before those that it refers to, which have lower ids.
         deleted.sort();
         self.changes.extend(
             deleted
@@ -78,6 +86,7 @@ impl Plan {
                 .map(|(_, name, number)| Change::DeleteSchema(name.clone(), number)),
         );
         self.prune_subjects(have, want);
+        // In reverse order, the registry's own mode comes last.
         self.changes.extend(locks.into_iter().rev());
     }
 
@@ -95,7 +104,8 @@ impl Plan {
             _ => without_spaces(a) == without_spaces(b),
         });
 
-        // A subject with any config shows a level, and a registry without a mode takes changes.
+        // Two differences are only apparent. A subject with any config shows a level, also if none was set. The
+        // registry's own mode is left out of `have` while it is `READWRITE`.
         let has_config = want.keys().any(|name| name != MODE);
         differences.retain(|difference| {
             match (difference.name.as_str(), &difference.old, &difference.new) {
@@ -135,13 +145,17 @@ impl Plan {
                     .map(|(name, version)| (name.as_str(), *version)),
             );
 
+            // A version is ready if it is its subject's head, and none of its references may still be waiting.
             let is_ready = |name: &str, version: &Version| {
                 let mut references = version.schema.references.iter();
                 std::ptr::eq(heads[name], version)
                     && !references.any(|reference| {
+                        // A reference is in its referrer's context, unless it names one itself.
                         let head = heads
                             .get(&*format!("{}{}", context(name), reference.subject))
                             .or(heads.get(&*reference.subject));
+                        // A head without a number may become the referenced version. A negative reference means the
+                        // latest version.
                         head.is_some_and(|head| {
                             !std::ptr::eq(*head, version)
                                 && head
@@ -151,11 +165,11 @@ impl Plan {
                     })
             };
 
-            let imports = waiting
+            let is_round_of_imports = waiting
                 .iter()
                 .any(|(name, version)| version.id.is_some() && is_ready(name, version));
             let (ready, rest): (Vec<_>, Vec<_>) = waiting.iter().partition(|(name, version)| {
-                version.id.is_some() == imports && is_ready(name, version)
+                version.id.is_some() == is_round_of_imports && is_ready(name, version)
             });
             if ready.is_empty() {
                 return self.obstacles.push(format!(

@@ -1,4 +1,6 @@
 //! Makes a plan for a running cluster, which checks as many of its changes as it can without making them.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +43,8 @@ impl Plan {
                 adopt_spellings(client, have, want).await?;
             }
 
+            // Rules for topics are stored as default settings of all brokers. A file has them among those, or in a part
+            // of their own. Only with such a part does pruning remove rules.
             let mut rules = RuleSettings::among_defaults(&have, &want);
             if let Some(wanted) = wanted_rules {
                 rules = RuleSettings {
@@ -49,17 +53,19 @@ impl Plan {
                     is_part: true,
                 };
             } else if have.brokers.is_none() && want.topics.is_some() && options.prunes {
-                // A rule may protect a topic that is to be pruned.
+                // The brokers' settings were not read, but a rule among them may protect a topic that is to be pruned.
                 rules.have = topic_rules::stored_if_shown(cluster.admin).await?;
             }
 
             let mut plan = Self::with_rules(&have, &want, &rules, options);
             plan.check_topic_rules(cluster.admin, &rules.have).await?;
+            // The cluster's dry run goes by its present rules and defaults. If the plan changes those first, its policy
+            // violations are ignored, and the check above stands in for them.
             let outdated = plan
                 .outdates_rule_checks(&rules.have)
                 .then_some(ErrorCode::POLICY_VIOLATION);
             for batch in batches(&plan.changes) {
-                match make(cluster, batch, true).await {
+                match make(cluster, batch, /* validate_only */ true).await {
                     Err(Error::Refused(refused)) => plan.obstacles.extend(
                         refused
                             .iter()
@@ -76,6 +82,7 @@ impl Plan {
 
             for change in &plan.changes {
                 let consequence = consequence(cluster, change).await?;
+                // New partitions cannot be taken back, but destroy no records.
                 if !matches!(change, Change::AddPartitions(..)) {
                     plan.destructive.extend(consequence.clone());
                 }
@@ -113,7 +120,9 @@ async fn check_schemas(
     changes: &[Change],
 ) -> Result<Vec<String>, Error> {
     let mut obstacles = Vec::new();
+    // The subjects whose settings the plan has changed so far. The empty name is the registry itself.
     let mut changed = BTreeSet::new();
+    // The highest version number of each subject that the plan has added to so far.
     let mut added = BTreeMap::new();
 
     for change in changes {
@@ -129,6 +138,7 @@ async fn check_schemas(
                     .unwrap_or(0);
                 let last = added.get(name.as_str()).copied().unwrap_or(earlier);
                 let next = last.saturating_add(1);
+                // Only an import, which is a version with an id, may choose its number.
                 if let Some(number) = version
                     .version
                     .filter(|number| version.id.is_none() && *number != next)
@@ -138,19 +148,22 @@ async fn check_schemas(
                     ));
                 }
 
-                let is_free = !version
+                // The registry cannot parse a schema whose references are not registered yet.
+                let has_its_references = !version
                     .schema
                     .references
                     .iter()
                     .any(|reference| added.contains_key(&*reference.subject));
-                let has_new_rules = changed.contains("") || changed.contains(name.as_str());
-                // An import is not checked for compatibility.
-                let checks_history = version.id.is_none() && !has_new_rules && last == earlier;
-                if is_free && version.id.is_none() {
+                let has_new_settings = changed.contains("") || changed.contains(name.as_str());
+                // An import is not checked for compatibility. For others, today's verdict holds only if the plan
+                // changes neither the subject's settings nor its versions first.
+                let checks_history = version.id.is_none() && !has_new_settings && last == earlier;
+                if has_its_references && version.id.is_none() {
                     match client.incompatibilities(name, &version.schema).await {
                         Ok(reasons) if checks_history && !reasons.is_empty() => obstacles.push(
                             format!("subject {name} refuses the new schema: {}", reasons[0]),
                         ),
+                        // The codes 422xx mean an invalid request, and 404xx a subject that does not exist yet.
                         Err(klamm_serdes::Error::Refused {
                             code: 42200..42300,
                             message,

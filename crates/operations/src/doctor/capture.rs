@@ -1,4 +1,4 @@
-//! Connectors whose topics lack changes of their database.
+//! Change-capture connectors with gaps: changes of their database that their topics lack.
 //!
 //! A task reports its gaps in its status, and so does a connector that has no task. Connect keeps
 //! the statuses in a topic. The cluster does not say which topic that is, so the topics with
@@ -37,6 +37,7 @@ struct Facts {
     gaps: usize,
 }
 
+/// Reports the connectors that have gaps. `patient` is the cluster under examination.
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let mut report = Report::default();
     let mut has_statuses = false;
@@ -46,6 +47,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         .iter()
         .filter(|topic| topic.name.to_lowercase().contains("status"))
     {
+        // Connect's status topic is always compacted.
         if !is_compacted(patient, topic).await {
             continue;
         }
@@ -69,11 +71,17 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                 Some(error),
             ),
         }
+        // An unreadable topic counts too, since it has just been reported.
         has_statuses = true;
     }
 
-    // The examination of the groups reports it if they cannot be listed.
-    let listed = timeout(ANSWER_TIME_MAX, patient.admin.list_groups(&[], &[])).await;
+    // Workers without a known status topic must not pass for healthy. A failure to list the groups is reported by the
+    // examination of the groups.
+    let listed = timeout(
+        ANSWER_TIME_MAX,
+        patient.admin.list_groups(/* states */ &[], /* kinds */ &[]),
+    )
+    .await;
     let groups = listed.ok().and_then(Result::ok).unwrap_or_default();
     let workers: Vec<_> = groups
         .iter()
@@ -110,18 +118,22 @@ async fn statuses(
         let mut look = |record: &Record<'_>| {
             is_foreign |= !record.key.is_some_and(|key| key.starts_with(KEY_START));
         };
-        reader.read(offsets.clone(), 0, &mut look).await?;
+        // A read stops once it exceeds its limit, so this makes one fetch. That tells whose topic it is.
+        reader
+            .read(offsets.clone(), /* bytes_max */ 0, &mut look)
+            .await?;
         if is_foreign {
             return Ok(None);
         }
 
         let mut note = |record: &Record<'_>| {
             let key = String::from_utf8_lossy(record.key.unwrap_or_default());
+            // A tombstone, or a value that is no status, counts as a status without gaps.
             let status: Status = record
                 .value
                 .and_then(|json| serde_json::from_slice(json).ok())
                 .unwrap_or_default();
-            // A job that is between two workers still has its gaps.
+            // A connector or task that is between two workers still has the gaps of its previous status.
             if status.state != "UNASSIGNED" && connector_of(&key).is_some() {
                 statuses.insert(key.into_owned(), status);
             }
@@ -150,6 +162,7 @@ fn judge(
         ..
     }: &Status,
 ) -> Finding {
+    // The connector's count includes the tables that it has stopped capturing.
     let count = if *gaps == 1 {
         "a gap or a stopped table".to_owned()
     } else {

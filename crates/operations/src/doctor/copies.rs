@@ -1,4 +1,6 @@
 //! Suspect replicas, lost offsets, elections that wait for a log, and scrubs that are overdue.
+//!
+//! A `Flaw` is a range of offsets that one replica lacks, or may lack. The replica is suspect until that is repaired.
 
 use super::Severity::{Critical, Warning};
 use super::{Finding, Patient, Report, end_of_options, have, names};
@@ -33,10 +35,11 @@ pub(super) fn judge(survey: &Survey, picture: &Picture) -> Vec<Finding> {
 }
 
 fn judge_suspects(survey: &Survey, picture: &Picture) -> Option<Finding> {
-    // A repair that waits needs a person, so it is the better example.
+    // A repair that waits for a broker or for tiered storage needs a person, so it is the better example.
     let waiting = survey.suspects.iter().find(|flaw| flaw.is_waiting());
     let example = waiting.or(survey.suspects.first())?;
 
+    // A flaw's name is its partition. The suspects are sorted by it, which `dedup` and the binary search need.
     let mut partitions: Vec<_> = survey.suspects.iter().map(Flaw::name).collect();
     partitions.dedup();
     let is_leader_suspect = picture

@@ -1,4 +1,7 @@
 //! The nodes' own troubles, their disks and their certificates.
+//!
+//! A `Condition` is a node's report on itself, which only Klamm's nodes give. A sample is an optional wait between two
+//! looks at the disks, which measures their growth on any broker.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +26,9 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let mut report = Report::default();
     let conditions = nodes::conditions(patient.admin).await?;
 
+    // The log directories after the sample. `patient.directories` has them from before it.
     let mut later = BTreeMap::new();
+    // For brokers that gave no condition, these facts are listed as unchecked.
     if patient.options.sample.is_zero() {
         report.note_untold(
             "certificates, and the growth of disks without a sample",
@@ -38,6 +43,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                 Some(Ok(found)) => {
                     later.insert(id, found);
                 }
+                // The broker has refused, or has not answered in time (`None`).
                 failed => report.missed(
                     &format!("the growth of broker {id}"),
                     failed.and_then(Result::err),
@@ -52,6 +58,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             .and_then(|answer| answer.known())
             .map_or(&[][..], |condition| &condition.disks);
         for directory in directories {
+            // A size that the broker does not know is -1.
             let total_bytes = directory.total_bytes.max(0) as u64;
             let usable_bytes = directory.usable_bytes.max(0) as u64;
 
@@ -136,6 +143,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         );
     }
 
+    // The remaining checks combine the conditions of all nodes.
     let known: Vec<_> = conditions
         .values()
         .filter_map(|answer| answer.known())
@@ -192,6 +200,7 @@ pub(super) fn judge_clocks(conditions: &Answers<Condition>) -> Option<Finding> {
     })
 }
 
+/// Reports a directory that is offline, will be full within a week, or is nearly full.
 pub(super) fn judge_disk(
     broker: i32,
     directory: &LogDir,
@@ -217,6 +226,7 @@ pub(super) fn judge_disk(
         );
     }
 
+    // The used share of the disk. An unknown size is 0, and gives no finding.
     let percent = 100
         - (u128::from(disk.usable_bytes) * 100)
             .checked_div(disk.total_bytes.into())?
@@ -237,9 +247,10 @@ pub(super) fn judge_disk(
         Some(ms) => {
             let left = shown_duration(ms);
             let time = format_time(now_ms + ms);
+            let to_the_minute = &time[.."YYYY-MM-DDTHH:MM".len()];
             let growth = shown_bytes(disk.growth_bytes.unsigned_abs());
             let period = shown_duration(disk.growth_ms);
-            Finding::new(severity, "disk-filling", format!("The disk under {name} will be full in {left}, at {}Z", &time[..16]))
+            Finding::new(severity, "disk-filling", format!("The disk under {name} will be full in {left}, at {to_the_minute}Z"))
                 .because(format!("It has {free} left, and grew by {growth} in {period}. That goes on unless retention sets in. {consequence}"))
         }
         None if percent >= 85 => Finding::new(
@@ -288,13 +299,15 @@ pub(super) fn advise_retention(
         *topics.entry(&replica.partition.topic).or_default() += replica.size_bytes;
     }
 
-    // Retention would delete an inbox's unread records, and does nothing in a compacted topic.
+    // Retention would delete the state of services and stream applications, or the records that a scheduler has yet to
+    // read from its inbox. It does nothing in a compacted topic.
     let holds_state = |name: &str| {
         name.starts_with('_')
             || name.ends_with(INBOX_SUFFIX)
             || name.ends_with("-changelog")
             || compacted.contains(name)
     };
+    // Unlike `max_by_key`, this takes the first of equally large topics.
     let largest = topics
         .into_iter()
         .filter(|(name, _)| !holds_state(name))
@@ -314,6 +327,7 @@ pub(super) fn advise_retention(
     }
 }
 
+/// Warns of a certificate that expires within 30 days. Its last week is critical.
 pub(super) fn judge_certificate(
     node: i32,
     certificate: &Certificate,

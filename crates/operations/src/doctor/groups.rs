@@ -1,4 +1,7 @@
 //! Groups that are behind or ahead, have lost records to retention, or keep rebalancing.
+//!
+//! A `Position` is a group's offset and lag in one partition. Its `behind_ms` is the age of the oldest unread record. A
+//! sample is an optional time for which the groups are watched.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,10 +31,12 @@ const LOOK: Duration = Duration::from_millis(500);
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let admin = patient.admin;
     let mut report = Report::default();
-    let mut listed = admin.list_groups(&[], &[]).await?;
+    let mut listed = admin.list_groups(/* states */ &[], /* kinds */ &[]).await?;
+    // Such groups are internal, like the one in which a mirror records its progress.
     listed.retain(|group| !group.id.starts_with("__"));
     let mut lags = GroupLag::of(admin, listed).await?;
 
+    // Only a group with a lag can be below a log start offset. Partitions that refuse the look-up are left out.
     let lagging = lags
         .iter()
         .flat_map(|lag| &lag.positions)
@@ -48,7 +53,8 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         report.findings.extend(judge_lead(lag));
     }
 
-    // This comes after the search for lost records, since it moves share groups on to the records that are ready.
+    // This moves the positions of share groups in `lags` on to their first deliverable records, so it comes after the
+    // search for lost records.
     shares::examine(patient, &mut lags, &mut report).await;
     GroupLag::measure_times(admin, &mut lags, patient.now_ms).await?;
     for lag in &lags {
@@ -69,6 +75,8 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         ));
     }
 
+    // Klamm's nodes remember rebalances as events. On other brokers only a sample shows them, so without one those
+    // brokers are listed as unchecked.
     let answers = nodes::events(admin).await?;
     let mut flapping = flapping(&nodes::in_order(&answers), patient.now_ms);
     if patient.options.sample.is_zero() {
@@ -90,7 +98,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             let what = format!("changed its members {count} times in {period}");
             flapping
                 .entry(group.clone())
-                .or_insert_with(|| flaps(group, &what, ""));
+                .or_insert_with(|| flaps(group, &what, /* last */ ""));
         }
     }
 
@@ -109,7 +117,7 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
     }
 
     let id = &lag.group.id;
-    let group = word(&lag.group.id);
+    let quoted_id = word(&lag.group.id);
     let records: i64 = lag
         .positions
         .iter()
@@ -120,9 +128,10 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
         shown_duration(behind_ms),
         worst.partition
     );
-    let describe = format!("klamm group describe {}{group}", end_of_options(id));
+    let describe = format!("klamm group describe {}{quoted_id}", end_of_options(id));
 
     if lag.group.state == "Empty" {
+        // Kafka's console consumer makes up such a group for a single run.
         let severity = if id.starts_with("console-consumer-") {
             Notice
         } else {
@@ -133,7 +142,10 @@ pub(super) fn judge_lag(lag: &GroupLag, lag_ms_max: i64) -> Option<Finding> {
         return Some(
             finding
                 .step("start its consumers; if it is no longer used:")
-                .run(format!("klamm group delete {}{group}", end_of_options(id))),
+                .run(format!(
+                    "klamm group delete {}{quoted_id}",
+                    end_of_options(id)
+                )),
         );
     }
 

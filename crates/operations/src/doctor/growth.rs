@@ -9,6 +9,8 @@ use crate::nodes::Condition;
 /// At this rate a client leaves a quarter of a million ids in a day, of about 250 bytes in each partition.
 const PRODUCER_IDS_PER_HOUR_MAX: i64 = 10_000;
 
+/// Reports the clients that take many producer ids, or were refused some. Each condition is one broker's report, so a
+/// client's figures are summed.
 pub(super) fn judge_producer_ids(conditions: &[&Condition]) -> Vec<Finding> {
     let mut clients = BTreeMap::<(&str, &str), (i64, i64)>::new();
     for taker in conditions

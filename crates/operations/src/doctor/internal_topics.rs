@@ -76,7 +76,8 @@ pub(super) async fn examine(
     judge(&patient.picture, brokers, has_share_groups)
 }
 
-/// A topic that nothing is known to need is only a notice.
+/// Reports each missing internal topic whose replication factor exceeds the number of brokers. It is only a notice if
+/// nothing is known to need the topic. `brokers` has the settings of each broker.
 pub(super) fn judge(
     picture: &Picture,
     brokers: &BTreeMap<String, Settings>,
@@ -88,6 +89,7 @@ pub(super) fn judge(
             .values()
             .filter_map(move |settings| settings.get(name))
     };
+    // Any broker may be the one that creates the topic, so the highest value counts.
     let highest = |name| {
         values(name)
             .filter_map(|value| value.parse::<usize>().ok())
@@ -116,6 +118,7 @@ pub(super) fn judge(
 
         let mut command =
             format!("klamm start --config server.properties --set {factor}={broker_count}");
+        // The minimum must be below the new factor if possible, or writes would stop whenever one broker is down.
         if let Some(minimum) = internal
             .minimum
             .filter(|minimum| highest(minimum) >= Some(broker_count))

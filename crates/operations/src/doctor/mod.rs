@@ -3,6 +3,8 @@
 //! Each file beside this one asks the cluster about one subject, and judges the answers with pure
 //! functions. A subject that cannot be examined is never taken for healthy. A failure is a finding.
 //! A missing right, or a fact that the brokers do not report, is listed in [`Report::unchecked`].
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 mod capture;
 mod copies;
@@ -182,11 +184,12 @@ impl Default for Options {
     }
 }
 
-/// The facts that several subjects need.
+/// The cluster under examination, with the facts that several subjects need.
 struct Patient<'a> {
     admin: &'a Admin,
     options: &'a Options,
     now_ms: i64,
+    /// The brokers, the quorum, the topics and the moves, which are the reassignments under way.
     picture: Picture,
     /// Whether the controller has listed the moves. Otherwise the picture has none.
     knows_moves: bool,
@@ -222,6 +225,7 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             directories,
         };
 
+        // These two need no further request. The other subjects run concurrently, each with its own timeout.
         report
             .findings
             .extend(partitions::judge(&patient.picture, &patient.directories));
@@ -249,7 +253,8 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             ("the connectors", Box::pin(capture::examine(&patient))),
         ];
 
-        // Without a controller, the partitions and coordinators of a lost node get no successor that is worth waiting for.
+        // Without a controller (leader -1), a lost node's partitions and coordinators get no new leader, so a long wait
+        // does not help.
         let patience = if patient.picture.quorum.leader < 0 {
             ANSWER_TIME_MAX
         } else {
@@ -268,6 +273,7 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             }
         }
 
+        // Scripts select findings by the names in `checks`, so none may be missing there.
         debug_assert!(
             report
                 .findings
@@ -283,30 +289,36 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
 /// whether the moves are known.
 async fn picture(admin: &Admin, report: &mut Report) -> Result<(Picture, bool), Error> {
     // The first request fails if no broker answers, and must not count against the quorum's time.
-    admin.describe_cluster(false).await?;
+    admin.describe_cluster(/* include_fenced */ false).await?;
     let quorum = timeout(ANSWER_TIME_MAX, health::quorum(admin)).await;
-    let topics = admin.list_topics(true).await?;
-    let cluster = admin.describe_cluster(true).await?;
+    let topics = admin.list_topics(/* include_internal */ true).await?;
+    let cluster = admin.describe_cluster(/* include_fenced */ true).await?;
 
+    // Only the active controller lists moves. It is not asked if there is none, or if the quorum did not answer.
     let moves = match quorum {
         Ok(Ok(Quorum { leader: ..0, .. })) | Err(_) => None,
-        Ok(_) => timeout(ANSWER_TIME_MAX, admin.list_partition_reassignments(None))
-            .await
-            .ok(),
+        Ok(_) => timeout(
+            ANSWER_TIME_MAX,
+            admin.list_partition_reassignments(/* partitions */ None),
+        )
+        .await
+        .ok(),
     };
 
     let quorum = match quorum.map(|answer| answer.map_err(Error::from)) {
         Ok(Ok(quorum)) => quorum,
+        // A missing right must not look like a missing controller, so the cluster's description supplies a leader.
         Ok(Err(error)) if is_withheld(&error) => {
             report.missed("the metadata quorum", Some(error));
             health::unknown_quorum(cluster.controller.unwrap_or(-1))
         }
-        _ => health::unknown_quorum(-1),
+        _ => health::unknown_quorum(/* leader */ -1),
     };
 
     let moves = moves.and_then(Result::ok);
     let knows_moves = moves.is_some();
     let moves = moves.unwrap_or_default();
+    // A throttle counts as forgotten only if it is known that nothing moves.
     if !knows_moves {
         report
             .unchecked
@@ -345,6 +357,7 @@ async fn log_directories(
     join_all(serving(picture).into_iter().map(ask)).await
 }
 
+/// Warns of each backup that fails or is overdue, with the age of its newest restore point.
 async fn examine_backups(patient: &Patient<'_>) -> Result<Report, Error> {
     let findings = backups::list(patient.admin)
         .await?

@@ -1,4 +1,6 @@
 //! What a drain, a move, a restore or a switch to another cluster leaves behind when it is interrupted, or cannot end.
+//!
+//! A drain takes all replicas off a broker that is being decommissioned. A move is a partition reassignment.
 
 use std::collections::BTreeMap;
 
@@ -94,6 +96,7 @@ pub(super) fn judge_drains(
     picture: &Picture,
     brokers: &BTreeMap<String, Settings>,
 ) -> Vec<Finding> {
+    // The list of draining brokers is a setting of the whole cluster, so any broker shows it.
     let drains = brokers
         .values()
         .next()
@@ -128,6 +131,7 @@ pub(super) fn judge_drains(
             .run(cancel);
         }
 
+        // A drain that moves nothing may have been interrupted, so it is a warning.
         let what = format!("Broker {id} is being decommissioned, and holds replicas: {held}");
         Finding::new(
             if is_moving { Notice } else { Warning },
@@ -143,6 +147,7 @@ pub(super) fn judge_drains(
     drains.into_keys().map(finding).collect()
 }
 
+/// Reports the moves to each broker that does not serve, or whose throttle needs more than `MOVE_SECONDS_MAX` for them.
 pub(super) fn judge_moves(
     picture: &Picture,
     directories: &BTreeMap<i32, Vec<LogDir>>,
@@ -169,12 +174,14 @@ pub(super) fn judge_moves(
 
     let stalled = |(target, mut partitions): (i32, Vec<&TopicPartition>)| {
         let why = if serving(picture).contains(&target) {
+            // A serving broker without a throttle gives no finding.
             let rate: u64 = brokers
                 .get(&target.to_string())?
                 .get("follower.replication.throttled.rate")?
                 .parse()
                 .ok()?;
             partitions.retain(|name| is_throttled(topics, name, target));
+            // The bytes that the target has yet to copy, measured against the largest replica.
             let lacking = |name: &&TopicPartition| {
                 let whole = picture.expectations.moves[*name]
                     .replicas

@@ -53,7 +53,7 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
             .run(format!("klamm broker decommission {id} --execute"))
     }));
 
-    // A partition is named only with its worst fault.
+    // A partition that is also in the next worse list is named only there. The lists are sorted.
     health
         .under_replicated
         .retain(|partition| health.under_min_isr.binary_search(partition).is_err());
@@ -129,6 +129,7 @@ fn absentees(
     directories: &BTreeMap<i32, Vec<LogDir>>,
     partitions: &[TopicPartition],
 ) -> String {
+    // A future replica is an unfinished copy in another directory of the same broker, so its size is left out.
     let mut sizes = BTreeMap::new();
     for (id, directories) in directories {
         let replicas = directories
@@ -149,6 +150,7 @@ fn absentees(
             id.and_then(|id| sizes.get(&(id, &name)).copied())
                 .unwrap_or(0)
         };
+        // A broker that does not serve is absent even if the ISR still names it.
         for id in partition
             .replicas
             .iter()

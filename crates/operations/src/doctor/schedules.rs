@@ -1,4 +1,7 @@
 //! Inboxes whose records are not delivered.
+//!
+//! An inbox is a topic of records for later delivery. A scheduler reads them, keeps them as pending, and writes each to
+//! the target topic when it is due.
 
 use klamm_client::{IsolationLevel, OffsetSpec, TopicPartition};
 
@@ -31,12 +34,15 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 fn judge(schedule: &Schedule) -> Option<Finding> {
     let inbox = &schedule.inbox;
     let names = arguments(schedule);
+    // `faults` are missing or misconfigured topics, which `create` corrects. `problems` are what the scheduler reports,
+    // and recent losses.
     let correction =
         (!schedule.faults.is_empty()).then(|| format!("klamm schedule create {names}"));
 
     match schedule.state() {
         State::Ok => None,
         State::Unserved => {
+            // It is critical once a pending record is overdue, or an unread one may be.
             let is_holding_back = schedule.lateness_ms > 0 || schedule.unread > 0;
             let severity = if is_holding_back { Critical } else { Warning };
             let finding = Finding::new(

@@ -30,6 +30,8 @@ const THROTTLED: [&str; 2] = [
 /// DescribeConfigs' code for a topic.
 const TOPIC: i8 = 2;
 
+/// Reads the settings of the topics and of the serving brokers, and runs all checks that need them. Restores, switches
+/// to another cluster, drains and maintenance keep their state in settings, so they are judged here too.
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let admin = patient.admin;
     let picture = &patient.picture;
@@ -52,6 +54,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
 
     let mut topics = BTreeMap::new();
     let mut refused = Vec::new();
+    // Any broker (`None`) can describe the topics.
     for result in admin.connection(None).await?.call(&request).await?.results {
         if result.error_code.is_error() {
             refused.push(format!("{} ({})", result.resource_name, result.error_code));
@@ -76,6 +79,8 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         .into_iter()
         .map(|id| ConfigResource::broker(Some(id)))
         .collect();
+    // The block catches a failure of the request or of any broker, so that the findings on the topics are kept.
+    // The settings are asked for without their documentation (`false`).
     let described = async {
         all(admin.describe_configs(&resources, false).await?, |broker| {
             format!("broker {}", broker.name)
@@ -128,6 +133,7 @@ pub(super) fn judge_topics(
     settings: &BTreeMap<String, Settings>,
 ) -> Vec<Finding> {
     let brokers = serving(picture);
+    // A topic is only as safe as its partition with the fewest replicas.
     let replicas = |topic: &Topic| {
         topic
             .partitions
@@ -199,6 +205,7 @@ pub(super) fn judge_topics(
         "no replica beyond min.insync.replicas",
         why,
         &|topic| {
+            // More replicas, up to the usual three, are preferred to a lower minimum.
             let fix = || {
                 if replicas(topic) < brokers.len().min(3) {
                     replicate(topic)
@@ -236,6 +243,7 @@ pub(super) fn judge_brokers(
             .collect()
     };
 
+    // A partition with several replicas shows that there are other brokers, even if they are not listed.
     if brokers == 1
         && picture
             .topics
@@ -250,6 +258,7 @@ pub(super) fn judge_brokers(
                 .run("klamm backup --to PLACE"),
         );
     } else if brokers >= 3 && (voters == 1 || voters == 2) {
+        // Smaller clusters are not asked for three voters. No voters at all means that the quorum is unknown.
         findings.push(
             Finding::new(
                 Warning,
@@ -327,11 +336,14 @@ fn is_open(settings: &Settings) -> bool {
             .any(|(name, address)| is_plain(name) && !is_local(address))
 }
 
+/// Reports throttles that are in effect while no partition is reassigned. That takes both a topic's list of replicas
+/// and a broker's rate.
 pub(super) fn judge_throttles(
     picture: &Picture,
     topics: &BTreeMap<String, Settings>,
     brokers: &BTreeMap<String, Settings>,
 ) -> Option<Finding> {
+    // An empty list and the largest rate are the defaults, which throttle nothing.
     let has = |settings: &Settings, names: [&str; 2]| {
         names
             .iter()

@@ -1,4 +1,7 @@
 //! Share groups whose dead letters are not written, that have paused, or that get aborted records.
+//!
+//! A letter is the record that a partition's leader writes to the dead-letter topic when the group gives a record up.
+//! An unfinished record is ready for a member, running at one, waiting for its retry, or has an unwritten letter.
 
 use klamm_client::{Admin, ConfigResource, TopicPartition};
 
@@ -47,12 +50,14 @@ pub(super) async fn examine(patient: &Patient<'_>, lags: &mut [GroupLag], report
         for position in &mut lag.positions {
             if let Some(state) = states.get(&position.partition) {
                 position.offset = Some(state.first_ready_offset());
+                // More members would not help a partition that is held up, so it must not also be reported for its lag.
                 let ready = if is_held_up(state) {
                     0
                 } else {
                     state.counts().ready
                 };
-                // Without members, only the lag knows of aborted records.
+                // Transaction markers and aborted records count as ready until a member has passed them, so the
+                // broker's lag may be the lower number.
                 position.lag = Some(position.lag.map_or(ready, |lag| lag.min(ready)));
             }
         }
@@ -71,6 +76,7 @@ pub(super) async fn examine(patient: &Patient<'_>, lags: &mut [GroupLag], report
     }
 }
 
+/// Checks a group's isolation level and its dead-letter topic. `read` has the partitions that the group reads.
 async fn examine_settings(
     patient: &Patient<'_>,
     id: &str,
@@ -86,6 +92,8 @@ async fn examine_settings(
     };
     let group = settings(admin, ConfigResource::group(id)).await?;
 
+    // A scheduler delivers delayed records from a topic's inbox, in transactions. The inbox's own dead-letter topic
+    // shows that a topic has one.
     let mut topics = read.iter().map(|partition| &*partition.topic);
     let scheduled = topics.find(|topic| exists(&Inbox::of_target(topic).dead_letters()));
     let mut findings =
@@ -96,7 +104,7 @@ async fn examine_settings(
     if let Some(name) = group.get(LETTER_TOPIC).filter(|name| !name.is_empty()) {
         let any_broker = serving(&patient.picture).first().copied();
         broker = settings(admin, ConfigResource::broker(any_broker)).await?;
-        // The picture lacks a topic that this user may not see, and asking for it then fails for that reason.
+        // `exists` would take a topic that this user may not see for a missing one. The error code tells them apart.
         topic = match settings(admin, ConfigResource::topic(name)).await {
             Err(Error::Refused(items))
                 if items.iter().all(|(_, refusal)| is_missing(refusal.code)) =>
@@ -141,6 +149,7 @@ pub(super) fn judge_letters(id: &str, states: &States) -> Option<Finding> {
         .iter()
         .filter(|(_, state)| state.dead_letter_problem.is_some());
     let (partitions, failing): (Vec<_>, Vec<_>) = failing.unzip();
+    // The first partition's problem serves as the example. Without one there is no finding.
     let problem = failing.first()?.dead_letter_problem.as_deref()?;
     let counts: Counts = failing.iter().map(|state| state.counts()).sum();
 
@@ -198,10 +207,13 @@ pub(super) fn judge_pause(id: &str, states: &States) -> Option<Finding> {
     )
 }
 
+/// Reports a dead-letter topic that the brokers would not write to. Only a lossless group must have one, since it keeps
+/// each record until its letter is written.
 pub(super) fn judge_letter_topic(id: &str, settings: &LetterSettings<'_>) -> Option<Finding> {
     let is_on = |settings: &Settings, name| settings.get(name).is_some_and(|value| value == "true");
     let is_lossless = is_on(settings.group, LOSSLESS);
     let name = settings.group.get(LETTER_TOPIC).map_or("", String::as_str);
+    // `dlq.` is the setting's default.
     let prefix = settings.broker.get(PREFIX).map_or("dlq.", String::as_str);
 
     let another = || {

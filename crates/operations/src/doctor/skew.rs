@@ -15,6 +15,7 @@ use crate::units::shown_bytes;
 const LARGEST_BYTES_MIN: i64 = 2 << 30;
 const FACTOR_MIN: i64 = 3;
 
+/// Reports uneven brokers and shared racks, from a balancing plan that is not carried out.
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let mut report = Report::default();
     if !patient.picture.findings().problems().is_empty() {
@@ -28,6 +29,8 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let uneven = Measure::ALL
         .into_iter()
         .map(|measure| (measure, plan.skew(measure)));
+    // A skew is the largest distance of a broker from the mean, in percent, before and after the plan. It is reported
+    // only if it is beyond the tolerance and the plan would lower it.
     let uneven = uneven.filter(|(_, skew)| skew.is_uneven && skew.after < skew.before);
     let uneven: Vec<_> = uneven
         .map(|(measure, skew)| format!("{measure} by {:.0} %", skew.before))
@@ -54,6 +57,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         ))));
     }
 
+    // These steps move a replica to spread its partition over more racks.
     let crowded = plan
         .steps
         .iter()

@@ -16,6 +16,7 @@ use super::Severity::{Notice, Warning};
 use super::{Finding, Patient, Report, have, topic_option};
 use crate::definitions::Settings;
 
+/// With this setting, `*` does not match the names that begin with a slash.
 const TOPICS_ONLY: &str = "klamm.acl.wildcard.topics.only";
 const ANY: &str = "*";
 
@@ -67,6 +68,7 @@ pub(super) async fn examine(
     }
 }
 
+/// Reports the accounts that have rights in Connect, the registry or the console only through `*`.
 fn judge_services(acls: &[Acl], brokers: &BTreeMap<String, Settings>) -> Option<Finding> {
     // A service may ask any broker, so one without the setting is enough.
     let lacking = brokers.iter().filter(|(_, settings)| {
@@ -113,6 +115,7 @@ fn judge_services(acls: &[Acl], brokers: &BTreeMap<String, Settings>) -> Option<
             "first grant by name what they need, such as the subjects of producers and consumers",
         );
 
+    // Only a broker that knows the setting shows it. With any other, a denial has to do its work.
     if brokers
         .values()
         .all(|settings| settings.contains_key(TOPICS_ONLY))

@@ -2,6 +2,10 @@
 //!
 //! The record is fetched, because no request returns the timestamp of an offset. That needs the
 //! right to read the topic, and the age is only as accurate as the record's timestamp.
+//!
+//! A `Position` has a group's offset in one partition, and the partition's end offset.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +27,8 @@ const FETCH_BYTES: i32 = 4096;
 /// Aborted records are skipped in larger steps.
 const TRANSACTIONS_BYTES: i32 = 256 << 10;
 const FETCH_WAIT_MS: i32 = 500;
+/// With this epoch, the leader does not compare the fetch's epoch with its own.
+const ANY_LEADER_EPOCH: i32 = -1;
 const DECOMPRESSED: DecompressLimits = DecompressLimits {
     record_bytes_max: 8 << 20,
     batch_bytes_max: 8 << 20,
@@ -61,8 +67,10 @@ pub fn with_times<'a>(
             .filter_map(|(name, topic)| Some((name, topic.ok()?)))
             .collect();
 
+        // Each `async move` block takes this reference, and not the map.
         let topics = &topics;
         let ages = stream::iter(lagging).map(|(index, partition, offset, end)| async move {
+            // The topic was deleted, or the user may not describe it.
             let Some(topic) = topics.get(&*partition.topic) else {
                 return (index, None);
             };
@@ -80,6 +88,7 @@ pub fn with_times<'a>(
 }
 
 /// Returns the age of the first record from `offset` on; `None` if it cannot be read.
+/// It is 0 if no record is left below `end`.
 pub(crate) async fn age_ms(
     admin: &Admin,
     topic: &Topic,
@@ -102,7 +111,7 @@ pub(crate) async fn age_ms(
         let from = FetchFrom {
             name: partition,
             topic_id: topic.id,
-            leader_epoch: -1,
+            leader_epoch: ANY_LEADER_EPOCH,
             offset,
         };
         let fetched = fetch_one(&connection, from, FETCH_BYTES, FETCH_WAIT_MS)
@@ -123,16 +132,20 @@ pub(crate) async fn age_ms(
         let mut bytes = fetched.ok()?.bytes;
         let mut aborted = Vec::new();
         // No consumer commits past aborted records, so they would look like a lag that never ends.
+        // Only a fetch of committed records names the aborted transactions, so it is repeated as one.
         if klamm_records::batches(&bytes)
             .flatten()
             .any(|batch| batch.header().attributes.is_transactional())
         {
             let committed = Fetch {
                 is_committed_only: true,
-                ..Fetch::new(vec![from], TRANSACTIONS_BYTES, 0)
+                ..Fetch::new(vec![from], TRANSACTIONS_BYTES, /* max_wait_ms */ 0)
             };
-            let mut fetched = committed.send(&connection, Vec::new()).await.ok()?;
-            // An open transaction gives no batches here, and counts.
+            let mut fetched = committed
+                .send(&connection, /* buffer */ Vec::new())
+                .await
+                .ok()?;
+            // An open transaction gives no batches here. The first answer is then kept, so its records count as lag.
             if let Some(answer) = fetched
                 .partitions
                 .pop()
@@ -154,12 +167,14 @@ pub(crate) async fn age_ms(
 /// `offset` moves past the batches.
 fn first_timestamp(bytes: &[u8], mut aborted: Vec<AbortedRun>, offset: &mut i64) -> Option<i64> {
     for batch in any_batches(bytes).map_while(Result::ok) {
+        // The older formats have no transactions.
         let header = if let AnyBatch::V2(batch) = &batch {
             Some(*batch.header())
         } else {
             None
         };
         let is_marker = header.is_some_and(|header| header.attributes.is_control());
+        // A run is an aborted transaction: its producer's batches from `first_offset` up to the next marker.
         let is_in = |run: &AbortedRun| {
             header.is_some_and(|header| {
                 header.attributes.is_transactional()

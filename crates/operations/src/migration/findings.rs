@@ -1,4 +1,7 @@
 //! All that a cluster uses and that would not work on Klamm, or is not carried over.
+//!
+//! A move is the migration of a cluster to Klamm. An exact mirror copies its records with the same offsets. An
+//! `Inventory` has the brokers' values in `settings`, and in `set` the names of those that are not at their default.
 
 use std::collections::BTreeSet;
 
@@ -47,6 +50,7 @@ impl Inventory {
             .collect()
     }
 
+    /// Returns the critical findings, which forbid a move by an exact mirror.
     fn obstacles(&self) -> Vec<Finding> {
         let mut findings = Vec::new();
         if !self.denied_topics.is_empty() {
@@ -63,6 +67,7 @@ impl Inventory {
             );
         }
 
+        // There are schemas only if a registry is named. Their rules are those of Confluent's data contracts.
         let subjects = self
             .definitions
             .schemas
@@ -114,7 +119,9 @@ impl Inventory {
         findings
     }
 
+    /// Returns a finding for each third-party Java class in the brokers' settings, and one for Kerberos.
     fn plugins(&self) -> Vec<Finding> {
+        // Klamm's table of settings does not mark lists of classes or unknown settings, so their endings decide.
         let names_class = |name: &str| {
             let is_class = matches!(classify(name), Name::Known(setting) | Name::OfListener(setting) if setting.kind == Kind::Class);
             is_class
@@ -129,16 +136,19 @@ impl Inventory {
                 .any(|end| name.ends_with(end))
         };
 
+        // Tiered storage has a finding of its own.
         let set = self.settings.iter().filter(|(name, _)| {
             self.set.contains(*name) && names_class(name) && !name.starts_with("remote.")
         });
         let classes =
             set.flat_map(|(name, value)| value.split(',').map(move |class| (name, class.trim())));
+        // A value without a dot is a short name, such as that of an assignor, and not a class.
         let foreign = classes.filter(|(_, class)| {
             class.contains('.') && !KAFKAS_OWN.iter().any(|package| class.starts_with(package))
         });
 
         let finding = |(name, class): (&String, &str)| {
+            // Klamm's rules for topics take the place of Kafka's policy plug-ins.
             let advice = if POLICY_CLASSES.contains(&name.as_str()) {
                 "klamm manual topic-rules"
             } else {
@@ -242,6 +252,7 @@ impl Inventory {
         findings
     }
 
+    /// Returns notices on the dynamic settings of topics and brokers that a move does not copy.
     fn lost_settings(&self) -> Vec<Finding> {
         let is_lost = |name: &str, value: &str| {
             table::find(Scope::Topic, name).is_none_or(|setting| setting.parse(value).is_err())
@@ -255,6 +266,7 @@ impl Inventory {
             of_topics.extend(lost.map(|(name, value)| format!("{name}={value} of {topic}")));
         }
 
+        // Only defaults of all brokers are copied, and only those that also fit other nodes.
         let mut dynamic = Vec::new();
         for (broker, settings) in self.definitions.brokers.iter().flatten() {
             let lost = settings
@@ -263,6 +275,7 @@ impl Inventory {
             dynamic.extend(lost.map(|name| format!("{name} of broker {broker}")));
         }
 
+        // Rules for topics are stored as such defaults. Their prefix identifies them, also with the broker appended.
         let (rules, dynamic): (Vec<_>, Vec<_>) =
             dynamic.into_iter().partition(|name| is_clause(name));
         let kinds = [
@@ -302,6 +315,7 @@ impl Inventory {
         findings.collect()
     }
 
+    /// Returns the findings on state, topics and clients that a move does not carry over as they are.
     fn left_behind(&self) -> Vec<Finding> {
         let mut findings = Vec::new();
         let mut add =
@@ -319,6 +333,7 @@ impl Inventory {
                 .collect()
         };
 
+        // These groups have finished records above their start offsets, which the cluster only counts.
         let repeats = self.unnamed_finished.iter();
         let repeats: Vec<_> = repeats
             .map(|(group, count)| format!("{group} ({count})"))
@@ -346,6 +361,7 @@ impl Inventory {
             "move the workers like any client",
         );
 
+        // `__remote_log_metadata` is the cluster's own, even if the metadata does not mark it as internal.
         let hidden = self.topics.iter().filter(|topic| {
             !topic.is_internal
                 && topic.name.starts_with("__")

@@ -2,6 +2,8 @@
 //!
 //! [`Inventory::take`] looks at a cluster. Pure functions then say which [`Way`] fits, what would not work, and
 //! which definitions the target is to get.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 mod findings;
 mod target;
@@ -98,7 +100,7 @@ impl Inventory {
     pub fn take(cluster: Cluster<'_>) -> Operation<'_, Self> {
         Box::pin(async move {
             let admin = cluster.admin;
-            let described = admin.describe_cluster(false).await?;
+            let described = admin.describe_cluster(/* include_fenced */ false).await?;
             let ids: Vec<_> = described
                 .brokers
                 .iter()
@@ -107,10 +109,10 @@ impl Inventory {
             let mut inventory = Self {
                 cluster_id: described.cluster_id,
                 brokers: ids.len(),
-                topics: admin.list_topics(true).await?,
-                groups: admin.list_groups(&[], &[]).await?,
+                topics: admin.list_topics(/* include_internal */ true).await?,
+                groups: admin.list_groups(/* states */ &[], /* kinds */ &[]).await?,
                 definitions: Definitions::read(cluster).await?,
-                users: or_none(admin.describe_user_scram_credentials(&[]).await)?
+                users: or_none(admin.describe_user_scram_credentials(/* users */ &[]).await)?
                     .into_keys()
                     .collect(),
                 tokens: or_none(admin.describe_delegation_tokens().await)?.len(),
@@ -120,6 +122,7 @@ impl Inventory {
                     .len(),
                 ..Self::default()
             };
+            // Such groups are internal, like the one in which a mirror records its progress.
             inventory.groups.retain(|group| !group.id.starts_with("__"));
             inventory.count_unnamed_finished(admin).await;
             inventory
@@ -130,9 +133,12 @@ impl Inventory {
                 .iter()
                 .map(|id| ConfigResource::broker(Some(*id)))
                 .collect();
-            let settings = all(admin.describe_configs(&brokers, false).await?, |broker| {
-                format!("broker {}", broker.name)
-            })?;
+            let settings = all(
+                admin
+                    .describe_configs(&brokers, /* include_documentation */ false)
+                    .await?,
+                |broker| format!("broker {}", broker.name),
+            )?;
             // A value that any broker has set takes precedence over another broker's default.
             for entry in settings.into_iter().flat_map(|(_, entries)| entries) {
                 if entry.source != ConfigSource::Default {
@@ -152,6 +158,7 @@ impl Inventory {
             inventory.measure(&directories);
             inventory.denied_topics = inventory.find_denied_topics(admin).await?;
 
+            // Only Klamm's topics can have a role in an exact mirror.
             if inventory.is_klamm {
                 let names: Vec<_> = inventory
                     .topics
@@ -209,11 +216,13 @@ impl Inventory {
         Ok(outcomes.into_iter().map(|(name, _)| name).collect())
     }
 
+    /// Finds out which program and release the cluster runs. `broker` is any one of its brokers.
     async fn read_software(&mut self, admin: &Admin, broker: i32) -> Result<(), Error> {
+        // From version 3 on, the request would have to name the client's software.
         let frame = admin
-            .connection(None)
+            .connection(/* broker */ None)
             .await?
-            .send(&ApiVersionsRequest::default(), 2)
+            .send(&ApiVersionsRequest::default(), /* version_max */ 2)
             .await?
             .response()
             .await?;
@@ -223,6 +232,7 @@ impl Inventory {
             .find(|api| api.api_key == FETCH)
             .map_or(0, |api| api.max_version);
 
+        // With KRaft, the highest supported `metadata.version` names the release, as in `3.9-IV0`.
         let features = admin.describe_features().await?;
         self.is_on_kraft = features
             .finalized
@@ -242,13 +252,16 @@ impl Inventory {
                 .iter()
                 .find(|(version, _)| self.fetch_version >= *version)
             {
+                // The cluster supports a level that this program does not know.
                 _ if newest.is_some() => "newer than 4.4".to_owned(),
+                // 3.9 is the last release that runs without KRaft.
                 Some((17, release)) => (*release).to_owned(),
                 Some((1.., release)) => format!("{release} or newer"),
                 _ => "3.0 or older".to_owned(),
             }
         });
 
+        // Only Klamm's brokers show this setting.
         let klamm = one_setting(admin, BROKER, vec![broker.to_string()], "klamm.version")
             .await?
             .into_values()
@@ -380,6 +393,7 @@ async fn one_setting(
         })
         .await?;
 
+    // A refused resource has no entries, and is left out like one with an empty value.
     let values = response.results.into_iter().filter_map(|result| {
         let value = result
             .configs

@@ -1,4 +1,6 @@
 //! A new cluster beside the old one: whether it is fit, and which definitions it gets.
+//!
+//! In the methods of `Inventory`, `self` is the old cluster. A copy is a topic that a mirror fills in the target.
 
 use klamm_config::setting::{Mode, Scope, Status};
 use klamm_config::table;
@@ -70,6 +72,7 @@ impl Inventory {
         brokers.any(|(_, settings)| settings.keys().any(|name| is_clause(name)))
     }
 
+    /// Returns the reasons why `target` cannot take this cluster's topics, or would serve its clients differently.
     pub(super) fn judge_target(&self, target: &Self) -> Vec<Finding> {
         if target.cluster_id == self.cluster_id || !target.is_klamm {
             let what = if target.is_klamm {
@@ -85,6 +88,7 @@ impl Inventory {
         }
 
         let mut findings: Vec<_> = self.other_move(target).into_iter().collect();
+        // `acls` is `None` in a cluster without an authorizer.
         if self.definitions.acls.is_none() && target.definitions.acls.is_some() {
             findings.push(
                 Finding::new(Warning, "authorizer", "Only the target has an authorizer")
@@ -93,6 +97,7 @@ impl Inventory {
             );
         }
 
+        // The copies from an earlier run of this move are no conflict.
         let is_copy = |name: &str| {
             let state = target
                 .copies
@@ -130,6 +135,8 @@ impl Inventory {
             );
         }
 
+        // A size is that of one replica. The mirror gives a copy at least three replicas, as far as there are brokers.
+        // The bytes that it has copied already need no further room.
         let size = |inventory: &Self, name: &str| inventory.sizes.get(name).copied().unwrap_or(0);
         let needed: u64 = self
             .moved_topics()
@@ -214,7 +221,10 @@ impl Inventory {
         })
     }
 
+    /// Reports the `NOTICED` settings that the old brokers have set, the move does not copy, and the target has
+    /// otherwise.
     fn other_defaults(&self, target: &Self) -> Option<Finding> {
+        // With an empty target, these are just the defaults that the move copies. They are always `Some`.
         let carried = self
             .definitions_for(&Self::default())
             .brokers?
@@ -233,6 +243,7 @@ impl Inventory {
 
         let (settings, fixes): (Vec<_>, Vec<_>) = differing
             .map(|(name, value)| {
+                // Such a setting can be changed for the whole cluster while it runs.
                 if is_carried(name) {
                     (
                         name,

@@ -93,7 +93,8 @@ async fn wait(
             return Ok(());
         }
 
-        // An answer that is made while a copy takes its replica's place may show the old place and no copy.
+        // A replica that has neither arrived nor a future replica has stopped moving. One answer may show that just as
+        // the future replica takes over, so it takes two in a row.
         let is_idle = !is_copying(&directories, moving);
         if is_idle && was_idle {
             return Err(Error::NotMoved {
@@ -108,6 +109,7 @@ async fn wait(
                 noun: "replicas",
                 total: moving.len(),
                 open: left,
+                // Bytes are counted only for moves between brokers.
                 copied: None,
             });
         }

@@ -270,7 +270,9 @@ async fn wait(
 ) -> Result<(), Error> {
     let mut copied = None;
     for look in 0u32.. {
-        let under_way = admin.list_partition_reassignments(None).await?;
+        let under_way = admin
+            .list_partition_reassignments(/* partitions */ None)
+            .await?;
         let open = under_way
             .keys()
             .filter(|partition| moves.contains_key(partition))
@@ -283,6 +285,8 @@ async fn wait(
             copied = Some(copied_bytes(admin, moves).await);
         }
         if look.is_multiple_of(LOOKS_PER_COUNT) && is_throttled {
+            // Programs that own a topic's settings, such as Strimzi's operator, remove its lists of throttled replicas.
+            // They are set again for the partitions that still move.
             let mut moving = moves.clone();
             moving.retain(|partition, _| under_way.contains_key(partition));
             throttles::restore(admin, moving).await?;
@@ -311,6 +315,8 @@ async fn copied_bytes(admin: &Admin, moves: &Moves) -> (u64, u64) {
         })
 }
 
+/// Returns the progress of each move, from the sizes of its replicas. The largest old replica counts as the whole
+/// partition, and an unknown size as 0.
 async fn measured(admin: &Admin, moves: &Moves) -> Vec<Standing> {
     let mut sizes: BTreeMap<(i32, TopicPartition), u64> = BTreeMap::new();
     for broker in brokers(moves) {
@@ -359,6 +365,7 @@ async fn measured(admin: &Admin, moves: &Moves) -> Vec<Standing> {
 /// was cancelled.
 async fn check_arrived(admin: &Admin, moves: &Moves) -> Result<(), Error> {
     let names: Vec<String> = topics(moves).into_iter().map(str::to_owned).collect();
+    // A partition that was not to move is in place. The order of the replicas is not compared.
     let is_there = |topic: &str, index: i32, replicas: &[i32]| {
         moves
             .get(&TopicPartition::new(topic, index))
@@ -369,6 +376,7 @@ async fn check_arrived(admin: &Admin, moves: &Moves) -> Result<(), Error> {
     };
     let has_arrived =
         |topic: &str, all: &Replicas| all.iter().all(|(at, ids)| is_there(topic, *at, ids));
+    // This waits briefly until every broker shows the new replicas, since any of them may answer the next request.
     shown::by_every_broker(admin, &names, &has_arrived).await;
 
     let outcomes = admin.describe_topics(names).await?;

@@ -1,4 +1,9 @@
 //! Creates a queue's parts with safe settings, and gives it more partitions.
+//!
+//! A queue is a topic of jobs, the share group of the same name, and a topic of dead letters. It may have an inbox: a
+//! topic of delayed jobs, with further topics for the state of the scheduler that delivers them.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,9 +45,10 @@ const GROUP_SETTINGS: [(&str, &str); 6] = [
     ("klamm.share.retry.backoff.ms", "1000"),
     ("klamm.share.retry.backoff.jitter.percent", "20"),
 ];
+const ACCEPTS_LETTERS: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
 /// Dead letters stay for 30 days.
 const DEAD_LETTER_SETTINGS: [(&str, &str); 3] = [
-    ("errors.deadletterqueue.group.enable", "true"),
+    ACCEPTS_LETTERS,
     ("cleanup.policy", "delete"),
     ("retention.ms", "2592000000"),
 ];
@@ -190,11 +196,12 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewQueue) -> Operation<'a, Vec<Stri
         // The brokers check the group's settings first, so that a wrong one leaves no topic behind.
         let mut changes = new.group_settings(present.clone());
         changes.retain(|name, value| present.get(name) != Some(value));
-        set(admin, &group, &changes, true).await?;
+        set(admin, &group, &changes, /* only_checks */ true).await?;
 
         let jobs = resulting_jobs(admin, new).await?;
         let mut topics = new.topics_with(jobs.clone());
-        // An inbox that exists keeps its own number of partitions.
+        // The cluster's rules for topics must accept all topics before the first is created. An inbox that exists keeps
+        // its own number of partitions, so its topics are left out of that dry run.
         if new.has_inbox && new.queue.has_inbox(admin).await? {
             topics.retain(|topic| !topic.name.starts_with(new.queue.inbox().name()));
         }
@@ -206,7 +213,9 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewQueue) -> Operation<'a, Vec<Stri
         // A new topic now has the cluster's number of replicas, if it named none.
         let jobs = resulting_jobs(admin, new).await?;
         let letters = new.dead_letters(&jobs);
-        let mut needed = owned(&DEAD_LETTER_SETTINGS[..1]);
+        // A dead-letter topic that exists keeps its settings. It only has to accept letters, and to follow a size limit
+        // that is given for the jobs.
+        let mut needed = owned(&[ACCEPTS_LETTERS]);
         if new.settings.contains_key(MESSAGE_BYTES) {
             needed.insert(
                 MESSAGE_BYTES.to_owned(),
@@ -215,7 +224,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewQueue) -> Operation<'a, Vec<Stri
         }
         ensure(admin, &letters, &needed, &mut done).await?;
 
-        set(admin, &group, &changes, false).await?;
+        set(admin, &group, &changes, /* only_checks */ false).await?;
         done.extend(
             changes
                 .iter()
@@ -225,6 +234,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewQueue) -> Operation<'a, Vec<Stri
         if new.has_inbox {
             done.extend(schedules::create(admin, &NewInbox::of(name)).await?);
         }
+        // `begin` starts at the earliest offsets, which would override any other choice.
         if new.group_settings(present)[OFFSET_RESET] == EARLIEST {
             begin(admin, name).await?;
         }
@@ -288,11 +298,12 @@ pub fn grow<'a>(admin: &'a Admin, queue: &'a Queue, partitions: i32) -> Operatio
         }
 
         let mut done = Vec::new();
+        // An ordinary topic may have the inbox's name.
         let has_inbox = queue.has_inbox(admin).await?;
         let inbox = find_topic(admin, queue.inbox().name())
             .await?
             .filter(|_| has_inbox);
-        // An inbox with as many partitions as the topic takes the topic along.
+        // If the inbox has as many partitions as the topic, `schedules::create` grows both.
         let is_taken_along = inbox.is_some_and(|inbox| inbox.partitions.len() as i32 == count);
         if count < partitions && !is_taken_along {
             let more = NewPartitions {
@@ -300,9 +311,12 @@ pub fn grow<'a>(admin: &'a Admin, queue: &'a Queue, partitions: i32) -> Operatio
                 assignment: None,
             };
             let more = BTreeMap::from([(name.to_owned(), more)]);
-            all(admin.create_partitions(&more, false).await?, |name| {
-                format!("topic {name}")
-            })?;
+            all(
+                admin
+                    .create_partitions(&more, /* validate_only */ false)
+                    .await?,
+                |name| format!("topic {name}"),
+            )?;
             done.push(format!("gave {name} {partitions} partitions"));
         }
         if has_inbox {
@@ -311,6 +325,7 @@ pub fn grow<'a>(admin: &'a Admin, queue: &'a Queue, partitions: i32) -> Operatio
             done.extend(schedules::create(admin, &inbox).await?);
         }
 
+        // As in `create`, the group gets a start in the new partitions.
         let settings = own_settings(admin, ConfigResource::group(name)).await?;
         if count < partitions
             && settings

@@ -1,4 +1,9 @@
 //! Deletes all parts of a queue.
+//!
+//! A queue is a topic of jobs, the share group of its workers, and a topic of dead letters. It may have an inbox: a
+//! topic of delayed jobs, whose scheduler has a group of the same name and keeps its state in changelog topics.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::time::Duration;
 
@@ -35,6 +40,7 @@ impl Deletion {
     #[inline(never)]
     pub fn plan<'a>(admin: &'a Admin, queue: &'a Queue) -> Operation<'a, Self> {
         Box::pin(async move {
+            // This fails for a topic that is no queue.
             queue.check(admin).await?;
             let name = queue.name();
             let inbox = queue.inbox();
@@ -63,6 +69,7 @@ impl Deletion {
                     topics.push(candidate);
                 }
             }
+            // A rule of the cluster may protect one of the topics, which would stop the deletion halfway.
             check_deletion(admin, &topics).await?;
             Ok(Self {
                 queue: queue.clone(),
@@ -86,6 +93,7 @@ impl Deletion {
     #[inline(never)]
     pub fn carry_out<'a>(&'a self, admin: &'a Admin) -> Operation<'a, ()> {
         Box::pin(async move {
+            // A worker may have started since the plan was made.
             if workers(admin, &self.queue).await? > 0 {
                 return Err(Error::Obstacles(vec![has_workers(&self.queue)]));
             }
@@ -100,6 +108,7 @@ impl Deletion {
                 until_unserved(admin, &self.queue.inbox()).await?;
             }
 
+            // A group is missing if it was never used, or if an interrupted run has deleted it.
             let mut deleted = admin.delete_groups(&self.groups).await?;
             deleted.retain(|(_, outcome)| {
                 !matches!(outcome, Err(refusal) if refusal.code == ErrorCode::GROUP_ID_NOT_FOUND)
@@ -117,7 +126,10 @@ impl Deletion {
                     change: ConfigChange::Delete,
                 });
                 let outcomes = admin
-                    .alter_configs(&[(resource, changes.collect())], false)
+                    .alter_configs(
+                        &[(resource, changes.collect())],
+                        /* validate_only */ false,
+                    )
                     .await?;
                 all(outcomes, |resource| {
                     format!("the settings of {}", resource.name)

@@ -1,4 +1,9 @@
 //! The jobs of a queue by where they stand.
+//!
+//! A queue is a topic of jobs with a share group of workers. A job is ready if a worker may get it now. Delayed jobs go
+//! to the queue's inbox, from which a scheduler delivers them.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use klamm_client::{Admin, AdminError, ErrorCode, IsolationLevel, OffsetSpec, Topic};
 
@@ -38,6 +43,7 @@ pub fn describe<'a>(admin: &'a Admin, queue: &'a Queue, now_ms: i64) -> Operatio
         let states = states(admin, queue, &topic).await?;
         let mut problems = problems_of(&states);
 
+        // One partition whose age is unknown makes the oldest age unknown.
         let mut ready_age_ms = Some(0);
         for (partition, state) in states.iter().filter(|(_, state)| state.counts().ready > 0) {
             let offset = state.first_ready_offset();
@@ -62,6 +68,7 @@ pub fn describe<'a>(admin: &'a Admin, queue: &'a Queue, now_ms: i64) -> Operatio
                     described.state().name()
                 ));
             }
+            // That count covers the inbox's whole life, so the topic decides whether any are left.
             if described.dead_letters > 0 {
                 problems.extend(refused_jobs(admin, queue).await?);
             }

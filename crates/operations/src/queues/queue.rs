@@ -1,4 +1,6 @@
 //! The names of a queue's parts, and how queues are told from other topics.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -81,15 +83,16 @@ impl Queue {
 #[inline(never)]
 pub fn list(admin: &Admin) -> Operation<'_, Vec<Queue>> {
     Box::pin(async move {
-        let topics = admin.list_topics(false).await?;
-        let groups = admin.list_groups(&[], &[]).await?;
+        let topics = admin.list_topics(/* include_internal */ false).await?;
+        let groups = admin.list_groups(/* states */ &[], /* kinds */ &[]).await?;
         let share_groups: BTreeSet<&str> = groups
             .iter()
             .filter(|group| group.protocol_type == shares::PROTOCOL_TYPE)
             .map(|group| &*group.id)
             .collect();
 
-        // A queue that has lost one of its topics has a problem, and must not vanish from sight.
+        // Either a share group or a dead-letter topic makes a name a candidate, so that a queue which has lost a part
+        // is still listed. The group's settings then decide.
         let with_letters: BTreeSet<&str> = topics
             .iter()
             .filter_map(|topic| topic.name.strip_prefix(LETTER_PREFIX))

@@ -1,4 +1,8 @@
 //! Has a queue's jobs run again: those that wait, and those among its dead letters.
+//!
+//! A queue is a topic of jobs with a share group of workers. A letter is a record of its dead-letter topic.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::BTreeMap;
 
@@ -144,6 +148,7 @@ struct Step {
     has_met_foreign: bool,
 }
 
+/// Reads the letters at these offsets. It stops early at a foreign letter, or after `BYTES_MAX`.
 async fn read_step(
     reader: &Reader<'_>,
     offsets: std::ops::Range<i64>,
@@ -159,6 +164,7 @@ async fn read_step(
         has_met_foreign: false,
     };
     let mut take = |letter: &Record<'_>| {
+        // No offset is taken twice. A visitor cannot end the read, so it ignores all after a foreign letter.
         if letter.offset < step.end_offset || step.has_met_foreign {
             return;
         }
@@ -179,6 +185,8 @@ async fn read_step(
     if step.has_met_foreign {
         return Ok(step);
     }
+    // A complete read also covers the offsets without a record at its end. A read that was cut short before any letter
+    // would be repeated for ever.
     if bytes <= BYTES_MAX {
         step.end_offset = offsets.end;
     } else if step.end_offset == offsets.start {
@@ -191,6 +199,7 @@ async fn read_step(
     Ok(step)
 }
 
+/// Writes the jobs to the queue's topic, and waits until all are acknowledged.
 async fn send(producer: &Producer, queue: &Queue, jobs: &[Job]) -> Result<(), Error> {
     let not_written = |reason: &dyn std::fmt::Display| {
         Error::Obstacles(vec![format!(
@@ -198,6 +207,7 @@ async fn send(producer: &Producer, queue: &Queue, jobs: &[Job]) -> Result<(), Er
         )])
     };
 
+    // All jobs are queued before the first wait, so that they share batches.
     let mut deliveries = Vec::with_capacity(jobs.len());
     for job in jobs {
         let headers = job.headers.iter().map(|header| Header {

@@ -1,4 +1,7 @@
 //! Cancels a pending record, and finds out whether there was one.
+//!
+//! An inbox is a topic of records for later delivery, which a scheduler reads and keeps as pending. A cancellation is a
+//! further record there, whose headers name the pending one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,7 +61,9 @@ pub fn cancel<'a>(
             key: name.as_bytes(),
             value: Some(value),
         };
+        // The headers borrow this text, so it is made outside the match.
         let entry = cancellation.entry();
+        // This asks the scheduler for a receipt: the outcome, stored in its state under the cancellation's offset.
         let mut headers = vec![header(RECEIPT, &b"true"[..])];
         let (key, partitions) = match cancellation {
             // Clients differ in the partition that they choose for a key, so all get it.
@@ -103,6 +108,7 @@ pub fn cancel<'a>(
             let delivered = delivery
                 .await
                 .map_err(|error| not_written(error.to_string()))?;
+            // The offset is unknown with `acks=0`, and after some retries. No receipt matches `i64::MAX`.
             offsets.insert(delivered.partition, delivered.offset.unwrap_or(i64::MAX));
         }
 

@@ -1,4 +1,7 @@
 //! Creates an inbox with the topics beside it, and checks that they are still as the scheduler needs them.
+//!
+//! An inbox is a topic of records for later delivery to its target topic. The scheduler is a stream application that
+//! reads it, and keeps the pending records and its other state in changelog topics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,10 +35,11 @@ const INBOX_SETTINGS: [(&str, &str); 4] = [
     ("retention.ms", "-1"),
     ("retention.bytes", "-1"),
 ];
+const COMPACTED: (&str, &str) = ("cleanup.policy", "compact");
 /// Small segments let compaction remove delivered records soon. An instance that has been away for longer than
 /// the tombstones live restores its stores again.
 const CHANGELOG_SETTINGS: [(&str, &str); 5] = [
-    ("cleanup.policy", "compact"),
+    COMPACTED,
     BROKERS_TIME,
     ("segment.bytes", "134217728"),
     ("segment.ms", "3600000"),
@@ -105,6 +109,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
             done: Vec::new(),
         };
         let partitions_before = existing.map(|topic| topic.partitions.len() as i32);
+        // An inbox never shrinks. `None` is left only for a new inbox without a given number.
         let partitions = new.partitions.max(partitions_before);
         let mut target_partitions = None;
         if let Some(topic) = find_topic(admin, target).await? {
@@ -117,6 +122,8 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
             target_partitions = Some(topic.partitions.len() as i32);
         }
 
+        // The cluster's rules for topics must accept all topics before the first changes. The target is part of that
+        // dry run if it is new, or grows with the inbox.
         let model = maker.topic(target, partitions.or(target_partitions), &[]);
         let mut topics = new_topics(inbox, &model);
         if target_partitions.is_none() || target_partitions == partitions_before {
@@ -129,6 +136,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
             None => maker.create(target, partitions, &[]).await?,
         };
 
+        // Changelogs and dead letters hold the inbox's records with additions, so they take larger batches.
         let large = MESSAGE_BYTES_MAX.to_string();
         let large = [("max.message.bytes", &*large)];
         let mut partitions = partitions.unwrap_or(target_partitions);
@@ -136,7 +144,7 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
             maker
                 .create(
                     &inbox.dead_letters(),
-                    Some(1),
+                    /* partitions */ Some(1),
                     &[&DEAD_LETTER_SETTINGS[..], &large].concat(),
                 )
                 .await?;
@@ -168,6 +176,8 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewInbox) -> Operation<'a, Vec<Stri
             .ensure(inbox.name(), partitions, &INBOX_SETTINGS)
             .await?;
 
+        // A scheduler works without the group's settings, so a refusal is only reported. Klamm's own setting goes in a
+        // second request, so that Apache Kafka still takes the others.
         if let Err(error) = set(admin, ConfigResource::group(inbox.name()), &GROUP_SETTINGS).await {
             maker.done.push(format!(
                 "a second scheduler keeps no standby, since the group's settings were refused: {error}"
@@ -282,9 +292,10 @@ pub fn check<'a>(admin: &'a Admin, inbox: &'a Inbox) -> Operation<'a, Vec<String
             }
         }
 
+        // Without compaction, retention would delete pending records. The changelogs' other settings are not required.
         let needed = [
             (inbox.name().to_owned(), &INBOX_SETTINGS[..]),
-            (inbox.changelog(PENDING), &CHANGELOG_SETTINGS[..1]),
+            (inbox.changelog(PENDING), &[COMPACTED][..]),
         ];
         for (topic, settings) in needed {
             for (name, wanted) in differences(admin, &topic, settings).await? {
@@ -331,6 +342,7 @@ pub fn check_names(target: &str, inbox: &Inbox) -> Result<(), Error> {
 async fn check_adoption(admin: &Admin, new: &NewInbox, existing: &Topic) -> Result<(), Error> {
     let name = new.inbox.name();
     let pending = new.inbox.changelog(PENDING);
+    // With that changelog beside it, the topic is an inbox and has its state.
     if find_topic(admin, &pending).await?.is_some() || new.accepts_loss {
         return Ok(());
     }
@@ -343,6 +355,7 @@ async fn check_adoption(admin: &Admin, new: &NewInbox, existing: &Topic) -> Resu
         IsolationLevel::ReadUncommitted,
     )
     .await?;
+    // A topic that never had a record has nothing to lose.
     if ends.values().all(|end| *end == 0) {
         return Ok(());
     }
@@ -445,9 +458,12 @@ impl Maker<'_> {
                     assignment: None,
                 },
             )]);
-            all(self.admin.create_partitions(&more, false).await?, |name| {
-                format!("topic {name}")
-            })?;
+            all(
+                self.admin
+                    .create_partitions(&more, /* validate_only */ false)
+                    .await?,
+                |name| format!("topic {name}"),
+            )?;
             self.done
                 .push(format!("gave {name} {partitions} partitions"));
         }

@@ -1,4 +1,7 @@
 //! The state of an inbox, computed from the committed state, the inbox itself and the present time.
+//!
+//! An inbox is a topic of records for later delivery. Its scheduler reads them as a group, deletes what it has read,
+//! and commits `Totals` for each partition: its counters, and the offset that it has read up to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -159,6 +162,8 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
             let read = totals
                 .get(&partition.partition)
                 .map(|totals| totals.read_offset);
+            // The position is the next offset that the scheduler reads. Its totals still have it if the group's offsets
+            // are gone. Offsets between it and the log start were deleted unread.
             let position = committed.get(partition).copied().or(read).unwrap_or(start);
             if position < start {
                 schedule.lost += (start - position) as u64;

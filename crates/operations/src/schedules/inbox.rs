@@ -61,11 +61,12 @@ impl Inbox {
 /// it has the scheduler's topics beside it, or has that suffix and records with the scheduler's headers.
 pub fn list(admin: &Admin) -> Operation<'_, Vec<Inbox>> {
     Box::pin(async move {
-        let topics = admin.list_topics(false).await?;
+        let topics = admin.list_topics(/* include_internal */ false).await?;
         let names: BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).collect();
         let mut inboxes = Vec::new();
         for topic in &topics {
             let inbox = Inbox::named(&*topic.name);
+            // These changelogs hold the scheduler's pending records and its counters.
             let is_prepared = [PENDING, TOTALS]
                 .iter()
                 .all(|store| names.contains(&*inbox.changelog(store)));
@@ -84,6 +85,7 @@ pub fn list(admin: &Admin) -> Operation<'_, Vec<Inbox>> {
             .iter()
             .filter_map(|name| name.strip_suffix(&pending_suffix))
             .map(Inbox::named);
+        // Any stream application may have a changelog with that suffix, so the dead-letter topic must be there too.
         inboxes.extend(orphans.filter(|inbox| {
             !names.contains(inbox.name()) && names.contains(&*inbox.dead_letters())
         }));

@@ -1,4 +1,7 @@
 //! Lists the records that are due next, by reading the changelog of the pending records once.
+//!
+//! A scheduler stores each record of its inbox topic there as an `Entry`, under an `EntryKey` that sorts in the order
+//! of delivery. A tombstone removes the entry.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -107,6 +110,7 @@ pub fn pending<'a>(
     selection: &'a Selection,
 ) -> Operation<'a, Listing> {
     Box::pin(async move {
+        // A missing inbox is an error. An inbox without the changelog has nothing pending.
         find_inbox(admin, inbox).await?;
         let Some(topic) = find_topic(admin, &inbox.changelog(PENDING)).await? else {
             return Ok(Listing::default());
@@ -121,7 +125,8 @@ pub fn pending<'a>(
         let mut bytes_left = selection.bytes_max;
         for reader in Reader::of_topic(admin, &topic).await? {
             let partition = reader.partition.partition;
-            // Everything below the next key has been delivered, and would push the pending records out.
+            // `next` is the scheduler's lower bound of the pending keys, and `None` if nothing is pending. Entries
+            // below it are gone, and would push pending ones out of `kept` until their tombstones are read.
             let Some(next) = totals.get(&partition).and_then(|totals| totals.next) else {
                 continue;
             };
@@ -147,6 +152,7 @@ pub fn pending<'a>(
                     topic.name
                 )])
             };
+            // A read that has exceeded its limit may have stopped early.
             bytes_left = bytes_left.checked_sub(bytes).ok_or_else(too_large)?;
         }
 
@@ -166,7 +172,8 @@ struct FirstRecords<'a> {
 }
 
 impl FirstRecords<'_> {
-    /// `None` if the record cannot be read.
+    /// Applies a record of the changelog to `kept`, unless its key is below `next`. `None` if the record cannot be
+    /// read.
     fn replay(&mut self, partition: i32, next: EntryKey, record: &Record<'_>) -> Option<()> {
         let position = Position {
             key: EntryKey::from_bytes(record.key?)?,

@@ -16,6 +16,10 @@ use crate::offsets::look_up;
 use crate::{Error, Operation};
 
 const FETCH_BYTES: i32 = 4 << 20;
+/// The size of a fetch for a few offsets, which would otherwise bring megabytes from beyond them.
+const SMALL_FETCH_BYTES: i32 = FETCH_BYTES / 64;
+/// With this epoch, the leader does not compare the fetch's epoch with its own.
+const ANY_LEADER_EPOCH: i32 = -1;
 /// The first look at the end of the totals covers this many offsets. Aborted transactions may need
 /// more.
 const TAIL_OFFSETS: i64 = 16;
@@ -32,6 +36,7 @@ pub(crate) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    /// Returns a reader for each partition. Fails if the offsets of any are refused, so none is taken for empty.
     pub(crate) async fn of_topic(admin: &'a Admin, topic: &Topic) -> Result<Vec<Self>, Error> {
         let partitions = partitions_of(topic);
         let starts = look_up(
@@ -82,19 +87,20 @@ impl<'a> Reader<'a> {
             let from = FetchFrom {
                 name: &self.partition,
                 topic_id: self.topic_id,
-                leader_epoch: -1,
+                leader_epoch: ANY_LEADER_EPOCH,
                 offset,
             };
             let size = if offsets.end - offset > TAIL_OFFSETS {
                 FETCH_BYTES
             } else {
-                FETCH_BYTES / 64
+                SMALL_FETCH_BYTES
             };
             let fetched = Committed::fetch(&connection, from, size)
                 .await?
                 .map_err(|code| self.refused(code))?;
             bytes += fetched.size();
 
+            // `Committed::read` skips markers, aborted records and those below `offset`, but knows no end.
             let mut within = |record: &Record<'_>| {
                 if record.offset < offsets.end {
                     visit(record);
@@ -104,7 +110,7 @@ impl<'a> Reader<'a> {
                 .read(&mut within)
                 .map_err(|_| self.refused(ErrorCode::CORRUPT_MESSAGE))?;
             if next_offset <= offset {
-                // A leader that is throttling, or has just taken over, would make the result too short.
+                // A leader that is throttling, or has just taken over, sends no batch. That must not pass for the end.
                 return Err(self.refused(ErrorCode::OFFSET_NOT_AVAILABLE));
             }
             offset = next_offset;

@@ -45,6 +45,7 @@ pub type States = BTreeMap<TopicPartition, PartitionState>;
 pub struct Destination {
     partition: TopicPartition,
     state: Carried,
+    /// Zero, and -1 for the epoch, unless `of_mirror` has asked the broker to check them.
     topic_id: Uuid,
     mirror_epoch: i32,
 }
@@ -327,6 +328,7 @@ fn estimated(summary: ShareGroupOffset, end_offset: i64) -> Option<PartitionStat
     })
 }
 
+/// Makes one attempt of `write`. Returns false if only the start offsets were written.
 async fn write_once(
     admin: &Admin,
     group: &str,
@@ -334,6 +336,7 @@ async fn write_once(
 ) -> Result<bool, Error> {
     let coordinator = admin.find_group_coordinator(group).await?;
     let coordinator = admin.connection(Some(coordinator)).await?;
+    // AlterShareState is Klamm's own request. Kafka's cannot carry the states of the records above the start offset.
     if !offers(&coordinator, ApiKey::AlterShareState) {
         let starts = destinations.iter().map(|destination| {
             (
@@ -374,7 +377,9 @@ fn alteration<'a>(group: &'a str, destinations: &'a [Destination]) -> AlterShare
             last_offset: range.last_offset,
             delivery_state: match range.standing {
                 Standing::Finished => ARCHIVED,
+                // These records were given up, and their dead letters have yet to be written.
                 Standing::Unwritten => ARCHIVING,
+                // A member's lock and the wait for a retry are not carried over.
                 Standing::Ready | Standing::Running | Standing::Waiting => AVAILABLE,
             },
             delivery_count: range.delivery_count,

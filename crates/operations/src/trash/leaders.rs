@@ -1,4 +1,6 @@
 //! Chooses the replicas with which a partition comes back.
+//!
+//! A copy is the log of a deleted partition that a broker still holds in its trash.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -18,7 +20,8 @@ pub(super) enum Choice {
     Nobody,
 }
 
-/// `copies` has an entry for each broker that has answered.
+/// `former` is the partition's state at the deletion. `copies` has an entry for each broker that has answered, which is
+/// `None` if the broker has no copy.
 pub(super) fn choose(
     former: &FormerPartition,
     copies: &BTreeMap<i32, Option<&HeldCopy>>,
@@ -28,12 +31,14 @@ pub(super) fn choose(
         .iter()
         .filter_map(|id| Some((*id, (*copies.get(id)?)?)));
     let mut held = Vec::from_iter(held);
-    // The former leader may have acknowledged records that no other replica has. Of equal logs, the preferred one leads.
+    // The newest log leads, since it may have acknowledged records that no other replica has. Of equal logs, the former
+    // leader's comes first, and then the order of the replicas counts.
     held.sort_by_key(|(id, copy)| {
         Reverse((copy.last_epoch, copy.end_offset, *id == former.leader))
     });
 
-    // A replica that was in sync may have lost its end in a crash since.
+    // `complete_replicas` are the former ISR and the eligible leader replicas. One of them may have been damaged since,
+    // or have lost its end in a crash.
     let committed = held.iter().map(|(_, copy)| copy.high_watermark).max();
     let complete = held.iter().filter(|(id, copy)| {
         former.complete_replicas.contains(id)

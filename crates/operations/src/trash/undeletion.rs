@@ -3,6 +3,10 @@
 //! 1. Each broker holds what it has of the topic, so that none of it expires, and describes it.
 //! 2. The coordinators get the groups' offsets. A consumer that still runs must not find the topic without them.
 //! 3. The controller puts the topic back into the metadata, with the replicas that have all records in sync.
+//!
+//! A deleted topic stays in the brokers' trash for a time. A copy is the log of one partition there.
+//!
+//! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,7 +57,7 @@ impl Undeletion {
             let brokers = brokers(admin).await?;
             hold_all(admin, &brokers, topic.id).await?;
 
-            let existing = admin.list_topics(true).await?;
+            let existing = admin.list_topics(/* include_internal */ true).await?;
             if existing.iter().any(|other| *other.name == *topic.name) {
                 let obstacle = format!(
                     "there is a topic {} again; stop its clients, or auto.create.topics.enable creates it once more, and \
@@ -68,6 +72,7 @@ impl Undeletion {
             let mut plan = Self::of(topic, &brokers, &holds)?;
 
             // A share group's state was deleted with the topic, and a queue's workers begin with the oldest job.
+            // A queue is a topic with a share group of its name. A failure to look that up does not stop the undelete.
             if Queue::named(&*topic.name)
                 .is_defined(admin)
                 .await
@@ -89,7 +94,8 @@ impl Undeletion {
         brokers: &BTreeMap<i32, bool>,
         holds: &Holds,
     ) -> Result<Self, Error> {
-        // A broker that has missed an undelete and a further deletion describes the first one.
+        // A broker that has missed an undelete and a further deletion describes the first deletion, so the highest
+        // partition epoch wins. A broker that has nothing of the topic lists no partitions.
         let epoch_of = |hold: &HoldDeletedTopicResponse<'_>| {
             hold.partitions.first().map(|first| first.partition_epoch)
         };
@@ -103,6 +109,7 @@ impl Undeletion {
             name: config.name.clone(),
             value: config.value.clone(),
         });
+        // A restart ends a broker's hold, so the controller refuses the request if one of these epochs has changed.
         let holders = holds.iter().map(|(id, hold)| Holder {
             broker_id: *id,
             broker_epoch: hold.broker_epoch,
@@ -128,6 +135,7 @@ impl Undeletion {
         Ok(plan)
     }
 
+    /// Adds each partition to the request, with an ISR that is chosen from the brokers' copies.
     fn add_partitions(
         &mut self,
         described: &HoldDeletedTopicResponse<'_>,
@@ -161,6 +169,7 @@ impl Undeletion {
                 }
             };
 
+            // The ISR is never empty, and has only brokers that have answered. Its first member leads.
             if copies[&isr[0]].is_some_and(|copy| copy.has_open_transaction) {
                 self.notes.push(format!(
                     "{name} was deleted during a transaction, whose marker it may never get"
@@ -248,11 +257,17 @@ impl Undeletion {
             let ids = self.groups.iter().map(|group| group.group_id.to_string());
             let mut left = BTreeMap::from_iter(ids.map(|id| (id, ErrorCode::NOT_COORDINATOR)));
 
+            // No coordinator is looked up: each broker gets all groups that are left, and takes those that it
+            // coordinates. The other brokers' `NOT_COORDINATOR` must not hide the coordinator's own error.
             let deadline = Instant::now() + CATCH_UP_TIME_MAX;
             while !left.is_empty() && Instant::now() < deadline {
                 for holder in &self.request.holders {
                     let response = call(admin, holder.broker_id, &request).await?;
-                    check("the groups' offsets", response.error_code, None)?;
+                    check(
+                        "the groups' offsets",
+                        response.error_code,
+                        /* message */ None,
+                    )?;
                     for group in response.groups {
                         match group.error_code {
                             ErrorCode::NOT_COORDINATOR => {}

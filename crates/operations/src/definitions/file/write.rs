@@ -1,4 +1,7 @@
 //! Writes definitions as YAML that every YAML reader parses to the same values.
+//!
+//! The first argument of `Writer::line`, `field`, `map` and `list` is the depth of the indentation. The fields of a
+//! list's item are two deeper than the list's key, which leaves room for the `- `.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -26,7 +29,8 @@ struct Writer {
 }
 
 impl Definitions {
-    /// Returns the text of a file. A part that is `None` is left out, and `unread` stands in comments.
+    /// Returns the text of a file. A part that is `None` is left out. The sentences of `unread`, on what the cluster
+    /// did not show, come first as comments.
     pub fn to_yaml(&self) -> String {
         let mut out = Writer::default();
         for sentence in &self.unread {
@@ -47,6 +51,7 @@ impl Definitions {
             let Some(mut resources) = resources.clone() else {
                 continue;
             };
+            // A cluster's definitions name every serving broker, also one without settings.
             resources.retain(|_, settings| !settings.is_empty());
             out.map(0, part, &resources, |out, name, settings| {
                 out.settings(1, name, settings)
@@ -54,6 +59,8 @@ impl Definitions {
         }
 
         if let Some(acls) = &self.acls {
+            // ACLs that differ only in their operation become one item. The set sorts by operation last, so they are
+            // neighbours.
             let acls: Vec<_> = acls.iter().collect();
             let but_operation = |acl: &AclEntry| AclEntry {
                 operation: String::new(),
@@ -194,6 +201,7 @@ impl Writer {
         });
     }
 
+    /// Writes an item of a subject's `versions`, with the schema's text as a literal block if possible.
     fn version(
         &mut self,
         Version {
@@ -230,7 +238,8 @@ impl Writer {
 
         let text = readable(schema);
         let body = text.strip_suffix('\n').unwrap_or(&text);
-        // A block has no escapes, and its first and last lines decide how it is read.
+        // A literal block has no escapes, and YAML treats white space at its start and end specially. Such a text is
+        // quoted instead.
         if body.is_empty() || body.trim() != body || body.contains(|c| c != '\n' && needs_escape(c))
         {
             return self.field(5, "schema", &text);
@@ -244,6 +253,7 @@ impl Writer {
                 "schema: |"
             },
         );
+        // An empty line is not indented, so that it has no trailing spaces.
         for line in body.split('\n') {
             self.line(if line.is_empty() { 0 } else { 6 }, line);
         }
@@ -349,6 +359,7 @@ fn needs_escape(c: char) -> bool {
 
 /// Spreads the one-line JSON of a registry over lines, one for each member. No token changes.
 fn readable(schema: &Schema) -> String {
+    // Protobuf is no JSON, and JSON with spaces has its author's layout.
     if !matches!(schema.schema_type, SchemaType::Avro | SchemaType::Json)
         || without_spaces(&schema.text) != schema.text
     {
@@ -358,9 +369,10 @@ fn readable(schema: &Schema) -> String {
     let mut out = String::new();
     let mut depth = 0usize;
     let mut characters = json_characters(&schema.text).peekable();
-    while let Some((c, is_text)) = characters.next() {
+    while let Some((c, is_in_string)) = characters.next() {
         match c {
-            _ if is_text => out.push(c),
+            _ if is_in_string => out.push(c),
+            // An empty object or array stays on its line.
             '{' | '['
                 if let Some((end, _)) =
                     characters.next_if(|(next, _)| matches!(next, '}' | ']')) =>
