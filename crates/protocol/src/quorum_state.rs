@@ -97,6 +97,7 @@ pub fn to_json(state: &QuorumStateData<'_>, version: i16) -> Result<String, Enco
     // Encoding the binary form checks that the version can carry the state.
     state.encode(&mut Writer::new(), version)?;
 
+    // The fields are written in Kafka's order, so that the file is the same byte for byte.
     let mut fields = Vec::new();
     let mut field = |name: &str, value: &dyn Display| fields.push(format!("\"{name}\":{value}"));
     if version == 0 {
@@ -112,6 +113,7 @@ pub fn to_json(state: &QuorumStateData<'_>, version: i16) -> Result<String, Enco
             .iter()
             .flatten()
             .map(|voter| json!({ "voterId": voter.voter_id }));
+        // Absent voters are written as `null`, and not as an empty list.
         let voters = state
             .current_voters
             .as_ref()
