@@ -59,6 +59,7 @@ impl Quorum {
             last_fetch_ms: now_ms,
             last_caught_up_ms: now_ms,
         };
+        // The leader tracks the progress of all other voters, so the voter without an entry is this node.
         let voters =
             self.current_voters()
                 .iter()

@@ -27,6 +27,7 @@ impl Quorum {
         (response, outputs)
     }
 
+    /// Returns whether the vote is granted. A later epoch is adopted even if it is not.
     fn try_vote(
         &mut self,
         now_ms: i64,
@@ -55,9 +56,10 @@ impl Quorum {
             return Err(ErrorCode::FENCED_LEADER_EPOCH);
         }
         if epoch > self.epoch {
-            self.become_unattached(now_ms, epoch, None, outputs);
+            self.become_unattached(now_ms, epoch, /* leader_id */ None, outputs);
         }
 
+        // The request names the voter that it is meant for, by id and directory. Version 0 names none, which is -1.
         if request.voter.id >= 0 && !request.voter.matches(self.config.local.key) {
             return Err(ErrorCode::INVALID_VOTER_KEY);
         }
@@ -65,10 +67,12 @@ impl Quorum {
         let granted = self.would_vote(now_ms, request);
         // A pre-vote binds nobody, so only a real vote is stored.
         if granted && !pre_vote {
+            // The only other role that grants a vote is a follower that has stored this very vote.
             if let Role::Unattached { voted, .. } | Role::Prospective { voted, .. } = &mut self.role
             {
                 *voted = Some(candidate);
             }
+            // This outputs the changed election state for the disk.
             self.settle(outputs);
         }
         Ok(granted)

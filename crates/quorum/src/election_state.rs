@@ -61,7 +61,7 @@ impl ElectionState {
         )
     }
 
-    /// Reads the file's text.
+    /// Reads the file's text. An id of -1 means no leader, or no vote. Version 0 has no directory for the vote.
     pub fn from_json(text: &[u8]) -> Result<Self, ElectionStateError> {
         let value: Value =
             serde_json::from_slice(text).map_err(|_| ElectionStateError::NotAnObject)?;

@@ -1,4 +1,7 @@
 //! Following: finding the leader, fetching from it, and hearing from it.
+//!
+//! A node is free if it has no request in flight (`Link::Waiting`) and no backoff. `loss` is what this replica's disk
+//! has lost: records, or its epoch and vote. It does not stand for election until it has made up for that.
 
 use klamm_metadata::snapshot::SnapshotId;
 use klamm_protocol::ErrorCode;
@@ -100,7 +103,7 @@ impl Quorum {
     /// node for the leader.
     pub(crate) fn send_fetch(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
         // A fetch tells the leader that all records below its offset are durable, so it waits for
-        // the flush.
+        // the flush. Only one fetch is in flight at a time.
         if self.log.flushed_offset < self.log.end_offset
             || self
                 .links
@@ -110,6 +113,7 @@ impl Quorum {
             return;
         }
 
+        // A replica that has lost its vote first asks each other voter, to learn the latest epoch.
         let unheard = self.unheard_voter();
         let target = match &self.role {
             Role::Follower(follower) if follower.is_loading_snapshot => None,
@@ -123,6 +127,7 @@ impl Quorum {
 
         let OffsetAndEpoch { offset, epoch } = self.log.end();
         // A voter that has forgotten a later epoch must not help the leader of an earlier one to commit.
+        // So it fetches with the id -1, whose progress the leader does not count.
         let replica = if self.loss.is_vote_lost {
             ReplicaKey::of_id(-1)
         } else {
@@ -164,6 +169,7 @@ impl Quorum {
         let mut outputs = Vec::new();
         self.answered(from);
 
+        // `learn` adopts the sender's epoch and leader, and returns false if they contradict what this node knows.
         let is_stale = response.info.epoch < self.epoch;
         if !is_stale
             && self.learn(
@@ -179,6 +185,7 @@ impl Quorum {
                 ErrorCode::NONE if follows_sender => {
                     self.take_fetched(now_ms, from, response, &mut outputs)
                 }
+                // The sender refused the fetch, but is now known as the leader, so it is asked again without a backoff.
                 ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::NOT_LEADER_OR_FOLLOWER
                     if follows_sender => {}
                 _ => {
@@ -193,6 +200,8 @@ impl Quorum {
             let retry_ms = now_ms + self.config.retry_backoff_ms;
             self.links.insert(from, Link::BackingOff(retry_ms));
         }
+        // A voter counts as heard once this replica's epoch is at least the one that it has told. The loss ends when
+        // the lost records are back and enough voters are heard.
         if self.loss.is_vote_lost && (0..=self.epoch).contains(&response.info.epoch) {
             self.heard.insert(from);
         }
@@ -202,6 +211,7 @@ impl Quorum {
         outputs
     }
 
+    /// Applies a successful response of the leader, which also proves that the leader is alive.
     fn take_fetched(
         &mut self,
         now_ms: i64,
@@ -226,11 +236,14 @@ impl Quorum {
                     response.high_watermark.min(self.log.end_offset),
                     outputs,
                 );
+                // A leader has a high watermark only after a commit in its own epoch. A log that reaches it has every
+                // committed record, which makes up for a loss of unknown extent.
                 if (1..=self.log.end_offset).contains(&response.high_watermark) {
                     self.note_caught_up();
                 }
             }
             FetchedContents::Diverging(end) => self.truncate_to(*end, outputs),
+            // A snapshot replaces the whole log, so this one would drop committed records. The node stops instead.
             FetchedContents::Snapshot(id) if id.end_offset < self.known_committed() => {
                 outputs.push(Output::CommittedIsMissing {
                     leader_end: OffsetAndEpoch {
@@ -265,6 +278,7 @@ impl Quorum {
         }
     }
 
+    /// Returns the offset below which this run or an earlier one has seen all records committed.
     fn known_committed(&self) -> i64 {
         self.high_watermark.max(self.committed_offset)
     }
@@ -295,6 +309,7 @@ impl Quorum {
         // Control records are in force from their append on, so those that were cut off are undone.
         self.restore_kraft_version(end_offset);
 
+        // The voter sets are sorted by the offsets of their records. The oldest stays, since there is always one.
         let kept = self
             .voters
             .partition_point(|set| set.offset < end_offset)

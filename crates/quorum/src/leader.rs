@@ -93,6 +93,7 @@ impl Quorum {
             voter_id,
             ..Voter::default()
         };
+        // Version 0 of the message names voters by id alone.
         let mut records = vec![ControlRecord::LeaderChange(LeaderChangeMessage {
             version: 0,
             leader_id: self.config.local.key.id,
@@ -108,8 +109,10 @@ impl Quorum {
         let own = voters
             .get(local.key.id)
             .filter(|own| own.key.matches(local.key));
+        // A negative offset means that the voters are from the settings or the formatting snapshot, and not the log.
         let is_outdated = *offset < 0 || own.is_some_and(|own| own != local);
 
+        // At level 0 the voters are static, and are never written to the log.
         if self.kraft_version > 0 && is_outdated {
             let level = KRaftVersionRecord {
                 version: 0,
@@ -208,7 +211,10 @@ impl Quorum {
         Ok(())
     }
 
+    /// Records that a replica has flushed this log up to `offset`, and forgets the observers that have stopped
+    /// fetching.
     fn note_fetch(&mut self, now_ms: i64, replica: ReplicaKey, offset: i64) {
+        // A fetch without a replica id acknowledges nothing, and this node's own progress is its flushed offset.
         if replica.id < 0 || replica.id == self.config.local.key.id {
             return;
         }
@@ -268,6 +274,8 @@ impl Quorum {
             .filter_map(|id| self.end_offset_of(leader, id))
             .collect();
         ends.sort_unstable_by(|one, other| other.cmp(one));
+        // In descending order, this is the highest offset that a majority has. Voters that have not fetched in this
+        // epoch are missing from the list.
         let Some(&end) = ends.get(voters.majority() - 1) else {
             return;
         };
@@ -279,6 +287,7 @@ impl Quorum {
             return;
         }
 
+        // With `is_announced`, `settle` outputs that this node leads, unless it has done so before.
         if let Role::Leader(leader) = &mut self.role {
             leader.high_watermark = Some(end);
             leader.is_announced = true;
@@ -288,6 +297,7 @@ impl Quorum {
         // all earlier records.
         self.raise_high_watermark(end, outputs);
         self.settle(outputs);
+        // A leader resigns once its own removal from the voters is committed.
         self.leave_if_removed(now_ms, outputs);
     }
 
@@ -364,6 +374,7 @@ impl Quorum {
         }
         leader.begin_epoch_due_ms = now_ms + period_ms;
 
+        // The time is -1 for a voter that has not fetched in this epoch.
         let is_silent = |id: &i32| {
             let last_fetch_ms = leader
                 .voters
@@ -377,6 +388,7 @@ impl Quorum {
             let Some(voter) = self.current_voters().get(id).map(|voter| voter.key) else {
                 continue;
             };
+            // A voter with a request in flight or a backoff waits for the next period.
             if self.is_free(id) {
                 let request = BeginEpochRequest {
                     voter,

@@ -144,6 +144,7 @@ impl LogState {
                 offset: end,
                 epoch: self.epochs[index].epoch,
             },
+            // The log has no record of this epoch or an earlier one, so only the snapshot can tell.
             None => match self.earliest_snapshot {
                 Some(id) if id.epoch == epoch => OffsetAndEpoch {
                     offset: id.end_offset,
@@ -156,6 +157,7 @@ impl LogState {
                         epoch: id.epoch,
                     }
                 }
+                // Epoch 0 means that no such epoch is known.
                 _ => OffsetAndEpoch {
                     offset: self.start_offset,
                     epoch: 0,

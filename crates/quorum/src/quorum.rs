@@ -111,6 +111,8 @@ pub struct Quorum {
     pub(crate) high_watermark: i64,
     /// The same as of an earlier run. Those records are replayed only once a leader confirms them.
     pub(crate) committed_offset: i64,
+    /// The records or the vote that the disk has lost. Until it has made up for them, the replica does not stand for
+    /// election.
     pub(crate) loss: Loss,
     /// The nodes that have told their epoch since the vote was lost.
     pub(crate) heard: BTreeSet<i32>,
@@ -143,6 +145,7 @@ impl Quorum {
             committed_offset,
         } = start;
 
+        // This is a placeholder until `resume` sets the role.
         let role = Role::Unattached {
             leader_id: None,
             voted: None,
@@ -177,6 +180,7 @@ impl Quorum {
 
         let mut outputs = Vec::new();
         quorum.resume(now_ms, &election, &mut outputs);
+        // A loss may be over at once: the only voter, for example, has nobody to ask for the latest epoch.
         quorum.review_loss(&mut outputs);
         if quorum.is_only_voter() && quorum.may_stand() {
             quorum.become_candidate(now_ms, &mut outputs);
@@ -189,8 +193,14 @@ impl Quorum {
     /// unflushed records that its followers have, so it must not append in that epoch again.
     fn resume(&mut self, now_ms: i64, election: &ElectionState, outputs: &mut Vec<Output>) {
         let local = self.config.local.key;
+        // The file is missing or older than the log, so its leader and vote are those of a past epoch.
         if election.epoch < self.log.last_epoch() {
-            return self.become_unattached(now_ms, self.log.last_epoch(), None, outputs);
+            return self.become_unattached(
+                now_ms,
+                self.log.last_epoch(),
+                /* leader_id */ None,
+                outputs,
+            );
         }
 
         match election.leader_id {
@@ -210,8 +220,10 @@ impl Quorum {
             Some(leader) if leader != local.id && self.current_voters().get(leader).is_some() => {
                 self.become_follower(now_ms, election.epoch, leader, outputs);
             }
+            // No leader is known, or it is not among the voters.
             leader_id => {
                 // A leader's file names no vote, and its damaged log may not name it as a voter.
+                // It has voted for itself, and must not vote for another in the same epoch.
                 let has_led = leader_id == Some(local.id) && !self.loss.is_none();
                 let voted = election.voted.or(has_led.then_some(local));
                 let leader_id = leader_id.filter(|&leader| leader != local.id);
@@ -346,6 +358,7 @@ impl Quorum {
                 ..
             } => Some(*election_deadline_ms),
             Role::Follower(follower) => self.may_stand().then_some(follower.fetch_deadline_ms),
+            // The only voter has nobody to hear from, or to announce its epoch to.
             Role::Leader(_) if self.is_only_voter() => None,
             Role::Leader(leader) => Some(
                 leader
@@ -386,10 +399,10 @@ impl Quorum {
                 election_deadline_ms,
                 ..
             } if now_ms >= *election_deadline_ms => {
-                // A removed voter must not raise the epoch. It would then reject every message of
-                // the others as stale.
+                // A voter leaves the epoch that it has led. A removed voter must not raise the epoch, since it would
+                // then reject every message of the others as stale.
                 let epoch = self.epoch + i32::from(self.is_electable());
-                self.become_unattached(now_ms, epoch, None, &mut outputs);
+                self.become_unattached(now_ms, epoch, /* leader_id */ None, &mut outputs);
             }
             Role::Follower(follower)
                 if now_ms >= follower.fetch_deadline_ms && self.may_stand() =>
@@ -404,6 +417,7 @@ impl Quorum {
             _ => {}
         }
 
+        // A node whose request has timed out, or whose backoff is over, can be sent the next request.
         self.links.retain(|_, link| match link {
             Link::Waiting(until_ms) | Link::BackingOff(until_ms) => *until_ms > now_ms,
         });
@@ -528,6 +542,7 @@ impl Quorum {
         );
 
         if let Role::Leader(leader) = &self.role {
+            // 0 stands for no commit in this epoch yet.
             let committed = leader.high_watermark.unwrap_or(0);
             assert!(
                 committed == 0 || committed > leader.epoch_start_offset,
@@ -770,6 +785,7 @@ impl Quorum {
         let leader_id = leader_id
             .filter(|&leader| leader != local || epoch > self.epoch || known == Some(local));
 
+        // An epoch has only one leader, and this node cannot lead an epoch that it has not reached.
         let contradicts =
             epoch == self.epoch && leader_id.is_some() && known.is_some() && leader_id != known;
         if contradicts || epoch > self.epoch && leader_id == Some(local) {
@@ -779,7 +795,7 @@ impl Quorum {
         // A prospective voter has given up this epoch's leader. A report from a node that has not
         // noticed yet must not end its pre-vote.
         let has_lost_leader = matches!(self.role, Role::Prospective { .. }) && known.is_some();
-        let follows = matches!(
+        let is_attached = matches!(
             self.role,
             Role::Follower(_) | Role::Leader(_) | Role::Resigned { .. }
         );
@@ -787,8 +803,10 @@ impl Quorum {
             Some(leader) if epoch > self.epoch => {
                 self.become_follower(now_ms, epoch, leader, outputs)
             }
-            None if epoch > self.epoch => self.become_unattached(now_ms, epoch, None, outputs),
-            Some(leader) if epoch == self.epoch && !follows && !has_lost_leader => {
+            None if epoch > self.epoch => {
+                self.become_unattached(now_ms, epoch, /* leader_id */ None, outputs)
+            }
+            Some(leader) if epoch == self.epoch && !is_attached && !has_lost_leader => {
                 self.become_follower(now_ms, epoch, leader, outputs);
             }
             _ => {}

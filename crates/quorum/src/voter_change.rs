@@ -29,7 +29,6 @@ pub enum VoterChangeError {
     AlreadyVoter(i32),
     /// No such voter.
     #[error("replica {0} with that directory id is not a voter")]
-    /// The only voter cannot be removed.
     NoSuchVoter(i32),
     /// The only voter cannot go.
     #[error("the only voter cannot be removed")]
@@ -157,10 +156,12 @@ impl Quorum {
         let voters = self.current_voters().clone();
         let mut newest_first = self.voters.iter().rev().map(|set| &set.voters);
         let before = newest_first.nth(1).cloned().unwrap_or_default();
+        // Only a leader tracks progress.
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
 
+        // A new voter keeps the progress that it had as an observer. The other voters keep their entries.
         for voter in voters.iter().filter(|voter| voter.key.id != local) {
             let known = observer(leader, voter.key).map(|(key, progress)| (*key, *progress));
             if let Some((key, _)) = known {
@@ -176,6 +177,8 @@ impl Quorum {
             .copied()
             .filter(|&id| voters.get(id).is_none())
             .collect();
+        // A removed voter no longer counts towards the majority that must fetch, and becomes an observer. Observers are
+        // known by id and directory, and only the previous voter set has its directory.
         for id in gone {
             leader.fetched.remove(&id);
             if let Some(progress) = leader.voters.remove(&id) {

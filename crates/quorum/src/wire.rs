@@ -248,6 +248,7 @@ impl EndEpochRequest {
             partition_index: PARTITION,
             leader_id: self.leader_id,
             leader_epoch: self.epoch,
+            // Only version 0 has this field. Later versions name the successors in the next one.
             preferred_successors: Vec::new(),
             preferred_candidates: self.preferred_candidates.iter().map(candidate).collect(),
         };
@@ -425,6 +426,7 @@ impl FetchReply {
             partition_index: PARTITION,
             error_code: self.info.error,
             high_watermark: self.high_watermark,
+            // The metadata log has no transactional producers.
             last_stable_offset: -1,
             log_start_offset,
             current_leader: fetch_response::LeaderIdAndEpoch {
@@ -444,6 +446,7 @@ impl FetchReply {
             FetchAnswer::Snapshot(SnapshotId { end_offset, epoch }) => {
                 partition.snapshot_id = fetch_response::SnapshotId { end_offset, epoch };
             }
+            // The caller adds the records, and a refusal has only its error code.
             FetchAnswer::Records { .. } | FetchAnswer::Refused => {}
         }
 

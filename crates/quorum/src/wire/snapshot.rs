@@ -99,6 +99,7 @@ impl SnapshotPiece {
 
     /// Returns the response as it is sent. The sender adds the bytes.
     pub fn to_wire(&self, leader: Option<&NodeAddress>) -> FetchSnapshotResponse<'static> {
+        // The leader is named only with its address, since a Kafka replica exits when it hears of one without.
         let leader = reachable(&self.info, leader);
         let partition = fetch_snapshot_response::PartitionSnapshot {
             index: PARTITION,
@@ -113,6 +114,7 @@ impl SnapshotPiece {
             },
             size: self.size,
             position: self.position,
+            // This encodes only the length, and leaves a gap for the bytes.
             unaligned_records: Some(Records::External(self.length)),
         };
 
@@ -153,6 +155,8 @@ impl SnapshotPiece {
         let size = partition.size;
         let position = partition.position;
 
+        // `sole` has checked that there is exactly one topic and partition. Decoding yields `Bytes`, or `None` for
+        // null.
         let records = response.topics[0].partitions[0].unaligned_records.take();
         let bytes = match records {
             Some(Records::Bytes(bytes)) => bytes.into_owned(),
