@@ -135,12 +135,14 @@ impl Envelopes {
 
 impl Shape {
     /// `holder` names the field that has this schema. `None` if the JSON is not a schema of Connect's.
+    /// `bytes` collects the names of the fields whose values stay Base64.
     fn of(schema: &Json<'_>, holder: &str, bytes: &mut BTreeSet<String>) -> Option<Self> {
         let text = |name| member(schema, name).map(Json::text);
         let name = text("name").unwrap_or_default();
 
         Some(match &*text("type")? {
             "bytes" => {
+                // Bytes are a decimal only with that logical name and a usable scale.
                 let scale = member(schema, "parameters")
                     .filter(|_| name == DECIMAL)
                     .and_then(|parameters| scale(member(parameters, "scale")?));
@@ -164,6 +166,7 @@ impl Shape {
             }
             "array" => Self::Array(Self::of(member(schema, "items")?, holder, bytes)?.into()),
             "map" => {
+                // Keys are shown as they are stored. Their schema is read only to check it, and to find bytes in it.
                 Self::of(member(schema, "keys")?, holder, bytes)?;
                 Self::Map(Self::of(member(schema, "values")?, holder, bytes)?.into())
             }
@@ -176,6 +179,7 @@ impl Shape {
 
     /// Replaces each stored form in a value by what it means.
     fn show(&self, json: &mut Json<'_>) {
+        // `None` keeps the value: it is plain, does not fit its schema, or is a container that was changed in place.
         let meaning = match (self, &mut *json) {
             (Self::Decimal { scale }, Json::Text(coded)) => decimal(coded, *scale),
             (Self::VariableDecimal, parts) => variable_decimal(parts),

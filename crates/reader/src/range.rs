@@ -43,6 +43,7 @@ pub async fn ranges(
 
     let mut ranges = Ranges::new();
     for (partition, end) in ends {
+        // The two offsets come from separate requests, and `clamp` panics if the start is above the end.
         let start = starts.get(&partition).map_or(0, |start| end.min(*start));
         let offset = |boundary, times: &Offsets| match boundary {
             Boundary::Beginning => start,
@@ -55,6 +56,7 @@ pub async fn ranges(
         };
 
         let first = offset(from, &from_times);
+        // Boundaries in the wrong order give an empty range.
         let last = offset(until, &until_times).max(first);
         ranges.insert(partition, first..last);
     }

@@ -96,6 +96,7 @@ pub async fn keep_last(
     ranges: &mut Ranges,
     count: i64,
 ) -> Result<(), ScanError> {
+    // A range of at most `count` offsets has at most that many records, so it stays whole.
     let mut searches = BTreeMap::new();
     for (name, range) in ranges.iter_mut() {
         if count == 0 {
@@ -129,6 +130,7 @@ pub async fn keep_last(
                 range.start = first;
                 return false;
             }
+            // A search that reaches the start has found too few records, and its range stays whole.
             search.unread_end > range.start
         });
         window_size = window_size.saturating_mul(WINDOW_GROWTH);

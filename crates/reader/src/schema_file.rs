@@ -96,6 +96,7 @@ impl SchemaFile {
         let Some(payload) = payload else {
             return Content::Null;
         };
+        // With a header that names the schema, the deserializer takes all bytes for data. Every id leads to the file.
         let bare = Payload {
             bytes: payload.bytes,
             header: Some(payload.header.unwrap_or(&self.prefix)),
@@ -103,13 +104,16 @@ impl SchemaFile {
         let as_bare = self.deserializer.to_json_text(bare).await;
 
         // Avro's values can begin with zero bytes, as an id does. So both readings are tried.
+        // The bytes may have an id if the magic byte 0 is followed by a number from 1 to 2^24 - 1.
         let has_id = payload.header.is_none()
             && matches!(payload.bytes, [0, 0, id @ ..] if id.get(..3).is_some_and(|id| id != [0; 3]));
         let decoded = if has_id {
-            // The deserializer would parse the file again for each further id.
+            // The record's id is replaced with the file's, since the deserializer would parse the file again for each
+            // further id.
             let renumbered = [&self.prefix[..ID_BYTES], &payload.bytes[ID_BYTES..]].concat();
             let behind_id = self.deserializer.to_json_text(Payload::new(&renumbered));
             match (as_bare, behind_id.await) {
+                // Either reading could be the wrong one, so the bytes are shown with the reason.
                 (Ok(_), Ok(_)) => {
                     let reason = "both with and without a schema id in its first bytes";
                     let reason = format!("it fits {} {reason}", self.name);
@@ -124,6 +128,7 @@ impl SchemaFile {
 
         let reason = match decoded {
             Ok(json) => {
+                // Only the first Protobuf field that the file lacks is reported.
                 if let Some(omission) = self.omission_in(if has_id { payload } else { bare }) {
                     self.omission = Some(omission);
                     self.watched = None;
@@ -171,7 +176,9 @@ fn unknown_field(message: &DynamicMessage) -> Option<String> {
 /// Returns the schema, and behind it the files that it imports. A reference's subject is the index of
 /// its file. An import without a file may be a well-known one, which the parser has.
 fn with_imports(path: &Path, schema: Schema) -> Result<Vec<Schema>, SchemaFileError> {
+    // An import may be relative to any folder above the file, and only an absolute path names them all.
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    // The name under which each of `schemas` is imported. The first has none.
     let mut names = vec![String::new()];
     let mut schemas = vec![schema];
 
@@ -196,6 +203,7 @@ fn with_imports(path: &Path, schema: Schema) -> Result<Vec<Schema>, SchemaFileEr
             schemas[next].references.push(Reference {
                 name,
                 subject: index.to_string(),
+                // `answer` gives each file this one version.
                 version: 1,
             });
         }
