@@ -153,7 +153,8 @@ pub fn validate_and_inspect<'a>(
     let source = compression(batch.header()).map_err(ProduceError::Records)?;
 
     let mut checks = RecordChecks::new(batch.header(), rules);
-    // A closure for both loops would not be inlined, and the call costs more than the look at an id.
+    // Uncompressed records are read in place, and others are decompressed one by one. The loops repeat their body
+    // because a shared closure would not be inlined, and its call costs more than a cheap `inspect`.
     if source == Compression::None {
         for record in RecordIter::new(batch.header(), batch.body()) {
             let record = record.map_err(ProduceError::Records)?;

@@ -52,6 +52,7 @@ impl Encoder {
 
     /// Appends the compressed block to `out`.
     pub(super) fn encode(&mut self, block: &[u8], out: &mut Vec<u8>) {
+        // No match reaches into an earlier block.
         self.last.fill(NONE);
         self.previous.clear();
         self.previous.resize(block.len(), NONE);
@@ -65,7 +66,7 @@ impl Encoder {
                 continue;
             };
 
-            // A longer match a byte on is worth a literal.
+            // Lazy matching: if a longer match begins at the next byte, this byte becomes a literal.
             while at + 1 + LAST_MATCH_BYTES <= block.len()
                 && let Some(next) = self
                     .longest(block, at + 1)
@@ -75,11 +76,8 @@ impl Encoder {
                 found = next;
             }
 
-            write_sequence(
-                &block[written..at],
-                Some((at - found.from, found.length)),
-                out,
-            );
+            let distance = at - found.from;
+            write_sequence(&block[written..at], Some((distance, found.length)), out);
             at += found.length;
             written = at;
         }
