@@ -34,12 +34,15 @@ pub struct Config {
     /// For HTTPS listeners, and for forwarding to those of other nodes.
     pub(crate) tls: SecuritySettings,
     pub(crate) login: LoginConfig,
+    /// The name under which other nodes reach this one; by default the listener's or the machine's.
     pub(crate) host_name: Option<String>,
     pub(crate) allowed_hosts: Vec<String>,
     pub(crate) allowed_origins: Vec<String>,
     pub(crate) topic: String,
+    /// `None` gives a new topic one replica on each broker, up to three.
     pub(crate) replication_factor: Option<i16>,
     pub(crate) group_id: String,
+    /// Whether this node may be elected as the leader, which writes to the topic.
     pub(crate) is_eligible: bool,
     pub(crate) session_timeout: Duration,
     pub(crate) compatibility: String,
@@ -52,7 +55,7 @@ pub struct Config {
     pub(crate) checks_rights: bool,
     /// The claim of a token that names its user in the audit log.
     pub(crate) name_claim: String,
-    /// Settings of the callers' clients, which override those of the registry's own.
+    /// Settings of the Kafka clients that log in for the callers of the REST API. They override those in `client`.
     callers: Vec<(String, String)>,
 }
 
@@ -61,6 +64,7 @@ pub struct Config {
 pub(crate) struct LoginConfig {
     pub(crate) is_required: bool,
     pub(crate) realm: String,
+    /// A user needs one of these. `*` stands for any role, and `**` also admits users without one.
     pub(crate) roles: Vec<String>,
     pub(crate) open_paths: Vec<String>,
     pub(crate) users_file: Option<PathBuf>,
@@ -143,6 +147,7 @@ impl Config {
                 self.compatibility = one_of(value, &LEVELS).map_err(invalid)?.to_owned()
             }
             "kafkastore.bootstrap.servers" => {
+                // Confluent's files have `PLAINTEXT://host:port`, and the client takes only the address.
                 let servers = value
                     .split(',')
                     .map(|server| server.split_once("://").map_or(server, |(_, rest)| rest));

@@ -1,5 +1,8 @@
 //! Associations, which name the subjects of a topic's keys and values. Newer serializers ask for them before
 //! anything else.
+//!
+//! The topic is called the resource. An association with the lifecycle `STRONG` has its subject to itself, and `WEAK`
+//! ones may share a subject. The numbers of the refusals are Confluent's error codes.
 
 use klamm_client::AclOperation;
 use klamm_serdes::Guid;
@@ -14,8 +17,9 @@ use crate::store::LATEST;
 use crate::store::record::{Record, joined};
 
 /// Creates associations. With PUT an existing one may change its lifecycle.
+/// The changes go into `records`, which the caller appends to the topic of schemas.
 pub(super) fn put(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
-    let body = call.body("createAssociation")?;
+    let body = call.body(/* operation */ "createAssociation")?;
     let mut resource = json!({});
     for name in ["resourceName", "resourceNamespace", "resourceId"] {
         resource[name] = required(&body, name)?.into();
@@ -31,6 +35,7 @@ pub(super) fn put(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
         .iter()
         .map(|wanted| link(call, wanted))
         .collect::<Result<Vec<_>>>()?;
+    // A topic has at most one association for its keys, and one for its values.
     match &links[..] {
         [] => return Err(invalid("associations", "cannot be null or empty")),
         [_] => {}
@@ -40,6 +45,7 @@ pub(super) fn put(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
 
     for link in &links {
         let association = joined(resource.clone(), link.clone());
+        // A repeat writes nothing, and an update keeps its guid. A new association gets a hash of its content.
         let guid = match existing(call, &association)? {
             Some(old) if old["lifecycle"] == link["lifecycle"] => continue,
             Some(old) => text(old, "guid").to_owned(),
@@ -47,7 +53,7 @@ pub(super) fn put(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
         };
         let stored = joined(json!({"guid": guid, "tenant": "default"}), association);
         if !call.flag("dryRun") {
-            records.push(Record::association(&stored, true));
+            records.push(Record::association(&stored, /* exists */ true));
         }
     }
     Ok(joined(resource, json!({"associations": links})))
@@ -83,6 +89,8 @@ fn existing<'a>(call: &Call<'a>, new: &Value) -> Result<Option<&'a Value>> {
     for old in call.store.associations() {
         let same = |name: &str| old[name] == new[name];
         if same("resourceId") && same("associationType") {
+            // Only the lifecycle can change. `link` refuses `frozen`, but another registry may have written one to the
+            // topic.
             let may_change = call.request.method == "PUT" && old["frozen"] != true;
             if !(same("subject")
                 && same("resourceName")

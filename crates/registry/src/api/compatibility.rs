@@ -1,4 +1,6 @@
 //! Compatibility levels: which earlier versions a new schema is compared with, and in which directions.
+//!
+//! The messages have the form and the order of Confluent's registry.
 
 use std::collections::BTreeSet;
 
@@ -12,32 +14,43 @@ use super::submitted::{Canonical, schema_in};
 use crate::limits::QUOTED_CHARS_MAX;
 use crate::store::{LATEST, Version};
 
+/// Answers `POST /compatibility/subjects/SUBJECT/versions`, with or without a version after it.
 pub(super) fn test(call: &Call<'_>) -> Result<Value> {
     let subject = call.subject();
     let names_version = call.path.parameters.len() > 1;
-    let body = call.body(if names_version {
+    let operation_in_errors = if names_version {
         "testCompatibilityBySubjectName"
     } else {
         "testCompatibilityForSubject"
-    })?;
+    };
+    let body = call.body(operation_in_errors)?;
 
     let number = if names_version {
         Some(call.version_number()?)
     } else {
         None
     };
+    // A subject without versions accepts any schema. Only a missing version that is named by number is an error.
     let earlier = match number {
-        None => call.store.versions(&subject, false).collect(),
-        Some(LATEST) => Vec::from_iter(call.store.version(&subject, LATEST, false)),
+        None => call
+            .store
+            .versions(&subject, /* with_deleted */ false)
+            .collect(),
+        Some(LATEST) => Vec::from_iter(
+            call.store
+                .version(&subject, LATEST, /* with_deleted */ false),
+        ),
         Some(number) => vec![
             call.store
-                .version(&subject, number, false)
+                .version(&subject, number, /* with_deleted */ false)
                 .ok_or(Refusal::no_version(number))?,
         ],
     };
 
-    let new = schema_in(&body).and_then(|schema| call.canonical(&subject, &schema, true));
+    let new = schema_in(&body)
+        .and_then(|schema| call.canonical(&subject, &schema, /* is_new */ true));
     let messages = match new.and_then(|new| call.incompatibilities(&subject, &new, &earlier)) {
+        // With `verbose`, an invalid schema is answered as an incompatible one.
         Err(Refusal {
             code: INVALID_SCHEMA,
             message,
@@ -71,6 +84,7 @@ impl Call<'_> {
     }
 
     /// Compares from the newest version back, and reports the first that fails.
+    /// `earlier` has the oldest version first.
     fn incompatibilities(
         &self,
         subject: &str,
@@ -86,6 +100,7 @@ impl Call<'_> {
             Vec::new()
         };
 
+        // The setting names a metadata property. Only versions with the new schema's value for it are compared.
         let group = config["compatibilityGroup"].as_str();
         let in_group = earlier.iter().rev().filter(|old| {
             group.is_none_or(|name| old.schema.property(name) == new.schema.property(name))
@@ -117,6 +132,8 @@ impl Call<'_> {
         Ok(messages)
     }
 
+    /// Returns why `new` is incompatible with one version. With `is_lenient`, optional properties of a JSON Schema may
+    /// come and go.
     fn compare(
         &self,
         new: &Canonical,
@@ -129,6 +146,7 @@ impl Call<'_> {
         }
 
         let old = self.parsed(&version.subject, &version.schema)?;
+        // `faults_reading` says why a schema cannot read the data of its argument. `Check` names both for the messages.
         let forward = || {
             old.faults_reading(
                 &new.parsed,
@@ -150,7 +168,7 @@ impl Call<'_> {
             )
         };
 
-        // Under FULL only the backward faults are followed by the old schema.
+        // The old version and its text are appended only if `last` has faults, so under FULL only after backward ones.
         let (first, mut last) = match direction {
             "BACKWARD" => (Vec::new(), backward()),
             "FORWARD" => (Vec::new(), forward()),

@@ -1,5 +1,9 @@
 //! Deletes versions, subjects and contexts. A soft delete comes first and keeps the id readable; a permanent
 //! one may follow.
+//!
+//! A handler adds its changes to `records`, which the caller appends to the topic of schemas. An associated subject is
+//! the one that a topic's serializers use, so it must keep a live version. The numbers of the refusals are Confluent's
+//! error codes.
 
 use klamm_client::AclOperation;
 use serde_json::Value;
@@ -17,9 +21,15 @@ pub(super) fn version(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
     let subject = &call.subject();
     let number = call.version_number()?;
     let is_permanent = call.flag("permanent");
-    let version = call.store.version(subject, number, true);
-    let version =
-        version.ok_or_else(|| call.missing(subject, true, Refusal::no_version(number)))?;
+    let version = call.store.version(subject, number, /* with_deleted */ true);
+    let version = version.ok_or_else(|| {
+        call.missing(
+            subject,
+            /* with_deleted */ true,
+            Refusal::no_version(number),
+        )
+    })?;
+    // The path may have said `latest`.
     let number = version.number;
 
     if version.is_deleted && !is_permanent {
@@ -30,6 +40,7 @@ pub(super) fn version(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
     }
 
     call.check_writable(subject)?;
+    // Soft-deleted versions and referrers count only for a permanent delete.
     let is_last = call.store.versions(subject, is_permanent).count() == 1;
     match (is_associated(call, subject), is_permanent) {
         (true, true) => return Err(Refusal::associated(subject)),
@@ -42,8 +53,9 @@ pub(super) fn version(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
             number,
             version.id,
             &version.schema,
-            true,
+            /* is_deleted */ true,
         )),
+        // From here on the delete is permanent, and writes tombstones.
         _ if !version.is_deleted => {
             return Err(Refusal::new(
                 40407,
@@ -59,15 +71,17 @@ pub(super) fn version(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
 pub(super) fn subject(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     let subject = &call.subject();
     let is_permanent = call.flag("permanent");
+    // Soft-deleted versions and referrers count only for a permanent delete.
     let numbers: Vec<_> = call
         .store
         .versions(subject, is_permanent)
         .map(|version| version.number)
         .collect();
     let Some(&last) = numbers.last() else {
+        // The subject has only soft-deleted versions, or else `missing` reports it as unknown.
         return Err(call.missing(
             subject,
-            true,
+            /* with_deleted */ true,
             Refusal::new(40404, format!("Subject '{subject}' {ALREADY_DELETED}")),
         ));
     };
@@ -78,7 +92,11 @@ pub(super) fn subject(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Valu
     }
     check_unreferenced(call, subject, is_permanent)?;
 
-    match (is_permanent, call.store.has_subject(subject, false)) {
+    match (
+        is_permanent,
+        call.store.has_subject(subject, /* with_deleted */ false),
+    ) {
+        // One record soft-deletes all versions up to `last`.
         (false, _) => records.push(Record::delete_subject(subject, last)),
         (true, false) => erase(call, subject, records),
         (true, true) => {

@@ -71,8 +71,11 @@ pub(super) fn referenced_by(call: &Call<'_>) -> Result<Value> {
     call.page(&mut ids.into_iter().map(|(_, id)| id.into()))
 }
 
+/// Answers `GET /schemas`: one page of the versions whose subjects have the prefix, and that the caller may see.
 pub(super) fn schemas(call: &Call<'_>) -> Result<Value> {
     let prefix = call.qualified(call.text("subjectPrefix").unwrap_or_default());
+    // An alias is a name whose config points to a subject. With `aliases=true`, a subject is also listed if one of its
+    // aliases has the prefix.
     let mut aliases = BTreeMap::<_, Vec<_>>::new();
     for (name, _) in call
         .store
@@ -99,6 +102,7 @@ pub(super) fn schemas(call: &Call<'_>) -> Result<Value> {
         .collect();
     listed.retain(|version| call.rights.sees(&version.subject));
     if call.flag("latestOnly") {
+        // The store returns the versions sorted by subject and number.
         listed = listed
             .chunk_by(|a, b| a.subject == b.subject)
             .filter_map(|all| all.last().copied())

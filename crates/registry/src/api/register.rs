@@ -85,24 +85,32 @@ impl Registration {
 
     /// Checks the schema, chooses its version and its id, and adds the records that store it.
     fn decide(mut self, call: &Call<'_>, records: &mut Vec<Record>) -> Result<Version> {
-        let live: Vec<_> = call.store.versions(&self.subject, false).collect();
+        let live: Vec<_> = call
+            .store
+            .versions(&self.subject, /* with_deleted */ false)
+            .collect();
         self.check_mode(call)?;
+        // A soft-deleted version keeps its number.
         let next = successor(
             call.store
-                .versions(&self.subject, true)
+                .versions(&self.subject, /* with_deleted */ true)
                 .next_back()
                 .map_or(0, |last| last.number),
         )?;
 
+        // An import inherits nothing, may have any number, and is not checked for compatibility.
         let is_import = self.id.is_some();
         if !is_import {
             self.complete(call, live.last().copied(), next)?;
         }
-        let new = call.canonical(&self.subject, &self.schema, !is_import)?;
+        // This parses the schema and prints it as it is stored. With what it has inherited, it may equal a version that
+        // `found` did not match.
+        let new = call.canonical(&self.subject, &self.schema, /* is_new */ !is_import)?;
         if let Some(known) = self.known(call, &live, &new)? {
             return Ok(known);
         }
 
+        // `LATEST` is negative.
         let number = self.number.filter(|number| *number > 0).unwrap_or(next);
         if !is_import {
             call.check_compatible(&self.subject, &new, &live)?;
@@ -121,6 +129,7 @@ impl Registration {
             id,
             guid,
             schema: new.schema,
+            // The time will be that of the record in the topic. `answer` leaves this one out.
             timestamp_ms: 0,
             is_deleted: false,
         };

@@ -262,7 +262,10 @@ pub(super) fn is_change(request: &Request) -> bool {
     matches!(route(request), Ok((_, Change(_), _)))
 }
 
+/// Checks the caller's rights, and runs the route's handler. It changes nothing: a successful response has the records
+/// to append to the topic of schemas.
 pub(super) fn dispatch(registry: &Registry, request: &Request, rights: &Rights) -> Response {
+    // `None` if the client accepts none of the registry's media types.
     let content_type = media::negotiate(request.accept.as_deref());
     let (need, handler, path) = match route(request) {
         Ok(_) if content_type.is_none() => return unrouted(StatusCode::NOT_ACCEPTABLE),
@@ -319,6 +322,7 @@ fn check(call: &Call<'_>, need: Need) -> Result<()> {
 fn route(request: &Request) -> std::result::Result<(Need, Handler, Path), StatusCode> {
     let segments = segments(&request.target).ok_or(StatusCode::BAD_REQUEST)?;
     let (scope, segments) = match &segments[..] {
+        // `/contexts/NAME` is a prefix only if more follows. Alone, it is a route.
         [first, name, _, ..] if first == "contexts" => (Some(scope_named(name)), &segments[2..]),
         all => (None, all),
     };
@@ -331,6 +335,7 @@ fn route(request: &Request) -> std::result::Result<(Need, Handler, Path), Status
     let mut status = StatusCode::NOT_FOUND;
     for (method, pattern, need, handler) in ROUTES {
         let pairs = || pattern.split('/').zip(segments);
+        // Unlike `split`, `split_terminator` gives the root's empty pattern no segment.
         if pattern.split_terminator('/').count() != segments.len()
             || pairs().any(|(part, given)| part != "*" && part != given)
         {

@@ -1,5 +1,8 @@
 //! Config and mode. A subject takes them whole from the first that has any: itself, its context, the global
 //! context, the defaults.
+//!
+//! A path without a subject stands for its context, and the default context has the empty name. A handler adds its
+//! changes to `records`, which the caller appends to the topic of schemas.
 
 use klamm_client::AclOperation;
 use klamm_serdes::Metadata;
@@ -62,11 +65,12 @@ fn get(call: &Call<'_>, setting: Setting, code: u32, what: &str) -> Result<Value
 /// Merges the request into the stored config; null removes a field.
 pub(super) fn set_config(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     let subject = call.named_subject();
-    let body = call.body(if subject.is_empty() {
+    let operation_in_errors = if subject.is_empty() {
         "updateTopLevelConfig"
     } else {
         "updateSubjectLevelConfig"
-    })?;
+    };
+    let body = call.body(operation_in_errors)?;
 
     let mut config = call
         .store
@@ -75,6 +79,7 @@ pub(super) fn set_config(call: &Call<'_>, records: &mut Vec<Record>) -> Result<V
         .unwrap_or(json!({}));
     let mut answer = json!({});
     for field in CONFIG_FIELDS {
+        // Confluent's API calls the level `compatibility` in a PUT, and `compatibilityLevel` in a GET and in the topic.
         let name = if field == LEVEL {
             "compatibility"
         } else {
@@ -88,8 +93,9 @@ pub(super) fn set_config(call: &Call<'_>, records: &mut Vec<Record>) -> Result<V
         }
     }
 
-    check_name(&subject, false)?;
+    check_name(&subject, /* is_for_schema */ false)?;
     call.check_writable(&subject)?;
+    // `picked` drops the null fields, and puts the others in order.
     records.push(Record::setting(
         Setting::Config,
         &subject,
@@ -131,14 +137,16 @@ pub(super) fn delete_config(call: &Call<'_>, records: &mut Vec<Record>) -> Resul
     Ok(deleted)
 }
 
+/// Sets the mode. A `mode` of null removes it, and a body without that member is refused.
 pub(super) fn set_mode(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Value> {
     let subject = call.named_subject();
-    let body = call.body(if subject.is_empty() {
+    let operation_in_errors = if subject.is_empty() {
         "updateTopLevelMode"
     } else {
         "updateMode"
-    })?;
-    check_name(&subject, false)?;
+    };
+    let body = call.body(operation_in_errors)?;
+    check_name(&subject, /* is_for_schema */ false)?;
     let mode = member::<String>(&body, "mode")?.map(|mode| mode.to_uppercase());
     if body.get("mode").is_none() || mode.as_deref().is_some_and(|mode| !MODES.contains(&mode)) {
         return Err(Refusal::new(
@@ -155,6 +163,7 @@ pub(super) fn set_mode(call: &Call<'_>, records: &mut Vec<Record>) -> Result<Val
     }
 
     check_mutable(call)?;
+    // With `force`, or if the import has begun already, the existing versions stay.
     if mode.as_deref() == Some("IMPORT")
         && call.mode_of(&subject) != "IMPORT"
         && !call.flag("force")

@@ -60,6 +60,7 @@ impl Call<'_> {
             .map_err(|details| invalid(schema, details))
     }
 
+    /// Parses and checks a schema, and replaces its text with the printed or normalized form.
     fn reprint(
         &self,
         subject: &str,
@@ -72,13 +73,16 @@ impl Call<'_> {
                 .as_bool()
                 .unwrap_or(self.registry.config.validates_new_schemas);
 
-        let resolver = Resolver::new(self, !is_strict);
+        let resolver = Resolver::new(self, /* with_deleted */ !is_strict);
+        // A reference to the latest version is stored with the number that this has now.
         for reference in &mut schema.references {
             reference.version = resolver.target(subject, reference)?.number;
         }
         let imports = resolver.imports(subject, &schema.references)?;
         let parsed = Parsed::new(&schema, &imports)?;
 
+        // Avro's validation concerns names and defaults, which older schemas may have wrong. That of the other types
+        // resolves their definitions, and only an import skips it.
         let is_validated = if schema.schema_type == SchemaType::Avro {
             is_strict
         } else {
@@ -87,6 +91,7 @@ impl Call<'_> {
         if is_validated {
             parsed.validate()?;
         }
+        // Confluent's registry reserves these names.
         if self.validates_fields(subject)
             && parsed
                 .top_level_fields()

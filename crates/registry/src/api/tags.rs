@@ -114,6 +114,7 @@ fn listed(body: &Value, name: &str) -> Result<Vec<Tagged>> {
     Ok(list)
 }
 
+/// Adds and removes tags in the text of a schema that is to be registered. Fails if a named record or field is missing.
 fn edit(
     call: &Call<'_>,
     new: &mut Registration,
@@ -134,6 +135,7 @@ fn edit(
             "Only the tags of Avro schemas can be edited; put them into the text",
         ));
     };
+    // The closure gets each record and field of the schema, and its changes to `tags` are kept.
     avro.edit_tags(&mut |path, entity_type, tags| {
         let entity = Entity::new(path, entity_type);
         let [added, removed] = [added, removed].map(|list| {

@@ -84,8 +84,10 @@ impl Election {
         }
     }
 
-    /// Joins the group, and stays until the generation ends.
+    /// Joins the group, and tells the node its leader after each heartbeat. Returns only the error that ends the
+    /// generation.
     async fn generation(&mut self) -> Result<std::convert::Infallible, RequestError> {
+        // `v0` is the name of Confluent's only protocol.
         let protocols = [("v0", json!(self.identity).to_string().into_bytes())];
         let session_timeout_ms = self
             .session_timeout
@@ -101,11 +103,12 @@ impl Election {
             .member
             .sync(&generation, assignments(&generation))
             .await?;
+        // An unreadable assignment becomes null, whose `error` is not 0, so it names no leader.
         let assignment: Value = serde_json::from_slice(&assignment).unwrap_or_default();
 
         loop {
-            // The lease counts from before the heartbeat, so it ends before the coordinator expires the
-            // session.
+            // A leader writes only during its lease. That counts from before the heartbeat, so it ends before the
+            // coordinator expires the session and another node can be elected.
             let lease_end = Instant::now() + self.session_timeout;
             self.member.heartbeat(&generation).await?;
             self.node.follow(

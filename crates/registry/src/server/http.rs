@@ -128,12 +128,14 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
     let (head, body) = request.into_parts();
     let advice =
         "see klamm.allowed.origins and klamm.allowed.hosts, or klamm.console.hosts inside a broker";
+    // This refuses a request that a browser may have sent for a page of another site.
     api.guard
         .check_head(&head)
         .map_err(|foreign| Refusal::new(403, format!("{foreign}; {advice}")))?;
 
     let host = host_of(&head);
     let (user, access) = api.admit(&head, host).await?;
+    // Each user may have only so many requests under way. This one counts until its answer has been sent.
     let charged = match (&access, &user) {
         (Access::Of(caller), _) => caller.charge(&head),
         (_, Some(name)) => charge_connection(&head.extensions, Some(name)),
@@ -141,6 +143,7 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
     };
     charged.map_err(|spent| Refusal::new(429, spent.to_string()))?;
 
+    // Large bodies take turns, which bounds their memory. The turn is held until the request is answered.
     let (body, _turn) = api
         .bodies
         .read(body, REQUEST_BYTES_MAX)
@@ -167,6 +170,7 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
         .upgrade()
         .ok_or_else(|| Refusal::http(StatusCode::SERVICE_UNAVAILABLE))?;
     let request = Arc::new(request);
+    // A node sets this header when it passes a change on to the leader. Such a request is not forwarded again.
     let is_forwarded = head.headers.contains_key("X-Forward");
     let api = api.clone();
     let authorization = head.headers.get(AUTHORIZATION).cloned();
@@ -191,6 +195,7 @@ async fn answer(api: &Arc<Api>, request: axum::extract::Request) -> Result<Respo
         }
         Ok(response)
     });
+    // The task itself fails only if it panics, or the runtime shuts down.
     answering
         .await
         .unwrap_or_else(|_| Err(Refusal::http(StatusCode::INTERNAL_SERVER_ERROR)))

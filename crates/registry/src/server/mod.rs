@@ -35,6 +35,9 @@ use crate::{Client, Config, Request, Response};
 use klamm_callers::Callers;
 use klamm_callers::Remembered;
 
+/// The protocol type of the group in which Confluent's registry elects its leader.
+const PROTOCOL_TYPE: &str = "sr";
+
 /// A running registry node. Dropping it ends it without leaving the group, as a crash would.
 pub struct Server {
     listeners: Vec<(&'static str, SocketAddr)>,
@@ -78,6 +81,7 @@ pub enum ServerError {
 impl Server {
     /// Starts a node on the current runtime, and returns when it has read the topic to its end.
     pub async fn start(config: Config) -> Result<Self, ServerError> {
+        // Users come either from a password file (`login`), or from the cluster, whose ACLs then apply (`callers`).
         let login = Login::load(&config.login)?;
         let callers = if config.checks_rights {
             Some(callers(&config)?)
@@ -89,6 +93,7 @@ impl Server {
 
         let mut tasks = JoinSet::new();
         let topic = Topic::open(&config, &mut tasks).await?;
+        // `open` has spawned the replay. If that fails, `catch_up` never returns, so its error ends the wait.
         tokio::select! {
             biased;
             error = first_error(&mut tasks) => return Err(error),
@@ -96,6 +101,7 @@ impl Server {
         }
 
         let node = Arc::new(Node::new(topic, forwarding_tls.as_ref()));
+        // Other nodes forward changes to this listener, or else to the first. There is always one.
         let advertised = sockets
             .iter()
             .find(|socket| socket.scheme == config.inter_instance_scheme);
@@ -103,7 +109,7 @@ impl Server {
             member: ClassicMember::new(
                 AdminConfig::from_properties(config.client())?.client,
                 &config.group_id,
-                "sr",
+                PROTOCOL_TYPE,
             ),
             identity: advertised.unwrap_or(&sockets[0]).identity(&config),
             session_timeout: config.session_timeout,
@@ -117,10 +123,12 @@ impl Server {
             .map(|socket| (socket.scheme, socket.address))
             .collect();
         let api = Arc::new(Api::new(&config, Arc::downgrade(&node), login, callers));
+        // This drops the remembered logins of idle callers.
         tasks.spawn(Arc::clone(&api).keep_forgetting_callers());
         for socket in sockets {
             tasks.spawn(socket.serve(Arc::clone(&api)));
         }
+        // While this node leads, this undoes the records that a deposed leader wrote too late.
         tasks.spawn(node.clone().keep_repairing());
 
         Ok(Self {
@@ -152,14 +160,21 @@ impl Server {
                     .upgrade()
                     .ok_or_else(|| Refusal::new(503, "The registry has stopped"));
                 Box::pin(async move {
+                    let is_forwarded = false;
+                    let authorization = None;
                     let answer = async {
                         node?
-                            .answer(&Arc::new(request), &Access::Unchecked, false, None)
+                            .answer(
+                                &Arc::new(request),
+                                &Access::Unchecked,
+                                is_forwarded,
+                                authorization,
+                            )
                             .await
                     };
                     let response = answer
                         .await
-                        .map_or_else(Response::from, |(response, _)| response);
+                        .map_or_else(Response::from, |(response, _is_change)| response);
                     LocalAnswer {
                         status: response.status,
                         body: response.body,

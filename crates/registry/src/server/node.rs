@@ -2,6 +2,9 @@
 //!
 //! A change is acknowledged only if it was decided on the whole topic. The leader catches up, decides,
 //! appends, reads its records back, and checks that no other writer's came between.
+//!
+//! The numbers of the refusals are Confluent's error codes: 50001 for the store, 50002 for a timeout, 50003 for
+//! forwarding, and 50004 for an unknown leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -103,6 +106,7 @@ impl Node {
         is_forwarded: bool,
         authorization: Option<&HeaderValue>,
     ) -> Result<(Response, bool), Refusal> {
+        // An evaluation writes nothing. For a change it only returns the records that would make it.
         let response = self
             .evaluate(self.topic.snapshot().registry, request, access)
             .await?;
@@ -126,7 +130,8 @@ impl Node {
             return Ok((response, false));
         }
 
-        // Producers register their schema at every start. That works without a leader.
+        // Producers register their schema at every start. Such a change without records needs no leader, and neither
+        // does a missing right. The leader decides all else again, since this node's state may be behind.
         if response.status == 403 || (response.status == 200 && response.records.is_empty()) {
             return Ok((response, false));
         }
@@ -262,7 +267,7 @@ impl Node {
         }
     }
 
-    /// The leader checks the caller's login again.
+    /// Sends a change to the leader, which checks the caller's login again. `x-forward` keeps it from being passed on.
     async fn forward(
         &self,
         leader: &str,
@@ -271,7 +276,8 @@ impl Node {
     ) -> Result<Response, ForwardError> {
         let method = request.method.parse().map_err(|_| ForwardError::Method)?;
 
-        // A URL would lose the dot, the name of the default context, as a step of a relative path.
+        // Parsing a URL removes the segments `.` and `..`, so the leader would get another path. The default context
+        // `.` has a second spelling, and any other path that loses a segment is refused.
         let target = request.target.replacen("/contexts/./", "/contexts/:.:/", 1);
         let url = url::Url::parse(&format!("{leader}{target}"))?;
         let steps = |path: &str| {
@@ -309,6 +315,7 @@ impl Node {
         let status = answer.status.as_u16();
         let body = String::from_utf8(answer.body).map_err(|_| ForwardError::NotText)?;
         let json: Value = serde_json::from_str(&body).unwrap_or_default();
+        // Confluent's registry appends the code to the message of a forwarded error.
         if let (Some(code), Some(message)) = (json["error_code"].as_u64(), json["message"].as_str())
         {
             return Ok(Response {

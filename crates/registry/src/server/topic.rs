@@ -29,6 +29,8 @@ pub(super) struct Replayed {
 }
 
 impl Topic {
+    /// Prepares the topic, and spawns its replay into `tasks`. That task publishes the state after each batch, and ends
+    /// only with an error.
     pub(super) async fn open(
         config: &Config,
         tasks: &mut JoinSet<ServerError>,
@@ -38,10 +40,11 @@ impl Topic {
         let producer = Producer::new(ProducerConfig::from_properties(
             config.client().chain(writing),
         )?)?;
+        // A topic that a write creates would have the brokers' defaults, whose retention deletes schemas.
         producer.never_create(&name);
 
         let admin = producer.admin();
-        let cluster = admin.describe_cluster(false).await?;
+        let cluster = admin.describe_cluster(/* include_fenced */ false).await?;
         let layout = NewTopic {
             partitions: Some(1),
             replication_factor: config.replication_factor,
@@ -49,6 +52,7 @@ impl Topic {
         };
         prepare(&admin, &layout).await?;
 
+        // A reset of the offset would silently skip or repeat records, so the replay fails instead.
         let reading = ConsumerConfig::from_properties(
             config.client().chain([("auto.offset.reset", "none")]),
         )?;
@@ -70,7 +74,10 @@ impl Topic {
             };
             ServerError::Topic {
                 topic,
-                problem: log.follow(1, &mut replay).await.to_string(),
+                problem: log
+                    .follow(/* partitions */ 1, &mut replay)
+                    .await
+                    .to_string(),
             }
         });
 
@@ -101,6 +108,7 @@ impl Topic {
 
     /// Appends records, and waits until they have been applied.
     pub(super) async fn append(&self, records: &[Record]) -> Result<(), Refusal> {
+        // The numbers are Confluent's error codes.
         let too_large = || {
             Refusal::new(
                 42209,
@@ -135,6 +143,7 @@ impl Topic {
         for delivery in deliveries {
             match delivery.await.map(|delivered| delivered.offset) {
                 Ok(Some(offset)) => self.reach(offset + 1).await.map_err(failed)?,
+                // The offset is unknown after a retry whose original the broker no longer remembers.
                 Ok(None) => self
                     .catch_up()
                     .await
@@ -168,6 +177,7 @@ async fn prepare(admin: &Admin, topic: &NewTopic) -> Result<(), ServerError> {
     };
     let mut retries = 0;
     let checked = loop {
+        // This returns the number of partitions. A topic that existed already may have any cleanup policy.
         let checked = match admin.ensure_compacted_topic(topic).await {
             Ok(1) => admin.check_compacted(&topic.name).await,
             Ok(partitions) => {
