@@ -245,8 +245,8 @@ impl Consumer {
         let mut state = self.shared.state.lock();
         if let Some(notice) = state.notices.pop_front() {
             // `Taken` tells the driver that the application has seen the revocation. One that has timed out is `None`
-            // already, and stays so for a dispatcher, since the driver would not end it a second time.
-            let is_awaited = !state.has_dispatcher() || state.revocation != Revocation::None;
+            // already, and stays so, since the driver would not end it a second time.
+            let is_awaited = state.revocation != Revocation::None;
             if is_awaited && matches!(notice, Ok(Event::Revoked(_))) {
                 state.revocation = Revocation::Taken;
             }

@@ -195,3 +195,32 @@ async fn a_poll_without_a_time_counts_once() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_revocation_that_is_taken_after_its_timeout_does_not_stop_deliveries() {
+    let mut member = Member::new();
+    member.consumer.subscribe(["t"]).expect("a group");
+    member.is_given(&[TopicPartition::new("t", 0)]);
+    member.act();
+    member.handle(GroupEvent::Heartbeat(Ok(ErrorCode::REBALANCE_IN_PROGRESS)));
+    member.act();
+
+    // The application polls in time to stay a member, but only gets the event before `Revoked`.
+    assert!(matches!(
+        member.consumer.try_next(),
+        Some(Ok(Event::Assigned(_)))
+    ));
+    member.consumer.shared.state.lock().has_polled_untimed = true;
+    member.now += i64::from(member.consumer.shared.config.max_poll_interval_ms);
+    member.act();
+    assert_eq!(member.consumer.assignment(), []);
+
+    assert!(matches!(
+        member.consumer.try_next(),
+        Some(Ok(Event::Revoked(_)))
+    ));
+    assert_eq!(
+        member.consumer.shared.state.lock().revocation,
+        Revocation::None
+    );
+}
