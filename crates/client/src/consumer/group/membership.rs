@@ -369,9 +369,14 @@ impl Membership {
 
     /// Joins again, after giving up what may not be kept through a rebalance.
     fn rejoin(&mut self) {
+        // `gave_up` leads to a join, and needs this phase to take the partitions out of `owned`.
+        if matches!(self.phase, Phase::GivingUp { .. }) {
+            return;
+        }
+
         if self.is_cooperative() || self.owned.is_empty() {
             self.phase = Phase::Unjoined;
-        } else if !matches!(self.phase, Phase::GivingUp { .. }) {
+        } else {
             self.phase = Phase::GivingUp {
                 partitions: self.owned.clone(),
                 is_told: false,
@@ -587,8 +592,6 @@ impl Membership {
 
     fn refused(&mut self, code: ErrorCode, now_ms: i64) {
         match code {
-            // Already on the way to join again.
-            ErrorCode::REBALANCE_IN_PROGRESS if matches!(self.phase, Phase::GivingUp { .. }) => {}
             ErrorCode::REBALANCE_IN_PROGRESS => self.rejoin(),
             ErrorCode::UNKNOWN_MEMBER_ID => self.reset(),
             ErrorCode::ILLEGAL_GENERATION => {

@@ -356,3 +356,20 @@ fn the_leader_assigns_by_what_it_has_asked_for_last() {
     let given = subscription::encode_assignment(&[TopicPartition::new("u", 0)]).expect("encodes");
     assert_eq!(sync.assignments, [("me".to_owned(), given)]);
 }
+
+#[test]
+fn a_subscription_that_changes_during_a_revocation_waits_for_its_end() {
+    let mut membership = stable(Assignor::CooperativeSticky, &[0, 1]);
+    membership.heartbeat_answered(ErrorCode::REBALANCE_IN_PROGRESS, 10);
+    assert_eq!(kinds(&membership.poll(10)), ["join as \"me\""]);
+    settle(&mut membership, 2, "cooperative-sticky", &[1], 20);
+    assert_eq!(kinds(&membership.poll(20)), ["assigned ", "give up 0"]);
+
+    membership.subscribe(vec!["t".to_owned(), "u".to_owned()]);
+    assert_eq!(kinds(&membership.poll(30)), Vec::<String>::new());
+
+    membership.gave_up();
+    assert_eq!(kinds(&membership.poll(40)), ["join as \"me\""]);
+    settle(&mut membership, 3, "cooperative-sticky", &[0, 1], 50);
+    assert_eq!(kinds(&membership.poll(50)), ["assigned 0"]);
+}
