@@ -609,7 +609,7 @@ impl ShareConsumer {
         if data.acquired_records.is_empty() {
             return;
         }
-        match ShareRecords::read(partition, frame, data) {
+        match ShareRecords::read(partition, frame, data, self.config.check_crcs) {
             Ok(records) if records.is_empty() => {
                 // The range holds only transaction markers and gaps from compaction. It is acknowledged as gaps
                 // without the application, so that the group can pass it.

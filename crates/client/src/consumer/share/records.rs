@@ -34,6 +34,7 @@ impl ShareRecords {
         partition: &TopicPartition,
         frame: &Arc<Vec<u8>>,
         data: &PartitionData<'_>,
+        check_crcs: bool,
     ) -> Result<Self, CorruptBatch> {
         let bytes = data
             .records
@@ -52,6 +53,9 @@ impl ShareRecords {
         let mut room = klamm_records::DecompressLimits::default().batch_bytes_max;
         for batch in klamm_records::any_batches(bytes) {
             let batch = batch?;
+            if check_crcs {
+                batch.check_crc()?;
+            }
             if matches!(&batch, AnyBatch::V2(batch) if batch.header().attributes.is_control()) {
                 continue;
             }
@@ -195,8 +199,13 @@ mod tests {
             acquired_records: vec![acquired(11, 13)],
             ..PartitionData::default()
         };
-        let records =
-            ShareRecords::read(&TopicPartition::new("t", 0), &frame, &data).expect("readable");
+        let records = ShareRecords::read(
+            &TopicPartition::new("t", 0),
+            &frame,
+            &data,
+            /* check_crcs */ true,
+        )
+        .expect("readable");
         let offsets: Vec<_> = records
             .iter()
             .map(|record| record.expect("a record").offset)
@@ -220,5 +229,35 @@ mod tests {
         );
         let released = [(13, Acknowledgement::Release)].into();
         assert_eq!(records.acknowledged(&released), [batch(vec![1, 0, 2])]);
+    }
+
+    #[test]
+    fn a_damaged_value_is_refused_if_crcs_are_checked() {
+        let mut builder = BatchBuilder::new(0);
+        builder.append(&NewRecord {
+            value: Some(b"v"),
+            ..NewRecord::default()
+        });
+        let mut bytes = builder.build();
+        // Only the count of headers follows the value.
+        let value_at = bytes.len() - 2;
+        bytes[value_at] = b'w';
+
+        let frame = Arc::new(bytes);
+        let data = PartitionData {
+            records: Some(Bytes::Bytes(frame.as_slice().into())),
+            acquired_records: vec![AcquiredRecords {
+                first_offset: 0,
+                last_offset: 0,
+                delivery_count: 1,
+            }],
+            ..PartitionData::default()
+        };
+        let partition = TopicPartition::new("t", 0);
+
+        let checked = ShareRecords::read(&partition, &frame, &data, /* check_crcs */ true);
+        assert!(matches!(checked, Err(CorruptBatch::Batch(_))));
+        let unchecked = ShareRecords::read(&partition, &frame, &data, /* check_crcs */ false);
+        assert_eq!(unchecked.expect("readable").len(), 1);
     }
 }
