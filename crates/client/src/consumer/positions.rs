@@ -169,7 +169,7 @@ struct PartitionState {
     retry_at_ms: i64,
     position: i64,
     /// The offset that an automatic commit stores: the position when the application last asked for more.
-    /// It is never above `position`.
+    /// It is never above a known `position`.
     processed: i64,
     /// Only a stored offset raises `processed`; a new start can only lower it.
     is_store_manual: bool,
@@ -842,7 +842,12 @@ impl Positions {
     pub(super) fn check_invariants(&self) {
         for (partition, state) in &self.states {
             assert!(state.position <= state.fetch_offset, "{partition}");
-            assert!(state.processed <= state.position, "{partition}");
+            // A stored offset is kept while the position of a seek is looked up.
+            let keeps_stored = state.is_store_manual && state.position == UNKNOWN;
+            assert!(
+                keeps_stored || state.processed <= state.position,
+                "{partition}"
+            );
         }
         let sum: usize = self.states.values().map(|state| state.buffered_bytes).sum();
         assert_eq!(sum, self.buffered_bytes);

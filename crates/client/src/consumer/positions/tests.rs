@@ -500,3 +500,18 @@ fn the_lags_are_as_old_as_the_partition_that_was_answered_first() {
         Some(Duration::from_millis(800))
     );
 }
+
+#[test]
+fn a_stored_offset_is_kept_while_a_seek_is_looked_up() {
+    let mut positions = positions(AutoOffsetReset::Earliest);
+    positions.store_manually();
+    positions.start(t(0), StartAt::Offset(7));
+    positions.start(t(0), StartAt::Earliest);
+    positions.check_invariants();
+    assert_eq!(positions.to_commit(true)[&t(0)].offset, 7);
+
+    let lookups = positions.take_lookups(0);
+    positions.found(&lookups[0], &listed(Some(2)));
+    positions.check_invariants();
+    assert_eq!(positions.to_commit(true)[&t(0)].offset, 2);
+}
