@@ -213,7 +213,27 @@ erased!(
 
         /// Aborts open transactions on their partitions, without their coordinator. This is for
         /// transactions that the coordinator no longer knows.
+        ///
+        /// Each partition has one outcome. If it has several transactions, all are tried, and the
+        /// first refusal is its outcome.
         pub async fn abort_transactions(
+            &self,
+            transactions: &[OpenTransaction],
+        ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
+            let mut outcomes: BTreeMap<TopicPartition, Result<(), Refusal>> = BTreeMap::new();
+            for round in abort_rounds(transactions) {
+                for (partition, outcome) in self.abort_round(&round).await? {
+                    let merged = outcomes.entry(partition).or_insert(Ok(()));
+                    if merged.is_ok() {
+                        *merged = outcome;
+                    }
+                }
+            }
+            Ok(outcomes.into_iter().collect())
+        }
+
+        /// Aborts transactions that are all on different partitions.
+        async fn abort_round(
             &self,
             transactions: &[OpenTransaction],
         ) -> Result<Outcomes<TopicPartition, ()>, AdminError> {
@@ -381,6 +401,26 @@ impl Admin {
             })
             .await
     }
+}
+
+/// Divides transactions into rounds that have at most one on each partition. Retries are by partition, and must not
+/// repeat an accepted marker, which could abort its producer's next transaction.
+fn abort_rounds(transactions: &[OpenTransaction]) -> Vec<Vec<OpenTransaction>> {
+    let mut rounds: Vec<Vec<OpenTransaction>> = Vec::new();
+    let mut by_partition: BTreeMap<&TopicPartition, Vec<&OpenTransaction>> = BTreeMap::new();
+    for open in transactions {
+        let earlier = by_partition.entry(&open.partition).or_default();
+        if earlier.contains(&open) {
+            continue;
+        }
+
+        match rounds.get_mut(earlier.len()) {
+            Some(round) => round.push(open.clone()),
+            None => rounds.push(vec![open.clone()]),
+        }
+        earlier.push(open);
+    }
+    rounds
 }
 
 /// Returns whether the coordinator will end the transaction on this partition.

@@ -1,5 +1,6 @@
 //! The clients against brokers that follow a script, over real sockets.
 
+mod aborting;
 mod consuming;
 mod controlling;
 mod deposed;
