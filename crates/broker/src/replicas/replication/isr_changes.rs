@@ -75,7 +75,10 @@ async fn send(replicas: &Arc<Replicas>, proposals: Proposals) {
 
     match answered {
         Ok(response) if !response.error_code.is_error() => {
-            take_answers(replicas, &proposals, &response)
+            let undecided = take_answers(replicas, &proposals, &response);
+            if !undecided.is_empty() {
+                retry(replicas, undecided.into_iter()).await;
+            }
         }
         Ok(AlterPartitionResponse { error_code, .. }) => {
             tracing::info!("the controller refused an ISR change: {error_code}");
@@ -132,9 +135,14 @@ fn request(replicas: &Replicas, proposals: &Proposals) -> AlterPartitionRequest 
     }
 }
 
-/// Gives each answer to its leader machine. A proposal without a definite answer is sent again,
-/// since the controller may have applied it.
-fn take_answers(replicas: &Replicas, proposals: &Proposals, response: &AlterPartitionResponse) {
+/// Gives each answer to its leader machine. Returns the partitions without a definite answer.
+/// Their proposals must be sent again, since the controller may have applied them.
+fn take_answers(
+    replicas: &Replicas,
+    proposals: &Proposals,
+    response: &AlterPartitionResponse,
+) -> Vec<Arc<Partition>> {
+    let mut undecided = Vec::new();
     let mut unanswered: BTreeMap<_, _> = proposals.iter().collect();
     for topic in &response.topics {
         for answer in &topic.partitions {
@@ -152,21 +160,20 @@ fn take_answers(replicas: &Replicas, proposals: &Proposals, response: &AlterPart
                 partition.topic(),
                 partition.index()
             );
-            let next = match outcome {
-                Some(outcome) => partition.proposal_answered(proposal, outcome),
-                None => partition.pending_proposal(),
+            let Some(outcome) = outcome else {
+                undecided.push(partition.clone());
+                continue;
             };
-            if let Some(next) = next {
+            if let Some(next) = partition.proposal_answered(proposal, outcome) {
                 replicas.isr_changes().propose(partition.clone(), next);
             }
         }
     }
 
     for (partition, _) in unanswered.into_values() {
-        if let Some(proposal) = partition.pending_proposal() {
-            replicas.isr_changes().propose(partition.clone(), proposal);
-        }
+        undecided.push(partition.clone());
     }
+    undecided
 }
 
 /// `None` if the outcome is unknown, so that the proposal has to be sent again.
