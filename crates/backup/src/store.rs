@@ -184,6 +184,11 @@ impl Store {
 
     pub(crate) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
         let path = path(key)?;
+        // An extent has no bytes if compaction has removed all its offsets, and stores refuse an empty range.
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+
         let short = |size| {
             Error::damaged(
                 key,
@@ -511,4 +516,29 @@ pub(crate) fn joined<T>(
     outcome: Result<Result<T, Error>, tokio::task::JoinError>,
 ) -> Result<T, Error> {
     outcome.unwrap_or_else(|error| Err(Error::Refused(format!("a task has failed: {error}"))))
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::memory::InMemory;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_empty_range_has_no_bytes() {
+        let location = StoreLocation::open_folder(&std::env::temp_dir()).unwrap();
+        let store = Store::new(location, None);
+        store.client.lock().objects = Arc::new(InMemory::new());
+
+        for content in ["", "batches"] {
+            store
+                .put("pack", Bytes::from(content).into())
+                .await
+                .unwrap();
+            let end = content.len() as u64;
+            assert_eq!(store.get_range("pack", 0..end).await.unwrap(), content);
+            let empty = Range { start: end, end };
+            assert!(store.get_range("pack", empty).await.unwrap().is_empty());
+        }
+    }
 }
