@@ -117,7 +117,8 @@ impl Decimal {
         }
 
         let scale = self.scale as usize;
-        let padded = format!("{digits:0>width$}", width = scale + 1);
+        // `format!` cannot pad this, since it panics at a width above 65,535.
+        let padded = "0".repeat((scale + 1).saturating_sub(digits.len())) + &digits;
         let point = padded.len() - scale;
         format!("{sign}{}.{}", &padded[..point], &padded[point..])
     }
@@ -238,5 +239,14 @@ mod tests {
         for text in ["", "-", ".", "1x", "1e", "0x5", "1e99999999999"] {
             assert!(text.parse::<Decimal>().is_err(), "{text:?} is no number");
         }
+    }
+
+    #[test]
+    fn a_huge_scale_is_written_out() {
+        let decimal: Decimal = "-1e-70000".parse().unwrap();
+        assert_eq!(
+            decimal.to_plain_string(),
+            format!("-0.{}1", "0".repeat(69_999))
+        );
     }
 }
