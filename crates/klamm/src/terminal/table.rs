@@ -107,9 +107,13 @@ impl Table {
             .iter()
             .zip(widths)
             .zip(&self.columns)
-            .map(|((cell, &width), align)| match align {
-                Align::Left => format!("{cell:<width$}"),
-                Align::Right => format!("{cell:>width$}"),
+            .map(|((cell, &width), align)| {
+                // `format!` cannot pad this, since it panics at a width above 65,535.
+                let padding = " ".repeat(width - cell.chars().count());
+                match align {
+                    Align::Left => format!("{cell}{padding}"),
+                    Align::Right => format!("{padding}{cell}"),
+                }
             });
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     }
@@ -161,5 +165,13 @@ mod tests {
     #[test]
     fn a_table_without_rows_is_its_header() {
         assert_eq!(Table::new(&["A", "B"]).render(), "A  B\n");
+    }
+
+    #[test]
+    fn a_huge_cell_is_rendered() {
+        let cell = "x".repeat(70_000);
+        let mut table = Table::new(&["A"]);
+        table.row([cell.clone()]);
+        assert_eq!(table.render(), format!("A\n{cell}\n"));
     }
 }
