@@ -27,7 +27,7 @@ pub(super) struct Database {
     pub(super) dialect: Dialect,
     driver: Box<dyn Driver>,
     /// The time after which a sink gives a write up.
-    patience: Option<Duration>,
+    pub(super) patience: Option<Duration>,
     /// Taken out while a statement runs, so that a cancelled one closes it.
     session: Option<Box<dyn Session>>,
 }

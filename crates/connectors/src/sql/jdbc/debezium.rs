@@ -17,7 +17,7 @@ use crate::zone::Zone;
 const FORMAT: &str = "collection.name.format";
 const FROM_SOURCE: &str = "${source.";
 /// Each of Debezium's names with that of `sql-sink`.
-const NAMES: [(&str, &str); 10] = [
+const NAMES: [(&str, &str); 11] = [
     ("connection.url", "connection.url"),
     ("connection.username", "connection.user"),
     ("connection.password", "connection.password"),
@@ -28,6 +28,7 @@ const NAMES: [(&str, &str); 10] = [
     ("primary.key.fields", "pk.fields"),
     ("topics", "topics"),
     ("transforms", "transforms"),
+    ("write.timeout.ms", "write.timeout.ms"),
 ];
 
 pub(crate) struct Debezium;
@@ -188,5 +189,24 @@ impl Manner {
             ]);
         }
         Ok(Some(name))
+    }
+}
+
+#[cfg(all(test, feature = "sqlite"))]
+mod tests {
+    use std::time::Duration;
+
+    use klamm_connect_api::{SinkConnector, WriterConnector};
+
+    use super::*;
+    use crate::sql::DebeziumSink;
+
+    #[test]
+    fn the_database_gets_the_write_timeout() {
+        let settings =
+            Settings::from([("connection.url".to_owned(), "jdbc:sqlite:unused".to_owned())]);
+        let config = Config::new(WriterConnector::<DebeziumSink>::config(), settings).unwrap();
+        let sink = Debezium::sink(&config).unwrap();
+        assert_eq!(sink.database.patience, Some(Duration::from_secs(60)));
     }
 }
