@@ -118,7 +118,8 @@ impl Filter {
                 .cloned()
                 .collect();
             // These are `catalog.schema.name` and `schema.name`. The bare name counts only if it is the sole part.
-            let qualified = (0..(parts.len() - 1).max(1))
+            // SQLite allows an empty name, which leaves no part.
+            let qualified = (0..parts.len().saturating_sub(1).max(1))
                 .map(|start| parts[start..].join("."))
                 .collect();
             let found = Found {
@@ -213,5 +214,31 @@ impl Found {
             }
         }
         Ok(false)
+    }
+}
+
+#[cfg(all(test, feature = "sqlite"))]
+mod tests {
+    use klamm_connect_api::config::Settings;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_table_with_an_empty_name_does_not_stop_the_search() {
+        let settings = Settings::from([("table.whitelist".to_owned(), "t".to_owned())]);
+        let config = Config::new(Filter::config(), settings).unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let url = format!("sqlite:{}", file.path().display());
+        let mut database = Database::at(&config, &url).unwrap();
+        for name in ["", "t"] {
+            let statement = format!("CREATE TABLE `{name}` (id INTEGER)");
+            database.query(statement).await.unwrap();
+        }
+
+        let filter = Filter::new(&config).unwrap();
+        let warnings = Warnings::default();
+        let found = filter.find(&mut database, &warnings).await.unwrap();
+        assert_eq!(found.len(), 1);
+        assert_eq!(found[0].qualified, ["t"]);
     }
 }
