@@ -13,6 +13,8 @@ pub(crate) struct Nodes {
     pub(crate) conditions: Answers<Condition>,
     /// The damaged replicas and the scrubs of all brokers.
     pub(crate) copies: Survey,
+    /// The number of all flaws of each broker, including those that `copies` does not list.
+    pub(crate) flaw_counts: BTreeMap<i32, usize>,
     pub(crate) counters: Answers<Counters<ClientTraffic>>,
     /// The counters of each broker, from which the next sample takes its rates.
     totals: BTreeMap<i32, Totals>,
@@ -51,6 +53,10 @@ impl Nodes {
         let mut nodes = Self {
             conditions,
             copies: copies::survey(&flaws),
+            flaw_counts: flaws
+                .iter()
+                .filter_map(|(id, answer)| Some((*id, answer.known()?.flaw_count)))
+                .collect(),
             ..Self::default()
         };
 

@@ -29,7 +29,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
     let census = Census::new(&topics?, &nodes, &sample);
     let content = html! {
         (table_of(visit, &nodes, &census, &sample))
-        (damage::sections(&sample.nodes.copies, None))
+        (damage::sections(&sample.nodes.copies, &sample.nodes.flaw_counts, None))
     };
     Ok(Page::new("Brokers", live("brokers", content)))
 }
@@ -184,7 +184,7 @@ fn condition(visit: &Visit, id: i32, sample: &Sample) -> Markup {
         @if let Some(dirs) = sample.log_dirs.get(&id) {
             (section("Log directories", table(columns, dirs.iter().map(log_dir))))
         }
-        (damage::sections(&sample.nodes.copies, Some(id)))
+        (damage::sections(&sample.nodes.copies, &sample.nodes.flaw_counts, Some(id)))
     }
 }
 

@@ -3,6 +3,8 @@
 //! A flaw is a range of offsets that one replica lacks or may lack: a suspect until it is repaired, or else a loss.
 //! A scrub is a broker's reading of its logs in search of damage.
 
+use std::collections::BTreeMap;
+
 use klamm_operations::copies::{Flaw, Scrub, Survey, WaitingElection};
 use maud::{Markup, html};
 
@@ -16,12 +18,18 @@ use crate::view::{Tone, badge, broker_link, link, section};
 pub(super) const HREF: &str = "/brokers#damage";
 
 /// Shows the damage and the scrubs of one broker, or of all. Apache Kafka's brokers have neither.
-pub(super) fn sections(survey: &Survey, broker: Option<i32>) -> Markup {
+pub(super) fn sections(
+    survey: &Survey,
+    flaw_counts: &BTreeMap<i32, usize>,
+    broker: Option<i32>,
+) -> Markup {
     let is_shown = |id: i32| broker.is_none_or(|broker| broker == id);
     let flaws = survey.losses.iter().chain(&survey.suspects);
     let flaws: Vec<&Flaw> = flaws.filter(|flaw| is_shown(flaw.broker)).collect();
-    // The brokers have only counted `unlisted_flaws`. That number is for the whole cluster.
-    let unlisted = flaws.len().saturating_sub(DAMAGE_ROWS_MAX) + survey.unlisted_flaws;
+    // A broker lists only its first flaws, and counts all of them.
+    let counts = flaw_counts.iter().filter(|(id, _)| is_shown(**id));
+    let total: usize = counts.map(|(_, flaw_count)| flaw_count).sum();
+    let unlisted = total.saturating_sub(flaws.len().min(DAMAGE_ROWS_MAX));
 
     // An election is shown with the brokers that it waits for, since they may have the partition's best log.
     let elections = survey.waiting_elections.iter();
@@ -103,4 +111,21 @@ fn scrub_row(broker: i32, scrub: &Scrub) -> [Markup; 3] {
         html! { (scrub.shown_age()) @if scrub.is_overdue() { " " (badge(Tone::Warning, "Overdue")) } },
         activity
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_shows_only_its_own_unlisted_flaws() {
+        let mut survey = Survey::default();
+        survey.suspects.push(Flaw::default());
+        survey.unlisted_flaws = 7;
+        let flaw_counts = BTreeMap::from([(0, 3), (1, 5)]);
+
+        let page = |broker| sections(&survey, &flaw_counts, broker).into_string();
+        assert!(page(Some(0)).contains(">2 more are not listed"));
+        assert!(page(None).contains(">7 more are not listed"));
+    }
 }
