@@ -5,6 +5,7 @@ use klamm_connect_api::data::{DECIMAL, Schema, Type};
 use klamm_serdes::unstable::{hash_order, hash_order_from};
 use serde_json::{Map, Value as Json, json};
 
+use super::discriminators::Discriminators;
 use super::write::Encoder;
 use super::{ENUM, JsonFormat, NULL_SYMBOL, UNION};
 use crate::format::within;
@@ -148,6 +149,7 @@ fn default(format: &JsonFormat, schema: &Schema) -> Result<Option<Json>, String>
 
     let mut encoder = Encoder {
         format,
+        discriminators: &Discriminators::default(),
         out: String::new(),
     };
     encoder.any(Some(schema), value, None)?;

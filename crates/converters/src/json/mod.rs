@@ -148,6 +148,7 @@ impl Format for JsonFormat {
     fn write(&self, known: &Known, data: &SchemaAndValue, out: &mut Vec<u8>) -> Result<(), String> {
         let mut encoder = Encoder {
             format: self,
+            discriminators: &known.discriminators,
             out: String::new(),
         };
         encoder.any(data.schema.as_ref(), &data.value, known.schema.as_ref())?;

@@ -5,14 +5,18 @@ use std::fmt::Write;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use klamm_connect_api::data::{Map, Schema, Struct, Value};
 use klamm_connect_api::unstable::put_json_string;
+use klamm_formats::json::Raw;
 
-use super::{JsonFormat, UNION};
+use super::discriminators::Discriminators;
+use super::{JsonFormat, UNION, read};
 use crate::format::within;
 use crate::units;
 use crate::values::{self, chosen_member, has_text_keys, in_java_order};
 
 pub(super) struct Encoder<'a> {
     pub(super) format: &'a JsonFormat,
+    /// Those of the registered schema.
+    pub(super) discriminators: &'a Discriminators,
     pub(super) out: String,
 }
 
@@ -24,6 +28,28 @@ impl Encoder<'_> {
         value: &Value,
         registered: Option<&Schema>,
     ) -> Result<(), String> {
+        // A registered union has scales and units only in its alternatives. JSON does not name the alternative, so
+        // the value is first written by its own schema, to see which one readers take.
+        if let Some(union) = registered.filter(|registered| registered.name() == Some(UNION))
+            && schema.is_some()
+        {
+            let start = self.out.len();
+            self.any(schema, value, None)?;
+            let Some(index) = self.alternative(union, &self.out[start..]) else {
+                return Ok(());
+            };
+
+            let unconverted = self.out.split_off(start);
+            self.any(schema, value, Some(&union.fields()[index].schema))?;
+            let converted = &self.out[start..];
+            if converted != unconverted && self.alternative(union, converted) != Some(index) {
+                return Err(
+                    "it does not fit its alternative in the registered scale or unit".to_owned(),
+                );
+            }
+            return Ok(());
+        }
+
         match value {
             // Null becomes the default, except in an optional field with `ignore.default.for.nullables`.
             Value::Null => match schema
@@ -65,12 +91,13 @@ impl Encoder<'_> {
                 })?
             }
             Value::Map(map) => self.map(schema, map, registered)?,
-            // A union is a struct in which at most one field is set. That field is written by its own schema, and
-            // is not matched with a registered alternative.
+            // A union is a struct in which at most one field is set. Only that field is written.
             Value::Struct(of) if of.schema().name() == Some(UNION) => match chosen_member(of) {
-                Some((index, member)) => {
-                    self.any(Some(&of.schema().fields()[index].schema), member, None)?
-                }
+                Some((index, member)) => self.any(
+                    Some(&of.schema().fields()[index].schema),
+                    member,
+                    registered,
+                )?,
                 None => self.plain("null"),
             },
             Value::Struct(of) => self.object(of, registered)?,
@@ -89,6 +116,23 @@ impl Encoder<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the index of the alternative that readers take for this text; `None` if they take none.
+    fn alternative(&self, union: &Schema, text: &str) -> Option<usize> {
+        // A reader's settings may accept a text that this converter's would refuse.
+        let lenient = JsonFormat {
+            refuses_unknown: false,
+            rounds: true,
+            ..*self.format
+        };
+        let text = Raw::whole(text.as_bytes()).ok()?;
+        let value = read::whole(self.format, self.discriminators, union, text)
+            .or_else(|_| read::whole(&lenient, self.discriminators, union, text));
+        match &value {
+            Ok(Value::Struct(of)) => chosen_member(of).map(|(index, _)| index),
+            _ => None,
+        }
     }
 
     fn object(&mut self, of: &Struct, registered: Option<&Schema>) -> Result<(), String> {

@@ -356,3 +356,34 @@ async fn a_record_that_the_latest_version_has_dropped_from_a_union_is_refused() 
         );
     }
 }
+
+#[tokio::test]
+async fn a_value_gets_the_scale_or_unit_of_its_registered_alternative() {
+    let node = Node::start().await;
+    let registered = r#"{"properties": {"a": {"oneOf": [
+        {"type": "integer", "title": "io.debezium.time.MicroTimestamp"},
+        {"type": "string", "title": "org.apache.kafka.connect.data.Decimal",
+            "connect.type": "bytes", "connect.parameters": {"scale": "3"}}]}}}"#;
+    node.register("JSON", registered).await;
+    let converter = node.converter("JSON", &LATEST);
+
+    for ((schema, value), expected) in [
+        (decimal("1.50"), r#"field.1":1.500"#),
+        (decimal("0.0005"), "more than 3 digits after the point"),
+        (
+            (Schema::timestamp(), Value::Timestamp(5)),
+            r#"field.0":5000"#,
+        ),
+    ] {
+        let union = Schema::structure()
+            .named("io.confluent.connect.json.OneOf")
+            .field("member", schema.clone().optional());
+        let member = Value::from(Struct::from_values(&union, vec![value.clone()]));
+        for field in [("a", schema, value), ("a", union, member)] {
+            match converter.write(&row(&[field])).await {
+                Ok(bytes) => assert_has(converter.show(&bytes, b"").await, expected),
+                Err(error) => assert_has(error, expected),
+            }
+        }
+    }
+}
