@@ -213,17 +213,31 @@ impl Feed {
 
     /// Commits the rows that wait, which reach to these offsets. If that fails, the feed rewinds.
     pub(super) async fn commit_before(&mut self, offsets: &Offsets) -> Result<(), Error> {
-        while self.is_busy() || self.memory() > 0 {
+        while self.is_busy() || self.memory() > 0 || self.may_have_staged_files() {
             if !self.is_busy() {
                 for (partition, offset) in offsets {
                     let to = self.span.to.entry(*partition).or_default();
                     *to = (*to).max(*offset);
                 }
-                self.write();
+                self.start_write(/* must_commit */ true);
             }
             self.collect(ROOM_WAIT).await?;
         }
         Ok(())
+    }
+
+    /// Whether written files may wait for a commit. Only appends stage their files.
+    fn may_have_staged_files(&self) -> bool {
+        !self.settings.shaping.is_upsert && self.has_offsets_to_commit()
+    }
+
+    /// Whether a table is loaded, and the feed has read beyond its offsets.
+    fn has_offsets_to_commit(&self) -> bool {
+        let has_table = self
+            .rows
+            .as_ref()
+            .is_some_and(|rows| rows.columns.is_some());
+        has_table && self.span.from != self.span.to
     }
 
     /// Turns records into rows. A record that needs a change of the table is tried again after that
@@ -559,15 +573,11 @@ impl Feed {
                 .await;
         }
 
-        let has_table = self
-            .rows
-            .as_ref()
-            .is_some_and(|rows| rows.columns.is_some());
         if self.is_busy() || self.partitions.is_empty() {
             return Ok(());
         }
         // Offsets that have moved are committed even without rows.
-        if has_table && self.span.from != self.span.to {
+        if self.has_offsets_to_commit() {
             if Instant::now() >= self.commit_due {
                 self.write();
             }
@@ -642,6 +652,11 @@ impl Feed {
     /// Hands the rows to a job, unless no table is loaded. The feed must not be busy. The job commits if that is due,
     /// and always for upserts. Otherwise it usually only writes the files.
     pub(super) fn write(&mut self) {
+        self.start_write(/* must_commit */ false);
+    }
+
+    /// Like [`Self::write`]. With `must_commit`, the job commits even if that is not due.
+    fn start_write(&mut self, must_commit: bool) {
         let Some((columns, rows)) = self
             .rows
             .as_mut()
@@ -671,7 +686,7 @@ impl Feed {
         };
         self.start(move |writer| {
             writer
-                .write(batch, &columns, span, is_due, &reject)
+                .write(batch, &columns, span, is_due || must_commit, &reject)
                 .map(Done::Written)
         });
     }

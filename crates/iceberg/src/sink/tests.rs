@@ -1,13 +1,16 @@
-//! What the sink says about its settings, and about records that fit no row.
+//! What the sink says about its settings, and about records that fit no row, and when it commits.
 
 use std::sync::Arc;
 
 use klamm_connect_api::data::{SchemaAndValue, json};
-use klamm_connect_api::{SinkRecord, config};
+use klamm_connect_api::{SinkRecord, SinkTaskContext, config};
 
+use super::feed::Feed;
 use super::rows::{Added, Rows};
 use super::settings::Settings;
 use crate::records::shape::Shape;
+use crate::table::mark::Offsets;
+use crate::waiter::Waiter;
 
 const ADVICE: &str = ". The setting rescue.column keeps such values with their rows";
 
@@ -93,4 +96,32 @@ fn the_rescue_column_is_advised_only_where_it_is_missing_and_would_take_the_valu
 fn an_unknown_setting_is_reported() {
     let settings = config::Settings::from([("colour".to_owned(), "blue".to_owned())]);
     assert_eq!(super::plugin().review(&settings).len(), 1);
+}
+
+#[tokio::test]
+async fn appends_are_committed_before_columns_move() {
+    for is_staged in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let warehouse = folder.path().display().to_string();
+        let given = config::Settings::from([("iceberg.catalog.warehouse".to_owned(), warehouse)]);
+        let settings = Arc::new(Settings::parse(&given).unwrap());
+        let (waiter, _owner) = Waiter::new();
+        let catalog = settings.open_catalog(&waiter).unwrap();
+        let target = settings.target("t", &catalog, &waiter);
+        let mut feed = Feed::new(&settings, &SinkTaskContext::detached(), target);
+        feed.rows = Some(Rows::new(settings, "t", None));
+
+        let mut first = record("1", r#"{"n": 1}"#);
+        first.timestamp_ms = Some(1);
+        feed.accept_rows(&[first]).await.unwrap();
+        if is_staged {
+            feed.span.to.insert(0, 1);
+            feed.write();
+        }
+
+        let reached = Offsets::from([(0, 1)]);
+        feed.commit_before(&reached).await.unwrap();
+        assert_eq!(feed.span.from, reached);
+        assert_eq!(feed.facts()["rows"], 1);
+    }
 }
