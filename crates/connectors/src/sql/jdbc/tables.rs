@@ -217,7 +217,8 @@ impl Found {
     }
 }
 
-#[cfg(all(test, feature = "sqlite"))]
+#[cfg(feature = "sqlite")]
+#[cfg(test)]
 mod tests {
     use klamm_connect_api::config::Settings;
 
