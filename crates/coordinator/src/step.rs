@@ -1,12 +1,11 @@
 //! The outputs of a shard's step.
 
-use std::sync::Arc;
-
 use crate::answer::{Answer, RequestId, Response};
 use crate::classic::ClassicGroup;
 use crate::completion::{Completion, TransactionalBatch};
 use crate::consumer::ConsumerGroup;
 use crate::record::CoordinatorRecord;
+use crate::streams::StreamsGroup;
 use crate::turn::Turn;
 
 /// What one input did.
@@ -46,10 +45,9 @@ pub struct Write<'a> {
 pub(crate) enum Conversion {
     /// A classic group has replaced this empty consumer group, which is restored if the append
     /// fails.
-    Replaced {
-        group_id: Arc<str>,
-        group: Box<ConsumerGroup>,
-    },
+    ReplacedConsumer(Box<ConsumerGroup>),
+    /// A classic group has replaced this empty streams group, which is restored if the append fails.
+    ReplacedStreams(Box<StreamsGroup>),
     /// This classic group takes the place of a consumer group once the records are appended.
     Downgrade {
         group: Box<ClassicGroup>,

@@ -89,8 +89,16 @@ impl Shard {
             completion => self.fail(completion, error, now),
         };
 
-        if let Some(Conversion::Replaced { group_id, group }) = write.conversion {
-            self.groups.insert(group_id, Group::Consumer(group));
+        match write.conversion {
+            Some(Conversion::ReplacedConsumer(group)) => {
+                self.groups
+                    .insert(Arc::clone(group.id()), Group::Consumer(group));
+            }
+            Some(Conversion::ReplacedStreams(group)) => {
+                self.groups
+                    .insert(Arc::clone(group.id()), Group::Streams(group));
+            }
+            Some(Conversion::Downgrade { .. }) | None => {}
         }
         answers
     }

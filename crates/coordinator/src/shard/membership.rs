@@ -66,18 +66,19 @@ impl Shard {
             .groups
             .insert(Arc::clone(&group_id), Group::Classic(group));
 
-        // The replaced group is deleted in the same batch. A consumer group also travels with the write as its
-        // `conversion`, which restores it if the append fails.
-        let (mut records, replaced) = match replaced {
-            Some(Group::Consumer(group)) => (group.tombstones(), Some(group)),
-            Some(Group::Streams(group)) => (group.tombstones(), None),
+        // The replaced group is deleted in the same batch. It also travels with the write as its `conversion`,
+        // which restores it if the append fails.
+        let (mut records, conversion) = match replaced {
+            Some(Group::Consumer(group)) => (
+                group.tombstones(),
+                Some(Conversion::ReplacedConsumer(group)),
+            ),
+            Some(Group::Streams(group)) => {
+                (group.tombstones(), Some(Conversion::ReplacedStreams(group)))
+            }
             _ => (Vec::new(), None),
         };
         records.push(creation);
-        let conversion = replaced.map(|group| Conversion::Replaced {
-            group_id: Arc::clone(&group_id),
-            group,
-        });
 
         turn.write(
             records,

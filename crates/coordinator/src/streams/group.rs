@@ -71,7 +71,7 @@ pub(crate) struct Notes {
 }
 
 /// The last plan of a group's topics, with what it was made from; see [`Notes`].
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 struct Planned {
     changes: u64,
     epoch: i32,
@@ -80,7 +80,7 @@ struct Planned {
 }
 
 /// A streams group.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct StreamsGroup {
     pub(super) id: Arc<str>,
     pub(super) state: StoredStreamsGroup,

@@ -9,12 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_coordinator::{Answer, GroupSettings, Ranged, Response, Shard, StreamsGroupSettings};
 use klamm_metadata::MetadataRecord;
+use klamm_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use klamm_protocol::messages::streams_group_heartbeat_request::{
     KeyValue, Subtopology, TaskIds, TaskOffset, TopicInfo, Topology,
 };
 use klamm_protocol::messages::streams_group_heartbeat_response::TaskIds as GivenTasks;
 use klamm_protocol::messages::{
-    PartitionRecord, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicRecord,
+    JoinGroupRequest, PartitionRecord, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    TopicRecord,
 };
 use klamm_protocol::{ErrorCode, Uuid};
 use proptest::prelude::*;
@@ -477,6 +479,37 @@ fn a_task_whose_answer_was_lost_is_told_again() {
     ];
     ops.into_iter().chain(loss).for_each(|op| world.run(op));
     world.settle();
+}
+
+#[test]
+fn an_empty_group_survives_a_classic_join_that_cannot_be_written() {
+    let mut world = World::new();
+    world.run(Op::Beat { member: 0 });
+    world.run(Op::Leave {
+        member: 0,
+        is_for_good: true,
+    });
+    let before = world.driver.shard.describe_streams_group(GROUP);
+    assert_eq!(before.group_state, "Empty");
+
+    let request = JoinGroupRequest {
+        group_id: GROUP.into(),
+        session_timeout_ms: 10_000,
+        rebalance_timeout_ms: 8_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![JoinGroupRequestProtocol {
+            name: "range".into(),
+            ..JoinGroupRequestProtocol::default()
+        }],
+        ..JoinGroupRequest::default()
+    };
+    world.run(Op::FailNextAppend);
+    let context = world.driver.context(9, "classic");
+    let step = world.driver.shard.join_group(&context, &request, 1);
+    world.driver.drive(step, &mut Vec::new());
+
+    assert_eq!(world.driver.append_failures, 1);
+    assert_eq!(world.driver.shard.describe_streams_group(GROUP), before);
 }
 
 #[test]
