@@ -177,7 +177,8 @@ impl Transaction {
         expected: Option<i16>,
         now_ms: i64,
     ) -> Result<Self, Fenced> {
-        let next_epoch = self.producer_epoch + 1;
+        // At the largest epoch only a fenced producer gets here, since any other gets a new producer id.
+        let next_epoch = self.producer_epoch.saturating_add(1);
         let (producer_epoch, last_producer_epoch) = match expected {
             None => (next_epoch, NO_PRODUCER_EPOCH),
             Some(epoch)

@@ -110,6 +110,31 @@ fn a_producer_whose_epochs_are_used_up_gets_another_id() {
 }
 
 #[test]
+fn an_old_producer_is_fenced_at_the_largest_epoch() {
+    let mut coordinator = Coordinator::new(1);
+    let mut producer = coordinator.init("t", None).unwrap();
+    while producer.1 < i16::MAX - 1 {
+        producer = coordinator.init("t", None).unwrap();
+    }
+    coordinator.add("t", producer, "a");
+
+    // Before transaction version 2, the abort raises the epoch and keeps the producer id.
+    assert_eq!(
+        coordinator.init("t", None),
+        Err(ErrorCode::CONCURRENT_TRANSACTIONS)
+    );
+    let markers = coordinator.take_markers();
+    assert_eq!(markers[0].producer_epoch, i16::MAX);
+    coordinator.write_markers(&markers, true);
+    coordinator.run_timers();
+
+    assert_eq!(
+        coordinator.init("t", Some((producer.0, 0))),
+        Err(ErrorCode::PRODUCER_FENCED)
+    );
+}
+
+#[test]
 fn an_id_that_is_not_used_is_forgotten() {
     let mut it = Coordinator::new(2);
     let producer = it.init("t", None).unwrap();
