@@ -1,6 +1,9 @@
 //! Files and plans, without a cluster.
 
+use std::sync::Arc;
+
 use klamm_random::Random;
+use klamm_serdes::unstable::LocalAnswer;
 
 use super::*;
 
@@ -222,6 +225,28 @@ fn schemas_follow_their_references_and_keep_their_ids() {
             .iter()
             .any(|it| it.starts_with("! subject m: id 7 is another schema, of subject x")),
         "{taken:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_schema_is_not_checked_before_its_reference_in_the_same_context_exists() {
+    let have = parse("schemas: {subjects: {}}").unwrap();
+    let want = "schemas: {subjects: {
+        ':.dev:money': {versions: [{schema: '1'}]},
+        ':.dev:order': {versions: [{schema: '2', references: [{name: n, subject: money, version: 1}]}]}}}";
+    let plan = Plan::between(&have, &parse(want).unwrap(), &Options::default());
+    assert_eq!(plan.changes.len(), 2);
+
+    // This registry refuses every schema, so the obstacles show which ones were checked.
+    let client = klamm_serdes::Client::local(Arc::new(|_| {
+        let body = r#"{"is_compatible": false, "messages": ["no"]}"#.to_owned();
+        Box::pin(async move { LocalAnswer { status: 200, body } })
+    }))
+    .unwrap();
+    let obstacles = validate::check_schemas(&client, &have.schemas.unwrap(), &plan.changes).await;
+    assert_eq!(
+        obstacles.unwrap(),
+        ["subject :.dev:money refuses the new schema: no"]
     );
 }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{ConfigResource, ErrorCode};
 use klamm_serdes::Client;
+use klamm_serdes::unstable::subject::beside;
 
 use super::apply::{alterations, batches, make};
 use super::change::name_of;
@@ -114,7 +115,7 @@ async fn adopt_spellings(client: &Client, have: &Schemas, want: &mut Schemas) ->
 }
 
 /// Returns why new versions would be refused, as far as that does not depend on earlier changes of the plan.
-async fn check_schemas(
+pub(super) async fn check_schemas(
     client: &Client,
     have: &Schemas,
     changes: &[Change],
@@ -149,11 +150,10 @@ async fn check_schemas(
                 }
 
                 // The registry cannot parse a schema whose references are not registered yet.
-                let has_its_references = !version
-                    .schema
-                    .references
-                    .iter()
-                    .any(|reference| added.contains_key(&*reference.subject));
+                let has_its_references =
+                    !version.schema.references.iter().any(|reference| {
+                        added.contains_key(beside(name, &reference.subject).as_str())
+                    });
                 let has_new_settings = changed.contains("") || changed.contains(name.as_str());
                 // An import is not checked for compatibility. For others, today's verdict holds only if the plan
                 // changes neither the subject's settings nor its versions first.
