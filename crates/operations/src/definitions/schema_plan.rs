@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use klamm_serdes::unstable::subject::beside;
 use klamm_serdes::{Schema, SchemaType};
 
 use super::plan::differences;
@@ -76,7 +77,7 @@ impl Plan {
             }
         }
 
-        self.register(new);
+        self.register(have, new);
         // A schema must be deleted before those that it refers to, which have lower ids.
         deleted.sort();
         self.changes.extend(
@@ -133,7 +134,7 @@ impl Plan {
 
     /// Adds each version once the earlier ones of its subject, and those that it refers to, are added. Those
     /// with ids go first, so that the registry gives none of their ids away.
-    fn register(&mut self, mut waiting: Vec<(&String, &Version)>) {
+    fn register(&mut self, have: &Schemas, mut waiting: Vec<(&String, &Version)>) {
         while !waiting.is_empty() {
             // The first waiting version of each subject. In reverse order it is the last to be
             // inserted.
@@ -151,9 +152,12 @@ impl Plan {
                 std::ptr::eq(heads[name], version)
                     && !references.any(|reference| {
                         // A reference is in its referrer's context, unless it names one itself.
-                        let head = heads
-                            .get(&*format!("{}{}", context(name), reference.subject))
-                            .or(heads.get(&*reference.subject));
+                        let subject = beside(name, &reference.subject);
+                        if is_live(have, &subject, reference.version) {
+                            return false;
+                        }
+
+                        let head = heads.get(subject.as_str());
                         // A head without a number may become the referenced version. A negative reference means the
                         // latest version.
                         head.is_some_and(|head| {
@@ -239,6 +243,14 @@ fn find<'s>(subject: &'s Subject, wanted: &Version) -> Result<Option<&'s Version
         ),
         found => Ok(found),
     }
+}
+
+/// Whether the version with this number is registered and not soft-deleted.
+fn is_live(have: &Schemas, name: &str, number: i32) -> bool {
+    have.subjects.get(name).is_some_and(|subject| {
+        let mut versions = subject.versions.iter();
+        versions.any(|version| version.version == Some(number) && !version.is_deleted)
+    })
 }
 
 /// Returns `:.NAME:` of a subject in a context, which has ids of its own.

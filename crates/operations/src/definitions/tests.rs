@@ -251,6 +251,24 @@ async fn a_schema_is_not_checked_before_its_reference_in_the_same_context_exists
 }
 
 #[test]
+fn references_to_registered_versions_form_no_circle() {
+    let have = "schemas: {subjects: {
+        a: {versions: [{version: 1, id: 1, schema: '1'}]},
+        b: {versions: [{version: 1, id: 2, schema: '2'}]}}}";
+    let want = "schemas: {subjects: {
+        a: {versions: [{schema: '3', references: [{name: n, subject: b, version: 1}]}]},
+        b: {versions: [{schema: '4', references: [{name: n, subject: a, version: 1}]}]}}}";
+    assert_eq!(
+        plan(have, want, false),
+        ["+ subject a: AVRO schema", "+ subject b: AVRO schema"]
+    );
+    assert_eq!(
+        plan(have, &want.replace("version: 1", "version: 2"), false),
+        ["! the references of subject a form a circle"]
+    );
+}
+
+#[test]
 fn a_schema_without_its_rules_is_not_the_wanted_one() {
     let with = |more: &str| {
         format!("schemas: {{subjects: {{a: {{versions: [{{version: 1, schema: '1'{more}}}]}}}}}}")
