@@ -640,6 +640,53 @@ fn a_stop_at_any_moment_loses_nothing() {
     }
 }
 
+/// Each rename, removal and sync of a round fails in turn.
+#[test]
+fn an_error_at_any_moment_is_reported_and_loses_nothing() {
+    for operation in [Operation::Name, Operation::Sync] {
+        let mut has_failed = false;
+        for after in 0..40 {
+            let (disk, log) = new_log(config());
+            for (key, value) in [("a", "1"), ("b", "1"), ("b", "2")] {
+                put(&log, &[(key, Some(value))]);
+            }
+            roll(&log);
+            let recovery_point = log.flush(log.log_end_offset()).unwrap().recovery_point;
+            let model = state(&log);
+            let cleanable = log.cleanable(0).unwrap();
+
+            disk.inject(Fault {
+                after,
+                ..Fault::once(operation, DIR, std::io::ErrorKind::StorageFull)
+            });
+            let result = log.compact(&cleanable, MAP_BYTES, 0);
+            disk.heal();
+            let case = format!("{operation:?} {after}: {result:?}");
+            if log.is_failed() {
+                has_failed = true;
+                assert!(matches!(result, Err(CompactionError::Storage(_))), "{case}");
+            }
+            // This must not list a segment that the start replaces. It may fail to read a half-renamed one.
+            let _ = log.save_inventory();
+
+            drop(log);
+            disk.restart(Crash::Process);
+            let opening = LogOpening {
+                config: Arc::new(config()),
+                is_own: true,
+                was_clean: false,
+                is_contiguous: false,
+                recovery_point,
+                ..opening(DIR)
+            };
+            let (log, _) = open_simulated(&disk, opening);
+            assert!(!log.is_suspect(), "{case}");
+            assert_eq!(state(&log), model, "{case}");
+        }
+        assert!(has_failed, "{operation:?}");
+    }
+}
+
 /// The log file takes its place first, its indexes follow; a stop in between leaves them with the name they
 /// had.
 #[test]

@@ -234,8 +234,9 @@ impl Log {
         }
 
         let mut state = self.lock();
-        // If the segments have changed meanwhile, the next call lists them.
-        if state.is_closed || !Arc::ptr_eq(&segments, &self.segments.load()) {
+        // If the segments have changed meanwhile, the next call lists them. A failed log may have segments that the
+        // next start replaces.
+        if state.is_closed || self.is_failed() || !Arc::ptr_eq(&segments, &self.segments.load()) {
             return Ok(());
         }
 

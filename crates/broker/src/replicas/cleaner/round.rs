@@ -75,6 +75,9 @@ pub(super) fn run(cleaner: &Cleaner, topics: Topics, partition: &Partition) {
                 replicas.note_storage_error(&error);
             }
         }
+        Err(CompactionError::Storage(error)) if log.is_failed() => {
+            replicas.log_dirs().give_up(&log, &error)
+        }
         Err(CompactionError::Storage(error)) => replicas.note_storage_error(&error),
         Err(CompactionError::Interrupted) => {
             tracing::debug!("{topic}-{index} is compacted another time")

@@ -146,6 +146,7 @@ impl Log {
     ///
     /// # Errors
     /// [`CompactionError`]; after a damaged batch or record the log [is uncleanable](Self::is_uncleanable).
+    /// After a storage error it may [have failed](Self::is_failed).
     pub fn compact_within(
         &self,
         cleanable: &Cleanable,
@@ -155,6 +156,10 @@ impl Log {
         let _rewriting = self.rewriting.lock();
         let round = Round::new(self, limits, cleanable.cuts);
         let result = self.compact_round(cleanable, &round, now_ms);
+        if self.is_failed() && matches!(result, Err(CompactionError::Storage(_))) {
+            // This error may have failed the log, and nothing else would report it.
+            return result;
+        }
         if result.is_err() && !self.is_uncut(&self.lock(), cleanable.cuts) {
             // It may have read what was being cut, or written to a folder that was being renamed.
             return Err(CompactionError::Interrupted);

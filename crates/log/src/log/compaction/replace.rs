@@ -19,11 +19,15 @@ impl Log {
     /// Once its files end with `.swap`, a start finishes an interrupted replacement. A folder loses
     /// only its newest changes of names, so the old files are never gone unless the new ones are
     /// there.
+    ///
+    /// Sets `has_swap_begun` before it renames the first old file. From then on `cleaned` may be the only copy of the
+    /// records, so its files must stay after an error.
     pub(super) fn replace(
         &self,
         group: &[Arc<Segment>],
         cleaned: &Arc<Segment>,
         retention: &Retention<'_>,
+        has_swap_begun: &mut bool,
     ) -> Result<(), CompactionError> {
         // The log stores up to where tombstones and markers are removed, before any of them is gone.
         self.raise_purged_offset(retention.purged_offset.get())?;
@@ -51,8 +55,11 @@ impl Log {
         let segments = self.check_unchanged(&state, group, retention.cuts)?;
         // The inventory may have been saved while the lock was free.
         self.unlist_for_rewrite(&mut state, cleaned.base_offset()..last_base_offset + 1)?;
+
+        *has_swap_begun = true;
         let swapped = self.swap(&mut state, &segments, group, cleaned, retention.now_ms);
-        swapped.map_err(|e| self.failed(e))?;
+        // Only a start can finish a partial swap, so even a temporary error fails the log.
+        swapped.inspect_err(|_| self.fail())?;
 
         drop(state);
         Ok(self.home.sync_names().map_err(|e| self.failed(e))?)

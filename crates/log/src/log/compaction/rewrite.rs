@@ -37,15 +37,16 @@ impl Log {
         cleaned.remove_files()?;
 
         let written = self.rewrite(group, round, retention, transactions, &cleaned);
+        let mut has_swap_begun = false;
         let result = written.and_then(|is_written| {
             if !is_written {
                 return Ok(first.size());
             }
-            self.replace(group, &cleaned, retention)?;
+            self.replace(group, &cleaned, retention, &mut has_swap_begun)?;
             Ok(cleaned.size())
         });
 
-        if result.is_err() {
+        if result.is_err() && !has_swap_begun {
             // Should that fail as well, the next round or start removes them.
             let _ = cleaned.remove_files();
         }
