@@ -885,6 +885,28 @@ fn a_log_that_cannot_be_loaded_for_a_reason_that_passes_ends_the_start() {
 }
 
 #[test]
+fn a_directory_that_cannot_be_loaded_ends_the_start_or_goes_offline() {
+    for (error, is_temporary) in [
+        (io::ErrorKind::StorageFull, true),
+        (io::ErrorKind::Other, false),
+    ] {
+        let disk = crashed_without_indexes();
+        let dirs = open(&disk, &["/a"]).unwrap();
+        disk.inject(Fault::once(Operation::Name, "cleanshutdown", error));
+
+        let config_of = |_: &TopicPartition| Arc::new(LogConfig::default());
+        let loaded = dirs.load(&Loading {
+            config_of: &config_of,
+            except: &metadata(),
+            threads: 1,
+            now_ms: 0,
+        });
+        assert_eq!(loaded.is_err(), is_temporary);
+        assert_eq!(dirs.directories()[0].is_online(), is_temporary);
+    }
+}
+
+#[test]
 fn a_truncation_that_comes_after_a_clean_stop_changes_nothing() {
     let disk = SimulatedDisk::seeded(1);
     let dirs = formatted(&disk, &["/a"]);

@@ -95,7 +95,7 @@ impl LogDirs {
     ///
     /// # Errors
     /// Also if a folder cannot be loaded for lack of space or descriptors. That is temporary, but
-    /// only another start would load the folder.
+    /// only another start would load the folder. Likewise if a directory cannot be read and stays online.
     pub fn load(&self, loading: &Loading<'_>) -> Result<LoadReport, StorageError> {
         self.contents
             .write()
@@ -113,8 +113,13 @@ impl LogDirs {
                 continue;
             }
             let found = self.folders_of(directory, loading);
-            // A directory that cannot be read adds no folders, and does not keep the others from being loaded.
-            folders.extend(self.on(directory, found).unwrap_or_default());
+            match self.on(directory, found) {
+                Ok(found) => folders.extend(found),
+                // The start ends, or the directory would count as online and empty.
+                Err(error) if directory.is_online() => return Err(error),
+                // A broken disk does not keep the other directories from being loaded.
+                Err(_) => {}
+            }
         }
 
         let outcomes = in_parallel(&folders, loading.threads, |folder| {
