@@ -145,8 +145,14 @@ impl DeleteRecords {
             Some(Before::Offset(offset)) => Ok(partitions
                 .map(|partition| (partition, Some(offset)))
                 .collect()),
-            // If no record is that young, all are deleted.
-            Some(Before::Time(ms)) => list(admin, partitions, OffsetSpec::Timestamp(ms)).await,
+            Some(Before::Time(ms)) => {
+                // If no record is that young, all are deleted. The ends are read first, so that a record that is
+                // written after the lookup by time stays.
+                let mut offsets = list(admin, partitions, OffsetSpec::Latest).await?;
+                let young = list(admin, offsets.keys().cloned(), OffsetSpec::Timestamp(ms)).await?;
+                offsets.extend(young.into_iter().filter(|(_, offset)| offset.is_some()));
+                Ok(offsets)
+            }
             _ => Ok(partitions.map(|partition| (partition, None)).collect()),
         }
     }
