@@ -123,32 +123,8 @@ impl Options {
         };
         // While nothing used the keys, their format was not detected.
         let has_new_key = self.key_format.is_some() || (uses_key(&given) && !uses_key(old));
-        let replaced_parts = [
-            has_new_key.then_some("key"),
-            self.format.is_some().then_some("value"),
-        ];
-        // `of_topic` sets the converter only of a part that has none.
-        for part in replaced_parts.into_iter().flatten() {
-            kept.retain(|name, _| {
-                !name.starts_with(&format!("{part}.converter")) && *name != format!("{part}.format")
-            });
-        }
-        kept.extend(given);
-
-        // For a key or value in plain text, `of_topic` has put a string column with a quoted name at the front. It does
-        // not look at a kept converter again, so these columns are carried over into a new `--columns`.
-        let old_columns = old.get("columns").map_or("", String::as_str).split(", ");
-        for text in
-            old_columns.take_while(|column| column.starts_with('`') && column.ends_with("` string"))
-        {
-            let name = text.trim_start_matches('`').trim_end_matches("` string");
-            if let Some(columns) = kept
-                .get_mut("columns")
-                .filter(|columns| !names(columns, name) && self.format.is_none())
-            {
-                *columns = format!("{text}, {columns}");
-            }
-        }
+        let parts = [("key", has_new_key), ("value", self.format.is_some())];
+        apply(&mut kept, given, parts);
 
         if self.format.is_none() && !has_new_key {
             return Ok(kept);
@@ -292,12 +268,7 @@ impl Options {
         ];
         let mut settings = Settings::from(basics.map(|(name, value)| (name.to_owned(), value)));
 
-        // The sink uses `key.column` only for upserts. `_kafka_key` is its default, and the column of `--with key`.
-        let key_column = given
-            .get("key.column")
-            .filter(|_| mode == "upsert")
-            .map_or("_kafka_key", String::as_str)
-            .to_owned();
+        let key_column = key_column(given, &mode).to_owned();
         for (part, format, column) in [
             ("key", key_format, &*key_column),
             ("value", format, "value"),
@@ -321,18 +292,81 @@ impl Options {
             }
 
             // The column checks that the bytes are UTF-8. StringConverter would replace those that are not.
-            let columns = given.get("columns").cloned().unwrap_or_default();
-            if format == Format::Text && (part == "value" || has_key) && !names(&columns, column) {
-                given.insert(
-                    "columns".to_owned(),
-                    format!("`{column}` string, {columns}")
-                        .trim_end_matches([',', ' '])
-                        .to_owned(),
-                );
+            if format == Format::Text && (part == "value" || has_key) {
+                declare_text(given, column);
             }
         }
         Ok(settings)
     }
+}
+
+/// Applies `given` to a connector's settings. `parts` says for the key and the value whether its format is replaced.
+///
+/// `of_topic` sets the converter and the text column only of a part that has no converter. So a replaced part loses
+/// both, and the text column of a kept part is carried over into a new `--columns`.
+fn apply(settings: &mut Settings, given: Settings, parts: [(&str, bool); 2]) {
+    let mut carried = Vec::new();
+    for (part, is_replaced) in parts {
+        let column = text_column(settings, part);
+        if !is_replaced {
+            carried.extend(column);
+            continue;
+        }
+
+        settings.retain(|name, _| {
+            !name.starts_with(&format!("{part}.converter")) && *name != format!("{part}.format")
+        });
+        if let Some(column) = column
+            && let Some(columns) = settings.remove("columns")
+        {
+            let text = text_declaration(&column);
+            let others: Vec<_> = columns.split(", ").filter(|other| *other != text).collect();
+            if !others.is_empty() {
+                settings.insert("columns".to_owned(), others.join(", "));
+            }
+        }
+    }
+
+    settings.extend(given);
+    for column in carried {
+        declare_text(settings, &column);
+    }
+}
+
+/// Returns the column that `of_topic` has declared for the key or the value. `None` unless that part is plain text.
+fn text_column(settings: &Settings, part: &str) -> Option<String> {
+    let setting = |name: &str| settings.get(name).map_or("", String::as_str);
+    let column = match part {
+        "key" => key_column(settings, setting("mode")),
+        _ => "value",
+    };
+
+    let is_unparsed = setting(&format!("{part}.converter")).ends_with("ByteArrayConverter")
+        && setting(&format!("{part}.format")) != "json";
+    let is_declared = setting("columns").contains(&text_declaration(column));
+    (is_unparsed && is_declared).then(|| column.to_owned())
+}
+
+/// The sink uses `key.column` only for upserts. `_kafka_key` is its default, and the column of `--with key`.
+fn key_column<'a>(settings: &'a Settings, mode: &str) -> &'a str {
+    settings
+        .get("key.column")
+        .filter(|_| mode == "upsert")
+        .map_or("_kafka_key", String::as_str)
+}
+
+/// Puts a string column at the front of `columns`, unless that has the name already.
+fn declare_text(settings: &mut Settings, column: &str) {
+    let columns = settings.entry("columns".to_owned()).or_default();
+    if !names(columns, column) {
+        *columns = format!("{}, {columns}", text_declaration(column))
+            .trim_end_matches([',', ' '])
+            .to_owned();
+    }
+}
+
+fn text_declaration(column: &str) -> String {
+    format!("`{column}` string")
 }
 
 /// Whether a value of the setting `columns` has this name.
@@ -363,4 +397,44 @@ pub(super) fn read_settings(path: &Path) -> Result<Settings, Failure> {
         .into_iter()
         .map(|property| (property.key, property.value))
         .collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_column_stays_as_long_as_its_converter() {
+        let old = [
+            ("mode", "upsert"),
+            ("key.converter", "ByteArrayConverter"),
+            ("value.converter", "ByteArrayConverter"),
+            ("columns", "`value` string, `_kafka_key` string"),
+        ];
+        for (replaced, columns, expected) in [
+            (
+                "value",
+                Some("id long"),
+                Some("`_kafka_key` string, id long"),
+            ),
+            ("key", Some("id long"), Some("`value` string, id long")),
+            ("value", None, Some("`_kafka_key` string")),
+            ("key", None, Some("`value` string")),
+            ("key value", None, None),
+            ("key value", Some("`value` string"), Some("`value` string")),
+        ] {
+            let mut settings =
+                Settings::from(old.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            let given =
+                Settings::from_iter(columns.map(|list| ("columns".to_owned(), list.to_owned())));
+            let parts = ["key", "value"].map(|part| (part, replaced.contains(part)));
+
+            apply(&mut settings, given, parts);
+            assert_eq!(
+                settings.get("columns").map(String::as_str),
+                expected,
+                "{replaced}"
+            );
+        }
+    }
 }
