@@ -12,11 +12,17 @@ use crate::limits::NESTING_MAX;
 
 /// Returns a message with each such group as a field with a length.
 pub(super) fn without_stray_groups(of: &MessageDescriptor, mut bytes: &[u8]) -> Option<Vec<u8>> {
-    rewrite(of, &mut bytes, 0)
+    rewrite(of, &mut bytes, /* group */ None, 0)
 }
 
-/// Reads to the end of the bytes or of the group.
-fn rewrite(of: &MessageDescriptor, rest: &mut &[u8], depth: usize) -> Option<Vec<u8>> {
+/// Reads to the end tag of the open `group`, or without one to the end of the bytes. `None` if that tag is missing, or
+/// another end tag comes.
+fn rewrite(
+    of: &MessageDescriptor,
+    rest: &mut &[u8],
+    group: Option<u32>,
+    depth: usize,
+) -> Option<Vec<u8>> {
     if depth > NESTING_MAX {
         return None;
     }
@@ -30,11 +36,13 @@ fn rewrite(of: &MessageDescriptor, rest: &mut &[u8], depth: usize) -> Option<Vec
             .as_ref()
             .and_then(|field| field.kind().as_message().cloned());
         let content = match (wire_type, nested) {
-            (WireType::EndGroup, _) => break,
-            (WireType::StartGroup, Some(nested)) => rewrite(&nested, rest, depth + 1)?,
+            (WireType::EndGroup, _) => return (group == Some(number)).then_some(out),
+            (WireType::StartGroup, Some(nested)) => {
+                rewrite(&nested, rest, Some(number), depth + 1)?
+            }
             (WireType::LengthDelimited, Some(nested)) => {
                 let length = usize::try_from(decode_varint(rest).ok()?).ok()?;
-                rewrite(&nested, &mut rest.split_off(..length)?, depth + 1)?
+                rewrite(&nested, &mut rest.split_off(..length)?, None, depth + 1)?
             }
             _ => {
                 // Scalars and unknown fields are copied unchanged.
@@ -55,5 +63,5 @@ fn rewrite(of: &MessageDescriptor, rest: &mut &[u8], depth: usize) -> Option<Vec
             out.extend(content);
         }
     }
-    Some(out)
+    group.is_none().then_some(out)
 }

@@ -279,6 +279,25 @@ mod tests {
     }
 
     #[test]
+    fn a_record_whose_group_tags_do_not_match_is_refused() {
+        let text = "syntax = 'proto3'; message A { A inner = 1; int32 number = 2; }";
+        let file = Protobuf::parse(text, &[]).unwrap().link().unwrap();
+        let of = file.messages().next().unwrap();
+        let decode = |bytes: &[u8]| decode_message(of.clone(), bytes, 1 << 20);
+
+        // 0x0b starts a group in field 1, and 0x0c ends it.
+        assert_eq!(
+            decode(b"\x0b\x10\x07\x0c").unwrap(),
+            decode(b"\x0a\x02\x10\x07").unwrap()
+        );
+        assert!(decode(b"test").is_err(), "only an end");
+        assert!(decode(b"\x10\x07\x0cmore").is_err(), "an end after a field");
+        assert!(decode(b"\x0a\x01\x0c").is_err(), "a nested end");
+        assert!(decode(b"\x0b\x10\x07\x14").is_err(), "another field's end");
+        assert!(decode(b"\x0b\x10\x07").is_err(), "no end");
+    }
+
+    #[test]
     fn a_space_in_the_name_of_an_option_changes_nothing() {
         let normalized = |text| Protobuf::parse(text, &[])?.normalized();
         assert_eq!(
