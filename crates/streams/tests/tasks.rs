@@ -76,6 +76,30 @@ fn a_cached_result_is_sent_although_its_window_expires_before_the_commit() -> Re
 }
 
 #[test]
+fn a_session_of_one_instant_is_counted_once_without_a_cache() -> Result<(), BoxError> {
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, String>("in")
+        .group_by_key()
+        .windowed_by_sessions(SessionWindows::of_inactivity_gap(SECOND))
+        .count("clicks")
+        .group_by(|session, clicks| (session.key.clone(), *clicks))
+        .count("sessions")
+        .to_stream()
+        .to("out");
+    let mut config = StreamsConfig::new("app", "");
+    config.set("statestore.cache.max.bytes", "0")?;
+    let mut driver = TopologyTestDriver::new(&builder.build()?, config)?;
+
+    for time in [10, 10, 11, 11] {
+        driver.pipe("in", TestRecord::new("a".to_owned(), String::new(), time))?;
+        let counts = driver.read::<String, i64>("out")?;
+        assert_eq!(counts.last().and_then(|count| count.value), Some(1));
+    }
+    Ok(())
+}
+
+#[test]
 fn map_has_kafkas_name() -> Result<(), BoxError> {
     let builder = StreamsBuilder::new();
     builder

@@ -213,6 +213,8 @@ where
             }
         }
 
+        let overwritten = sessions.first().filter(|_| merged == own);
+        let old = overwritten.map(|(_, value)| value);
         let new = self.fold.fold(key, flow.value(), aggregate)?;
         rows.put(context, &key_bytes, merged, new.as_ref())?;
         rows.forward(
@@ -221,7 +223,7 @@ where
                 key: key.clone(),
                 window: merged,
             },
-            (new.as_ref(), None),
+            (new.as_ref(), old),
         )
     }
 
