@@ -1,13 +1,16 @@
 //! A new version goes on with the state of the old one, or is refused once with its reason.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::{GroupOffset, TopicPartition};
 use klamm_harness::waiting::{PATIENCE, until_async};
 use klamm_streams::{
-    FailureResponse, KStream, Streams, StreamsBuilder, TimeWindows, Topology, unnamed,
+    Consumed, FailureResponse, KStream, QueryError, Streams, StreamsBuilder, TimeWindows, Topology,
+    unnamed,
 };
+use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::embedded::Outcome;
@@ -117,6 +120,43 @@ async fn a_table_that_gains_a_store_is_filled_from_its_topic_also_over_kills() -
         expected,
         "no row is copied again"
     );
+    Ok(new.close().await?)
+}
+
+#[tokio::test]
+async fn a_table_that_is_being_filled_gives_only_stale_answers() -> Outcome {
+    let site = Site::with(&[("people", 1)]).await?;
+    site.send("people", None, ("c7", "Ada"), 0).await?;
+    let old = site.start(shop(&site, false), &[]).await?;
+    site.results(1).await?;
+    old.close().await?;
+
+    // The hold is asked only about a task that has started, and keeps it at the beginning of its fill.
+    let started = Arc::new(Notify::new());
+    let held = started.clone();
+    let mut config = site.config("a", &[])?;
+    config.set_task_hold(move |_| {
+        held.notify_one();
+        true
+    });
+    let stored = build(|builder| {
+        let consumed = Consumed::<String, String>::new();
+        let people = builder.table_with(&site.topic("people"), consumed, "names");
+        people.to_stream().to(site.topic("out"));
+    });
+    let new = Streams::spawn(stored, config)?;
+    timeout(PATIENCE, started.notified()).await?;
+
+    let names = new.store::<String, String>("names");
+    let answer = names.get("c7".to_owned()).await;
+    assert!(
+        matches!(answer, Err(QueryError::NotActive(0))),
+        "{answer:?}"
+    );
+
+    let stale = names.allow_stale().get("c7".to_owned()).await?;
+    assert_eq!(stale.value, None);
+    assert!(stale.position.is_empty());
     Ok(new.close().await?)
 }
 

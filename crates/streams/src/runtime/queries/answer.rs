@@ -114,6 +114,13 @@ impl StreamThread {
     ) -> Result<Answer<T>, QueryError> {
         let mut position = Position::new();
         let stores = match (self.active.get(&task), self.restorer.followers.get(&task)) {
+            // A table that is still filled lacks rows from below its input's position, so it counts as restoring.
+            (Some(active), _) if active.is_filling() => {
+                if !terms.allows_stale {
+                    return Err(QueryError::NotActive(task.partition));
+                }
+                &active.stores
+            }
             (Some(active), _) => {
                 let inputs = active.inputs.iter();
                 // An input's position is its next offset, and a query's position is the last processed one.
