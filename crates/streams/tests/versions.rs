@@ -7,8 +7,8 @@ use std::time::Duration;
 use klamm_client::{GroupOffset, TopicPartition};
 use klamm_harness::waiting::{PATIENCE, until_async};
 use klamm_streams::{
-    Consumed, FailureResponse, KStream, QueryError, Streams, StreamsBuilder, TimeWindows, Topology,
-    unnamed,
+    Buffer, Consumed, FailureResponse, KStream, QueryError, Streams, StreamsBuilder, TimeWindows,
+    Topology, unnamed,
 };
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -346,4 +346,39 @@ async fn a_topology_that_the_group_refuses_ends_its_instance_despite_the_handler
     let reason = refusal(&site, version("renamed")).await?;
     assert!(reason.contains("cannot join the streams group"), "{reason}");
     Ok(old.close().await?)
+}
+
+#[tokio::test]
+async fn a_join_that_the_group_does_not_know_of_needs_equal_partition_counts() -> Outcome {
+    for side in ["suppressed", "cogrouped", "read twice"] {
+        for partitions in [1, 2] {
+            let site = Site::with(&[("people", 1), ("carts", partitions)]).await?;
+            let topology = build(|builder| {
+                let stream = |topic: &str| builder.stream::<String, String>(site.topic(topic));
+                let people = stream("people");
+                let names = match side {
+                    "suppressed" => people
+                        .to_table("names")
+                        .suppress_for(Duration::from_secs(1), Buffer::unbounded()),
+                    "cogrouped" => people
+                        .group_by_key()
+                        .cogroup::<String>(|_, name, _| name.clone())
+                        .aggregate(|| Some(String::new()), "names"),
+                    _ => stream("people").to_table("names"),
+                };
+                stream("carts")
+                    .join_table(&names, |_, name| name.clone())
+                    .to(site.topic("out"));
+            });
+
+            let started = site.start(topology, &[]).await;
+            if partitions == 1 {
+                started?.close().await?;
+            } else {
+                let reason = started.expect_err(side).to_string();
+                assert!(reason.contains("would miss matches"), "{side}: {reason}");
+            }
+        }
+    }
+    Ok(())
 }

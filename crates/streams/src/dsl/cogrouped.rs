@@ -284,7 +284,8 @@ impl<K: Clone + 'static, A: HasSerde + Clone> CogroupedKStream<K, A> {
             Kind::Processor(spec),
             Traits::default(),
         );
-        // The result names the merge as its only source, so a later join does not co-partition with the inputs' topics.
+        // The result names the merge as its only source, so the group does not co-partition a later join with the
+        // inputs' topics. The instance compares their partition counts itself.
         first.at(id, name.clone()).with_sources([name])
     }
 }

@@ -149,7 +149,8 @@ impl<K: HasSerde, V: HasSerde> KTable<K, V> {
             suppresses: true,
             ..Traits::default()
         };
-        // As in Kafka, later joins check co-partitioning against the parent's name in place of its sources.
+        // As in Kafka, the parent's name replaces its sources, so the group does not co-partition a later join with
+        // their topics. The instance compares their partition counts itself.
         let parent = self.place.name.clone();
         let place = self
             .place

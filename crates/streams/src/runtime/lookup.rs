@@ -78,6 +78,9 @@ impl Lookup {
             lookup.without_input = idle.map(|(task, _)| task).collect();
         }
         lookup.check_topics(&plan)?;
+        for part in plan.0.values() {
+            part.check_joins(&lookup.counts)?;
+        }
 
         let mut inputs = Vec::new();
         let mut changelogs = BTreeMap::new();

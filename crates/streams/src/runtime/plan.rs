@@ -49,6 +49,9 @@ pub(super) struct Part {
     /// The stores whose rows expire by a watermark.
     pub waiting_stores: BTreeSet<String>,
     has_final_results: bool,
+    /// The sets of joined topics whose partition counts the coordinator does not compare. Announcing them would
+    /// change the topology of existing groups, and the partitions of their internal topics.
+    unannounced_joins: Vec<BTreeSet<String>>,
 }
 
 #[derive(Clone)]
@@ -230,6 +233,22 @@ impl Part {
         changelogs.chain(self.restored_inputs.iter().map(|topic| &**topic))
     }
 
+    /// Fails if the topics of a join that the group does not know of differ in their partition counts.
+    pub(super) fn check_joins(&self, counts: &PartitionCounts) -> Result<(), StreamsError> {
+        for topics in &self.unannounced_joins {
+            let found: BTreeMap<_, _> = topics
+                .iter()
+                .filter_map(|topic| counts.get_key_value(topic))
+                .collect();
+            if found.values().min() != found.values().max() {
+                return Err(StreamsError::PartitionCount(format!(
+                    "A join would miss matches, since its topics have different partition counts: {found:?}."
+                )));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn task_count(&self, counts: &PartitionCounts) -> Option<i32> {
         self.inputs
             .keys()
@@ -271,8 +290,8 @@ impl Planner<'_> {
                             .topology
                             .copartitioned
                             .iter()
-                            .flatten()
-                            .any(|source| *source == node.name);
+                            .flat_map(|names| self.topology.sources_behind(names))
+                            .any(|source| source.name == node.name);
                         let pattern = self.matched[pattern.as_str()].compiled.clone();
                         patterns.push(PatternSource {
                             pattern,
@@ -324,6 +343,7 @@ impl Planner<'_> {
             }),
             copartitioned: self.copartitioned(|topic| inputs.contains_key(topic)),
         };
+        let unannounced_joins = self.unannounced_joins(&topics, |topic| inputs.contains_key(topic));
 
         // A store that is restored although it has no changelog mirrors an input topic.
         let mirrors = stores.iter().filter(|store| store.changelog.is_none());
@@ -347,6 +367,7 @@ impl Planner<'_> {
             timed_sinks: Vec::new(),
             waiting_stores: BTreeSet::new(),
             has_final_results: stores.iter().any(|store| store.spec.emits_closed),
+            unannounced_joins,
         };
 
         // A task needs `tables` to fill a table's store from its topic if that store is new.
@@ -424,6 +445,29 @@ impl Planner<'_> {
             }
             _ => Vec::new(),
         }
+    }
+
+    /// Returns the topics of each join that no co-partition group of `announced` covers.
+    fn unannounced_joins(
+        &self,
+        announced: &Subtopology,
+        is_read: impl Fn(&str) -> bool,
+    ) -> Vec<BTreeSet<String>> {
+        let mut joins = Vec::new();
+        for names in &self.topology.copartitioned {
+            let sources = self.topology.sources_behind(names).into_iter();
+            let topics: BTreeSet<String> = sources
+                .flat_map(|source| self.read_by(source))
+                .filter(|topic| is_read(topic))
+                .collect();
+
+            let mut groups = announced.copartitioned.iter();
+            let is_covered = groups.any(|group| topics.iter().all(|topic| group.contains(topic)));
+            if topics.len() > 1 && !is_covered {
+                joins.push(topics);
+            }
+        }
+        joins
     }
 
     /// Returns the sets of joined topics; sets that share a topic are one, and each is in Java's order.

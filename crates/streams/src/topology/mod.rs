@@ -135,8 +135,11 @@ pub struct Topology {
     pub(crate) global_stores: Vec<GlobalStore>,
     /// Repartition topics without the application's id, and their partitions if they are given.
     pub(crate) internal_topics: BTreeMap<String, Option<i32>>,
-    /// Sources whose topics need the same number of partitions.
+    /// Sources whose topics need the same number of partitions. A name may also be that of a processor or of a merged
+    /// source. The group is not told of the topics behind those, which [`Self::sources_behind`] finds.
     pub(crate) copartitioned: Vec<BTreeSet<String>>,
+    /// The source that stands for each later one of the same topics.
+    pub(crate) merged_sources: BTreeMap<String, String>,
     /// The topic of each processor that turns a topic's records into a table.
     pub(crate) table_sources: BTreeMap<String, String>,
     /// The processors that turn a table into a stream.
@@ -310,6 +313,25 @@ impl Topology {
             .iter()
             .filter(is_processor)
             .map(|node| node.name.as_str())
+    }
+
+    /// Returns the sources that are among these nodes, or lead to them within their sub-topology.
+    pub(crate) fn sources_behind(&self, names: &BTreeSet<String>) -> Vec<&TopologyNode> {
+        let mut sources = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut pending: Vec<&String> = names.iter().collect();
+        while let Some(name) = pending.pop() {
+            let name = self.merged_sources.get(name).unwrap_or(name);
+            if seen.insert(name)
+                && let Some(node) = self.node(name)
+            {
+                match node.kind {
+                    NodeKind::Source { .. } => sources.push(node),
+                    _ => pending.extend(&node.parents),
+                }
+            }
+        }
+        sources
     }
 
     /// Checks what can be known of partitions before the application runs.

@@ -60,6 +60,8 @@ pub(crate) struct Graph {
     key_changers: Vec<(GraphId, Vec<GraphId>)>,
     merges: Vec<GraphId>,
     pub copartitioned: Vec<std::collections::BTreeSet<String>>,
+    /// The source that stands for each later one of the same topics.
+    merged_sources: std::collections::BTreeMap<String, String>,
     /// Topics of foreign-key joins; repartition topics have nodes of their own.
     pub internal_topics: Vec<String>,
     /// Names of stores and topics that the user has not chosen.
@@ -88,6 +90,7 @@ impl Graph {
             key_changers: Vec::new(),
             merges: Vec::new(),
             copartitioned: Vec::new(),
+            merged_sources: std::collections::BTreeMap::new(),
             internal_topics: Vec::new(),
             generated_names: Vec::new(),
             has_async_calls: false,

@@ -44,6 +44,9 @@ impl Graph {
             if same_set(first_topics, &topics) {
                 let first = *first;
                 self.take_children(first, id);
+                let kept = self.nodes[first].name.clone();
+                self.merged_sources
+                    .insert(self.nodes[id].name.clone(), kept);
             } else if let Topics::Names(names) = topics {
                 return Err(TopologyError::OverlappingTopics(names.join(", ")));
             }

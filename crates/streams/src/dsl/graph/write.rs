@@ -31,6 +31,7 @@ impl Graph {
             self.write(id, config, &mut topology)?;
         }
         topology.copartitioned = std::mem::take(&mut self.copartitioned);
+        topology.merged_sources = std::mem::take(&mut self.merged_sources);
 
         topology.check_copartitioning()?;
         if config.explicit_names && !self.generated_names.is_empty() {
