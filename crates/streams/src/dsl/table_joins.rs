@@ -54,6 +54,9 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
     }
 
     /// The general form of a join of two tables. The result is kept in a store if one is given.
+    ///
+    /// The value serde of `stored` applies only to that store. Later topics and stores use `R`'s own serde unless
+    /// they are given another, as by `to_stream().value_serde(..)`.
     pub fn try_join<V2: 'static, R: HasSerde>(
         &self,
         kind: JoinType,
@@ -147,6 +150,7 @@ impl<K: HasSerde, V: 'static> KTable<K, V> {
             store: store_name,
             sends_old,
         });
+        // The store's serde is not passed on, since applications have rows in `R`'s own format below this join.
         KTable::new(
             place,
             self.key.clone(),
