@@ -258,7 +258,7 @@ impl Definition {
         shown
     }
 
-    /// Whether everything that the binlog's table map says agrees with this definition. Its signs, names, options and
+    /// Whether the binlog's table map agrees with this definition. Its signs, names, options and
     /// collations are optional, and are compared only if it has them.
     pub(super) fn fits(&self, map: &TableMap, is_mariadb: bool, charsets: &Charsets) -> bool {
         // MariaDB keeps the hash of each long unique key in a column that it does not show.
@@ -271,34 +271,46 @@ impl Definition {
                     .is_none_or(|name| name.starts_with("DB_ROW_HASH_"))
         };
 
-        map.columns
-            .get(self.columns.len()..)
-            .is_some_and(|further| further.iter().all(is_hash))
-            && self
-                .columns
-                .iter()
-                .zip(&map.columns)
-                .all(|(column, mapped)| {
-                    let is_integer = matches!(mapped.storage, Storage::Integer { .. });
-                    let charset = mapped.collation.and_then(|id| charsets.name_of(id));
-                    let has_charset =
-                        |own: &String| charset.is_none_or(|logged| plain(logged) == plain(own));
-                    // A definition may allow NULL needlessly. It must know the character set of a text, which cannot
-                    // be decoded otherwise.
-                    column.is_stored_as(mapped.storage)
-                        && (column.is_nullable || !mapped.is_nullable)
-                        && mapped.is_unsigned.is_none_or(|is_unsigned| {
-                            !is_integer || is_unsigned == column.is_unsigned
-                        })
-                        && mapped
-                            .name
-                            .as_ref()
-                            .is_none_or(|name| column.is_named(name))
-                        && (mapped.options.is_empty()
-                            || mapped.options.len() == column.options.len())
-                        && (!column.stores_text()
-                            || column.charset.as_ref().is_some_and(has_charset))
-                })
+        let agrees = |column: &Column, mapped: &MappedColumn| {
+            // A definition may allow NULL needlessly.
+            let has_null = column.is_nullable || !mapped.is_nullable;
+            let has_name = mapped
+                .name
+                .as_ref()
+                .is_none_or(|name| column.is_named(name));
+
+            // Only an integer's bytes are read differently if it is unsigned.
+            let is_integer = matches!(mapped.storage, Storage::Integer { .. });
+            let has_sign = !is_integer
+                || mapped
+                    .is_unsigned
+                    .is_none_or(|is_unsigned| is_unsigned == column.is_unsigned);
+
+            // The map has the options in the column's character set, and the definition may have lost characters of
+            // them. So only their number is compared, and another order goes unnoticed here.
+            let has_options =
+                mapped.options.is_empty() || mapped.options.len() == column.options.len();
+
+            // A text cannot be decoded without its character set. A collation whose id is not known contradicts none.
+            let logged_charset = mapped.collation.and_then(|id| charsets.name_of(id));
+            let is_logged =
+                |own: &String| logged_charset.is_none_or(|logged| plain(logged) == plain(own));
+            let has_charset =
+                !column.stores_text() || column.charset.as_ref().is_some_and(is_logged);
+
+            column.is_stored_as(mapped.storage)
+                && has_null
+                && has_name
+                && has_sign
+                && has_options
+                && has_charset
+        };
+
+        let Some(further) = map.columns.get(self.columns.len()..) else {
+            return false;
+        };
+        let mut pairs = self.columns.iter().zip(&map.columns);
+        further.iter().all(is_hash) && pairs.all(|(column, mapped)| agrees(column, mapped))
     }
 
     /// Returns the definition that full metadata give, which has no defaults. `None` without such metadata.
