@@ -83,8 +83,8 @@ impl Fetches {
 }
 
 impl RemoteWish<'_> {
-    /// Completes the answer for a partition whose fetch offset is remote. The answer stays
-    /// `is_remote` while the read is running.
+    /// Completes the answer for a partition whose fetch offset is remote. The answer stays `is_remote` if the
+    /// reader may see records that it does not get yet. The caller then counts the partition as waiting for the tier.
     pub(crate) fn serve(&self, partition: &Arc<Partition>, fetched: &mut FetchedPartition) {
         let is_read_committed = matches!(
             self.reader,
@@ -112,6 +112,7 @@ impl RemoteWish<'_> {
             Some(tier) => self.claim(tier.clone(), partition, key, end_offset),
             None => Some(Outcome::Failed),
         };
+        // A reader at the visible end waits for that end to move, and not for the tier.
         fetched.is_remote = outcome.is_none() && key.offset < end_offset;
 
         match outcome {
