@@ -96,6 +96,7 @@ impl CreateCopy {
         let name = &self.name;
         let copies = worker::all(&self.api).await?;
         let existing = copies.iter().find(|copy| copy.name == *name);
+        // A relative path of a password file starts at the working folder.
         let working_folder = Path::new("");
         let changes = Changes::plan(name, &self.definition(), existing, working_folder).await?;
         if changes.is_empty() {
@@ -108,7 +109,7 @@ impl CreateCopy {
             )));
         }
 
-        // The worker checks the databases' settings and rights.
+        // The worker checks the databases' settings and rights. The cluster must have no topic of a new copy yet.
         let obstacles = changes.check(&self.api, &self.connection.admin()?).await?;
         if !obstacles.is_empty() {
             return Err(Failure::new(format!(
