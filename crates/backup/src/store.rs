@@ -291,10 +291,8 @@ impl Store {
             self.objects().delete(&path).await
         })
         .await?;
-        if let Some(root) = self
-            .location
-            .folder()
-            .filter(|_| key.starts_with(format::DATA))
+        if let Some(root) = self.location.folder()
+            && key.starts_with(format::DATA)
         {
             // These fail unless the folders are empty.
             for folder in root.join(key).ancestors().skip(1).take(2) {

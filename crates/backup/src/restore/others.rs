@@ -40,10 +40,10 @@ impl Restore {
         // Any broker can say whether the cluster takes a share group's finished records, or only its start offsets.
         let takes_ranges = offers(&self.admin.connection(None).await?, ApiKey::AlterShareState);
 
-        for (name, mut group) in std::mem::take(&mut manifest.groups)
-            .into_iter()
-            .filter(|_| !options.skips_groups)
-        {
+        if options.skips_groups {
+            return Ok(());
+        }
+        for (name, mut group) in std::mem::take(&mut manifest.groups) {
             let keeps_a_name = group
                 .offsets
                 .keys()

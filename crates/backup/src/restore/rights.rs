@@ -40,12 +40,14 @@ pub(super) fn wanted(
         }
 
         // Denials are often deleted with their topic, and its records must not return without them.
-        let deleted = present
-            .filter(|_| topic.step != Step::Done)
-            .into_iter()
-            .flat_map(|present_acls| stored.difference(present_acls));
-        let denials = deleted.filter(|acl| acl.permission == "DENY" && applies(acl, &topic.source));
-        wanted.extend(denials.map(|acl| on_topic(acl, &topic.name)));
+        if let Some(present) = present
+            && topic.step != Step::Done
+        {
+            let deleted = stored.difference(present);
+            let denials =
+                deleted.filter(|acl| acl.permission == "DENY" && applies(acl, &topic.source));
+            wanted.extend(denials.map(|acl| on_topic(acl, &topic.name)));
+        }
 
         let only_new = present
             .into_iter()

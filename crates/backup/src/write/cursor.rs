@@ -146,10 +146,10 @@ impl Cursor {
     }
 
     pub(super) fn fetch_offset(&self) -> i64 {
-        self.log
-            .last
-            .filter(|_| self.must_compare)
-            .map_or(self.log.end, |last| last.offset)
+        match self.log.last {
+            Some(last) if self.must_compare => last.offset,
+            _ => self.log.end,
+        }
     }
 
     /// Takes the answer to a fetch from [`Self::fetch_offset`].
