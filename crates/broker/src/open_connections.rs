@@ -53,9 +53,12 @@ impl Meter {
     }
 
     fn add_to(&self, clients: &mut BTreeMap<ClientName, ClientTraffic>) {
-        let Some(name) = self.name.get().filter(|_| !self.is_follower()) else {
+        let Some(name) = self.name.get() else {
             return;
         };
+        if self.is_follower() {
+            return;
+        }
 
         let sum = clients.entry(name.clone()).or_default();
         sum.requests += self.requests.load(Relaxed);

@@ -46,7 +46,9 @@ pub(crate) fn of_group(image: &MetadataImage, group_id: &str) -> Result<GroupCon
         },
     );
 
-    if let Some(unset) = UNSET.as_ref().filter(|_| stored.is_empty()) {
+    if let Some(unset) = UNSET.as_ref()
+        && stored.is_empty()
+    {
         return Ok(unset.clone());
     }
     GroupConfig::new(&stored).inspect_err(|error| {

@@ -64,7 +64,8 @@ impl WorkerLoad {
         let now_ms = now.saturating_duration_since(self.origin).as_millis() as u64;
         let is_due = || now_ms >= self.next_look_ms.load(Relaxed);
         if is_due()
-            && let Some(mut judge) = self.judge.try_lock().filter(|_| is_due())
+            && let Some(mut judge) = self.judge.try_lock()
+            && is_due()
         {
             self.next_look_ms.store(now_ms + WINDOW_MS, Relaxed);
             let samples = self.workers.iter().map(|worker| Sample {

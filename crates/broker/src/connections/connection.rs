@@ -275,9 +275,9 @@ impl Connection {
         let is_done = self.unanswered.is_empty()
             && self.outbound.pending_bytes() == 0
             && !self.stream.has_unsent();
-        match self.moving_to.filter(|_| is_done && self.muted.is_none()) {
-            Some(thread) => Poll::Ready(Ok(thread)),
-            None => self.poll_idle(cx).map(Err),
+        match self.moving_to {
+            Some(thread) if is_done && self.muted.is_none() => Poll::Ready(Ok(thread)),
+            _ => self.poll_idle(cx).map(Err),
         }
     }
 

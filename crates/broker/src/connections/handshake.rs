@@ -32,7 +32,9 @@ pub(super) async fn secure(broker: &Broker, stream: Stream, peer: &mut Peer) -> 
         })
         .ok()?;
 
-    if let Some(subject) = subject.filter(|_| !security.protocol.has_sasl()) {
+    if let Some(subject) = subject
+        && !security.protocol.has_sasl()
+    {
         let principal = tls.principal(&subject);
         let principal =
             principal.inspect_err(|error| audit.failed_login(peer, "TLS", Some(&subject), error));

@@ -69,9 +69,10 @@ enum Reservation {
 impl RequestMemory {
     /// `None` if no limit applies to the connection.
     pub(super) fn of(broker: &Broker, peer: &Peer) -> Option<Self> {
-        let free_bytes = broker
-            .request_bytes()
-            .filter(|_| peer.role == ListenerRole::Broker)?;
+        if peer.role != ListenerRole::Broker {
+            return None;
+        }
+        let free_bytes = broker.request_bytes()?;
         Some(Self {
             free_bytes: free_bytes.clone(),
             state: Reservation::Idle,

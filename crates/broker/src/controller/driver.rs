@@ -356,10 +356,8 @@ impl Driver {
         self.carry_out(outputs).await?;
 
         let carried_out_ms = self.now_ms();
-        if let Some(controller) = self
-            .controller
-            .as_mut()
-            .filter(|_| carried_out_ms - due_ms >= STALL_MS)
+        if let Some(controller) = self.controller.as_mut()
+            && carried_out_ms - due_ms >= STALL_MS
         {
             controller.resume_sessions(carried_out_ms);
             self.check_controller();

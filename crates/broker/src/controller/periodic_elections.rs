@@ -95,9 +95,8 @@ impl PeriodicElections {
         now_ms: i64,
         controller: &Controller,
     ) -> Option<Vec<MetadataRecord<'static>>> {
-        if let Some(interval_ms) = self
-            .balance_interval_ms
-            .filter(|_| now_ms >= self.balance.next_ms)
+        if let Some(interval_ms) = self.balance_interval_ms
+            && now_ms >= self.balance.next_ms
         {
             return Some(self.balance.step(
                 controller,

@@ -83,7 +83,9 @@ impl Driver {
             ReplicaRequest::BeginEpoch(request, address, reply) => {
                 let (answer, outputs) = quorum.handle_begin_epoch(now_ms, &request);
                 // Only the address of an accepted leader is remembered.
-                if let Some(address) = address.filter(|_| answer.error == ErrorCode::NONE) {
+                if let Some(address) = address
+                    && answer.error == ErrorCode::NONE
+                {
                     self.outbound.learn(address);
                 }
                 self.carry_out(outputs).await?;

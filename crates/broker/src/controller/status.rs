@@ -149,9 +149,9 @@ fn active(
     };
 
     let is_here = node_id == local.key.id;
-    let (host, port) = match local.endpoints.first().filter(|_| is_here) {
-        Some(own) => (own.host.clone(), own.port),
-        None => {
+    let (host, port) = match local.endpoints.first() {
+        Some(own) if is_here => (own.host.clone(), own.port),
+        _ => {
             let address = outbound.address(node_id, quorum.current_voters())?;
             (address.host, address.port)
         }

@@ -223,7 +223,9 @@ fn set_log_level(broker: &Broker, asked: &Asked<'_>, validate_only: bool) -> Res
             Some(log_level::named(value).ok_or_else(|| (ErrorCode::INVALID_CONFIG, unknown()))?);
     }
 
-    if let Some(level) = level.filter(|_| !validate_only) {
+    if let Some(level) = level
+        && !validate_only
+    {
         broker.environment().log_level.set(level);
         tracing::warn!("changed the log level to {level}");
     }

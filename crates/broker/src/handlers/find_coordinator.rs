@@ -83,7 +83,7 @@ fn right(key_type: i8, key: &str) -> (Operation, Resource<'_>) {
 }
 
 fn may_find_any(context: &RequestContext<'_>, request: &FindCoordinatorRequest<'_>) -> bool {
-    let only = Some(&request.key).filter(|_| context.version < KEYS_SINCE);
+    let only = (context.version < KEYS_SINCE).then_some(&request.key);
     let mut rights = request
         .coordinator_keys
         .iter()

@@ -115,7 +115,10 @@ fn note_violations(response: &mut MetadataResponse<'_>, failures: &Failures) {
 
 /// Returns a refusal of all topics if a request before v12 names one by id, or without a name.
 fn refuse(version: i16, request: &MetadataRequest<'_>) -> Option<MetadataResponse<'static>> {
-    let topics = request.topics.as_ref().filter(|_| version < BY_ID_SINCE)?;
+    if version >= BY_ID_SINCE {
+        return None;
+    }
+    let topics = request.topics.as_ref()?;
     let is_wrong =
         |topic: &MetadataRequestTopic<'_>| topic.name.is_none() || !topic.topic_id.is_zero();
     if !topics.iter().any(is_wrong) {

@@ -846,7 +846,9 @@ impl<'p> Produce<'p> {
         }
 
         let knows_leader = self.context.version >= CURRENT_LEADER_SINCE;
-        if let Some(leader) = refusal.leader.as_ref().filter(|_| knows_leader) {
+        if let Some(leader) = &refusal.leader
+            && knows_leader
+        {
             self.leaders.insert(leader.leader_id);
         }
         PartitionProduceResponse {

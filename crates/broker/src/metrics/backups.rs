@@ -119,9 +119,12 @@ impl Reports {
         let json = value
             .and_then(|value| serde_json::from_slice(value).ok())
             .filter(Value::is_object);
-        let Some(json) = json.filter(|_| self.by_location.len() < METRICS_BACKUPS_MAX) else {
+        let Some(json) = json else {
             return;
         };
+        if self.by_location.len() >= METRICS_BACKUPS_MAX {
+            return;
+        }
 
         let report = Report {
             reported_ms: json["reported_ms"].as_i64().unwrap_or(0),

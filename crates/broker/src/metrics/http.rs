@@ -99,11 +99,10 @@ fn parse(head: &[u8], guard: &Guard) -> Result<Request, Reply> {
     }
 
     let bad = || Reply::text("400 Bad Request", "this is no HTTP request\n");
-    let line = head
-        .split(|byte| *byte == b'\r')
-        .next()
-        .filter(|_| is_whole(head))
-        .ok_or_else(bad)?;
+    if !is_whole(head) {
+        return Err(bad());
+    }
+    let line = head.split(|byte| *byte == b'\r').next().ok_or_else(bad)?;
     let words: Vec<&str> = std::str::from_utf8(line)
         .map_err(|_| bad())?
         .split(' ')

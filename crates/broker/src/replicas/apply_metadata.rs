@@ -606,7 +606,9 @@ fn tell_of_brokers(
                     partition,
                 })
             });
-            if let Some(local) = here.partition(partition).filter(|_| !is_told) {
+            if let Some(local) = here.partition(partition)
+                && !is_told
+            {
                 local.brokers_changed(state, &image.cluster);
             }
         }

@@ -135,7 +135,9 @@ impl FetchQueue {
         let number = state.last_number;
         // All but the latest `waiting_max` fetches are answered without a wait.
         state.hurry_through(number.saturating_sub(arrival.waiting_max));
-        if let Some((_, waiting)) = state.waiting.as_ref().filter(|_| is_outdated) {
+        if let Some((_, waiting)) = &state.waiting
+            && is_outdated
+        {
             waiting.end_wait();
         }
         self.changed.notify_one();
@@ -259,7 +261,9 @@ impl Turn {
         let mut next_offset = wanted.fetch_offset;
         if fetched.is_urgent() {
             state.pipeline.note_refusal(key);
-        } else if let Some(partition) = partition.filter(|_| fetched.slice.is_some()) {
+        } else if let Some(partition) = partition
+            && fetched.slice.is_some()
+        {
             next_offset = fetched.next_offset;
             // A truncation since the read may falsify this epoch. The follower then drops the next answer.
             let epoch = partition.log().epoch_for_offset(next_offset - 1);

@@ -19,11 +19,9 @@ pub(crate) fn metered(
     context: &RequestContext<'_>,
     handle: impl FnOnce() -> HandlerResult,
 ) -> HandlerResult {
-    let Some(account) = context
-        .account(Quota::Request)
-        .filter(|_| !is_exempt(context))
-    else {
-        return handle();
+    let account = match context.account(Quota::Request) {
+        Some(account) if !is_exempt(context) => account,
+        _ => return handle(),
     };
 
     let began = Instant::now();

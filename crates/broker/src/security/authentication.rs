@@ -227,7 +227,9 @@ impl Session {
             .token_refusal
             .take()
             .or(step.as_ref().err().map(Refusal::to_string));
-        if let Some(reason) = failure.filter(|_| !login.has_failed) {
+        if let Some(reason) = failure
+            && !login.has_failed
+        {
             login.has_failed = true;
             security.audit().failed_login(
                 peer,

@@ -105,8 +105,10 @@ impl Security {
         let allowed = bit_field(resource, |operation| {
             self.may_see(peer, operation, resource)
         });
-        let is_of_service = services::is_resource(resource.kind(), resource.name());
-        let Some(authorizer) = self.authorizer().filter(|_| is_of_service) else {
+        if !services::is_resource(resource.kind(), resource.name()) {
+            return allowed;
+        }
+        let Some(authorizer) = self.authorizer() else {
             return allowed;
         };
 

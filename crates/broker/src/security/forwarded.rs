@@ -44,12 +44,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Session> {
 
     let mut groups = Vec::new();
     while version == WITH_GROUPS && !reader.remaining().is_empty() {
-        groups.push(
-            reader
-                .string(true)
-                .ok()
-                .filter(|_| groups.len() < Groups::COUNT_MAX)?,
-        );
+        if groups.len() >= Groups::COUNT_MAX {
+            return None;
+        }
+        groups.push(reader.string(true).ok()?);
     }
 
     let principal = Principal {

@@ -115,12 +115,9 @@ impl ListenerUse {
         let name = self
             .mechanism_setting
             .map(|name| layers.text(name).unwrap_or("GSSAPI").trim());
-        match name
-            .and_then(|name| name.parse().ok())
-            .filter(|_| self.protocol.has_sasl())
-        {
-            Some(mechanism) => self.sasl_settings(layers, mechanism),
-            None => Ok(self.settings(layers, name)),
+        match name.and_then(|name| name.parse().ok()) {
+            Some(mechanism) if self.protocol.has_sasl() => self.sasl_settings(layers, mechanism),
+            _ => Ok(self.settings(layers, name)),
         }
     }
 
@@ -236,7 +233,10 @@ impl ListenerSecurity {
         &self,
         file: &SecuritySettings,
     ) -> Result<(), SettingError> {
-        let Some(tls) = self.tls.as_ref().filter(|_| self.own_refusal.is_none()) else {
+        if self.own_refusal.is_some() {
+            return Ok(());
+        }
+        let Some(tls) = &self.tls else {
             return Ok(());
         };
 
@@ -343,7 +343,10 @@ fn outgoing(
     own: &SecuritySettings,
     enabled: &[Mechanism],
 ) -> Result<LinkSecurity, SettingError> {
-    let Some(setting) = listener.mechanism_setting.filter(|_| listener.dials) else {
+    if !listener.dials {
+        return Ok(LinkSecurity::default());
+    }
+    let Some(setting) = listener.mechanism_setting else {
         return Ok(LinkSecurity::default());
     };
 

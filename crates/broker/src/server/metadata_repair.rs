@@ -98,7 +98,8 @@ impl Opening<'_> {
         let mut finding = damage.clone().or(shortness).or(of_election.clone());
         let damage = damage.or(of_election).and(finding.clone());
 
-        if let Some(finding) = finding.as_ref().filter(|_| lost_end.is_some())
+        if let Some(finding) = &finding
+            && lost_end.is_some()
             && self.is_only_voter(stored.as_ref())
         {
             return Err(DirectoryError::OnlyVoterDamaged {

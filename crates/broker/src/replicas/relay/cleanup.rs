@@ -136,7 +136,9 @@ pub(super) async fn remove_old_slots(relay: Arc<Relay>) {
         let removed = relay.remove(&slot.folder, slot.objects).await;
         // After a failure the sweeps take the folder, so that a store that never deletes cannot fill the memory.
         relay.slots.lock().folders.pop_front();
-        if let Some(error) = removed.as_ref().err().filter(|_| !is_failing) {
+        if let Err(error) = &removed
+            && !is_failing
+        {
             tracing::warn!("objects of the relay stay in the store until the next sweep: {error}");
         }
         is_failing = removed.is_err();

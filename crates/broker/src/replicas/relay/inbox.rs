@@ -153,7 +153,10 @@ impl Inbox {
         state
             .awaited
             .retain(|(beat, _)| *beat > response.direct_through_beat);
-        for pointer in response.pointers.iter().filter(|_| !is_first) {
+        if is_first {
+            return;
+        }
+        for pointer in &response.pointers {
             match state.breaker.permit(self.relay.now_ms()) {
                 Permit::Relied => state
                     .awaited

@@ -53,9 +53,9 @@ fn report(partition: &Partition) -> KlammLog {
     };
     // A follower that is about to cut its log has to leave the ISR first.
     let is_followed = partition.leadership().leader_id >= 0;
-    if let Some(gap) = log
-        .first_missing_offset()
-        .filter(|_| is_followed && partition.gap_policy() == GapPolicy::Refetch)
+    if let Some(gap) = log.first_missing_offset()
+        && is_followed
+        && partition.gap_policy() == GapPolicy::Refetch
     {
         report.committed_offset = report.end_offset.max(committed_offset);
         report.end_offset = gap;

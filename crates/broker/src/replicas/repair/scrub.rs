@@ -206,7 +206,9 @@ async fn scrub_log(
     let environment = replicas.node().environment();
     let mut next = Some(ScrubPosition::default());
 
-    while let Some(at) = next.take().filter(|_| !partition.is_retired()) {
+    while let Some(at) = next.take()
+        && !partition.is_retired()
+    {
         let began = Instant::now();
         let log = Arc::clone(&partition.log());
         let reading = log.clone();

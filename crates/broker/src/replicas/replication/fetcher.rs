@@ -171,7 +171,9 @@ async fn run(mut task: Task, thread: TaskThread) {
             return move_to(better_thread, task);
         }
 
-        if let Some(relay) = relay.filter(|_| !task.fetcher.is_empty()) {
+        if let Some(relay) = relay
+            && !task.fetcher.is_empty()
+        {
             let inbox = Inbox::new(relay.clone(), slot.leader_id);
             tokio::select! {
                 biased;
