@@ -374,18 +374,19 @@ impl Credentials {
         if scheme.eq_ignore_ascii_case("bearer") {
             return Some(Self::Token(text.to_owned()));
         }
-        let bytes = BASE64_STANDARD
-            .decode(text)
-            .ok()
-            .filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        if !scheme.eq_ignore_ascii_case("basic") {
+            return None;
+        }
+        let bytes = BASE64_STANDARD.decode(text).ok()?;
 
         // Clients send UTF-8 or ISO 8859-1.
         let text = String::from_utf8(bytes)
             .unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect());
         // A control character could add parts too: PLAIN separates them by NUL.
-        let (user, password) = text
-            .split_once(':')
-            .filter(|_| !text.contains(char::is_control))?;
+        if text.contains(char::is_control) {
+            return None;
+        }
+        let (user, password) = text.split_once(':')?;
         (!user.is_empty() && !password.is_empty()).then(|| Self::Password {
             user: user.into(),
             password: password.into(),
