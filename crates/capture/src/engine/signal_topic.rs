@@ -218,9 +218,8 @@ impl SignalTopic {
         for record in records.iter() {
             let record = record.context("a record is damaged")?;
             moved.offsets.insert(partition.partition, record.offset + 1);
-            if let Some(value) = record
-                .value
-                .filter(|_| record.key == Some(self.key.as_bytes()))
+            if let Some(value) = record.value
+                && record.key == Some(self.key.as_bytes())
             {
                 let id = format!("at offset {} of {partition}", record.offset);
                 signals.push(TopicSignal {

@@ -134,8 +134,10 @@ impl Table {
         };
         let mut masks = Vec::new();
         for (index, column) in columns.iter().enumerate() {
-            let is_included = common.includes_column(namespace, table, &column.name)?;
-            let Some(schema) = column.schema.clone().filter(|_| is_included) else {
+            if !common.includes_column(namespace, table, &column.name)? {
+                continue;
+            }
+            let Some(schema) = column.schema.clone() else {
                 continue;
             };
             let (schema, mask) = common.masks.field(&name, column, schema)?;
@@ -383,7 +385,10 @@ impl Table {
     }
 
     fn key_of(&self, row: Option<&[Value]>) -> SchemaAndValue {
-        let Some(row) = row.filter(|_| !self.key.columns.is_empty()) else {
+        if self.key.columns.is_empty() {
+            return SchemaAndValue::null();
+        }
+        let Some(row) = row else {
             return SchemaAndValue::null();
         };
         let values = self.key.columns.iter().map(|index| row[*index].clone());

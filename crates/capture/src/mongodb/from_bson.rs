@@ -68,7 +68,9 @@ fn structure(
             .iter()
             .zip(&kinds)
             .all(|(known, (name, kind))| known.name == *name && known.schema == *kind);
-    if let Some(last) = last.filter(|_| fits) {
+    if let Some(last) = last
+        && fits
+    {
         return Ok(Struct::from_values(last, values));
     }
 
@@ -150,10 +152,10 @@ fn array(
     }
 
     let kind = shared.unwrap_or_else(|| shared!(Schema::string()));
-    let schema = last
-        .filter(|_| known == Some(&kind))
-        .cloned()
-        .unwrap_or_else(|| Schema::array(kind).optional());
+    let schema = match last {
+        Some(last) if known == Some(&kind) => last.clone(),
+        _ => Schema::array(kind).optional(),
+    };
     Ok(Some((schema, values.into())))
 }
 

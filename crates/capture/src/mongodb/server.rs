@@ -265,10 +265,9 @@ impl Server {
         let entry = directory.look_up().await?;
 
         let mut login = self.login.clone();
-        if let Some((login, database)) = login
-            .as_mut()
-            .zip(entry.auth_source)
-            .filter(|_| !self.has_auth_source)
+        if let Some(login) = &mut login
+            && let Some(database) = entry.auth_source
+            && !self.has_auth_source
         {
             login.database = database;
         }
@@ -306,14 +305,16 @@ impl Server {
                     return self.enter(connection, &hello).await;
                 }
                 Ok((_, hello)) => {
-                    // The member that this one takes for the primary is added first.
-                    let members = hello
-                        .get_str("primary")
-                        .into_iter()
-                        .chain(strings(&hello, "hosts"));
-                    for member in members.filter_map(url::host).filter(|_| !self.is_direct) {
-                        if !hosts.contains(&member) && hosts.len() < MONGODB_HOSTS_MAX {
-                            hosts.push(member);
+                    if !self.is_direct {
+                        // The member that this one takes for the primary is added first.
+                        let members = hello
+                            .get_str("primary")
+                            .into_iter()
+                            .chain(strings(&hello, "hosts"));
+                        for member in members.filter_map(url::host) {
+                            if !hosts.contains(&member) && hosts.len() < MONGODB_HOSTS_MAX {
+                                hosts.push(member);
+                            }
                         }
                     }
 

@@ -94,7 +94,7 @@ impl Coverage {
         let table = dotted(job);
         let state = &mut *self.state();
         let is_complete = job.is_requested && job.filter.is_none() && output.obstacle.is_none();
-        if let Some(mark) = state.mark(&table, output).filter(|_| is_complete).cloned() {
+        if is_complete && let Some(mark) = state.mark(&table, output).cloned() {
             state.order(
                 table,
                 SweepOrder {
@@ -131,7 +131,9 @@ impl Coverage {
             }
 
             // The snapshot has replaced all records that lacked the ids of their columns.
-            if let Some(sent) = state.sent.get_mut(&table).filter(|_| problem.is_none()) {
+            if let Some(sent) = state.sent.get_mut(&table)
+                && problem.is_none()
+            {
                 sent.lacks_ids = false;
             }
 

@@ -351,9 +351,11 @@ impl Coverage {
     /// Notes why a table cannot be published or read, or with `None` that it can.
     pub(crate) fn note_failure(&self, name: &Name, reason: Option<&str>) {
         let failures = &mut self.state().work.failures;
-        match reason.filter(|_| self.is_copy()) {
-            Some(reason) => drop(failures.insert(dotted(name), format!("{reason:.400}"))),
-            None => drop(failures.remove(&dotted(name))),
+        match reason {
+            Some(reason) if self.is_copy() => {
+                drop(failures.insert(dotted(name), format!("{reason:.400}")))
+            }
+            _ => drop(failures.remove(&dotted(name))),
         }
     }
 

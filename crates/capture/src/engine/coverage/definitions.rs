@@ -182,7 +182,9 @@ impl Sent {
 
         // Without ids, a rename looks like one dropped and one added column.
         let unproven = renamed.or(added.first().copied().filter(|_| has_lost_column));
-        if let Some(name) = unproven.filter(|_| self.lacks_ids) {
+        if let Some(name) = unproven
+            && self.lacks_ids
+        {
             reason = Some(format!("its column {name} may have had another name"));
         }
         // A column that came and went unseen may have had the name of a new one in the stream.

@@ -94,7 +94,9 @@ impl Format {
 
     /// Returns the fields that have values, and whether others are to keep theirs.
     fn document(&self, row: Typed<'_>) -> Result<(Document, bool), Error> {
-        if let Some(text) = row.value.as_str().filter(|_| self.is_json) {
+        if let Some(text) = row.value.as_str()
+            && self.is_json
+        {
             let Bson::Document(fields) = extended_json::read(text)? else {
                 return Err(Error::data("it is no JSON object"));
             };

@@ -90,11 +90,8 @@ impl Task<'_> {
         }
 
         let began = Instant::now();
-        while let Some(job) = self
-            .backlog
-            .current()
-            .filter(|_| began.elapsed() < MONGODB_CHUNKS_TIME)
-            .cloned()
+        while began.elapsed() < MONGODB_CHUNKS_TIME
+            && let Some(job) = self.backlog.current().cloned()
         {
             if !coverage.may_read(&job) {
                 // A job behind this one may need no budget.
