@@ -85,10 +85,10 @@ fn of_schema(schema: &data::Schema, depth: usize) -> Result<Type, Error> {
 
     // This bounds the depth. An array or a map without a schema for its parts gets the same error.
     let inner = |schema: Option<&data::Schema>| {
-        of_schema(
-            schema.filter(|_| depth < DEPTH_MAX).ok_or_else(too_large)?,
-            depth + 1,
-        )
+        if depth >= DEPTH_MAX {
+            return Err(too_large());
+        }
+        of_schema(schema.ok_or_else(too_large)?, depth + 1)
     };
     // The Avro converter gives this parameter to the bytes of a `fixed`.
     let fixed = schema

@@ -60,13 +60,13 @@ fn write_plain(of: Primitive, scalar: Scalar<'_>, is_json: bool, out: &mut Vec<u
         (P::Int, _) => Cell::Long(i32::try_from(integer(scalar)?).ok()?.into()),
         (P::Double, _) => Cell::Double(double(scalar)?),
         // Digits fit a float if it prints as them again. Any other number has to be equal after the cast.
-        (P::Float, Scalar::Digits(digits)) => Cell::Double(
-            digits
-                .parse::<f32>()
-                .ok()
-                .filter(|_| Digits::parse(digits).is_some_and(|parsed| parsed.fits_f32()))?
-                .into(),
-        ),
+        (P::Float, Scalar::Digits(digits)) => {
+            let number = digits.parse::<f32>().ok()?;
+            if !Digits::parse(digits)?.fits_f32() {
+                return None;
+            }
+            Cell::Double(number.into())
+        }
         (P::Float, _) => Cell::Double(
             double(scalar)
                 .filter(|number| number.is_nan() || f64::from(*number as f32) == *number)?,

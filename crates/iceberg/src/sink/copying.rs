@@ -99,9 +99,11 @@ impl Feed {
         // Another type of key needs a new table, and the source then sends all rows again. Otherwise the table fits
         // if giving it exactly the wanted columns would change nothing.
         let replaces = self.table_key(copy)?.is_some_and(|present| present != key);
-        let is_fit = match present.filter(|_| !replaces) {
-            Some(columns) => is_same(&wanted.replacing(&columns.shape)?, &columns.shape),
-            None => false,
+        let is_fit = match present {
+            Some(columns) if !replaces => {
+                is_same(&wanted.replacing(&columns.shape)?, &columns.shape)
+            }
+            _ => false,
         };
 
         if !is_fit {

@@ -295,7 +295,9 @@ impl Feed {
     /// them for a rebuild.
     async fn explain(&mut self, record: &SinkRecord, error: &Error, needs: Needs) -> Error {
         let mut message = format!("{error} (table {}", self.target.name);
-        if let Some(key) = key_text(record).filter(|_| self.settings.shaping.is_upsert) {
+        if let Some(key) = key_text(record)
+            && self.settings.shaping.is_upsert
+        {
             message += &format!(", key {key:.KEY_SHOWN_CHARS_MAX$}");
         }
         message.push(')');

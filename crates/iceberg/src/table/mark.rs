@@ -123,12 +123,12 @@ impl Mark {
     pub(super) fn checked(metadata: &Metadata, target: &Target) -> Result<Self, Error> {
         let mark = Self::stored(metadata, &target.topic)?;
         let ancestry = metadata.ancestry(metadata.current().map(|current| current.snapshot_id));
-        let Some((id, _)) = mark
-            .snapshot
-            .filter(|_| !mark.is_held(metadata, &ancestry, &target.topic))
-        else {
+        let Some((id, _)) = mark.snapshot else {
             return Ok(mark);
         };
+        if mark.is_held(metadata, &ancestry, &target.topic) {
+            return Ok(mark);
+        }
 
         let reached = ancestry
             .iter()

@@ -109,11 +109,12 @@ pub(super) fn run(
             .iter()
             .map(|(_, group)| late_deletes(group, view))
             .collect();
-        let Some(late) =
-            late.filter(|_| are_there && (removed.is_empty() || !view.has_equality_deletes()))
-        else {
+        let Some(late) = late else {
             return Ok(false);
         };
+        if !are_there || (!removed.is_empty() && view.has_equality_deletes()) {
+            return Ok(false);
+        }
 
         let mut output = Output::new(table);
         output.add_deletes(merged.iter().map(|(file, _)| file).zip(&late).collect())?;

@@ -55,7 +55,10 @@ impl Upkeep {
         let merged = compact::run(table, &mut self.view, &mut self.unreadable);
         // Iceberg's `gc.enabled=false` forbids expiring snapshots and removing files.
         let is_collected = table.metadata.property("gc.enabled")?.unwrap_or(true);
-        let Some(orphan_age) = self.orphan_age.filter(|_| is_collected) else {
+        if !is_collected {
+            return merged;
+        }
+        let Some(orphan_age) = self.orphan_age else {
             return merged;
         };
 
