@@ -147,7 +147,9 @@ impl RegistryAddress {
         let Some(mut address) = self.address()? else {
             return Ok(None);
         };
-        address.login = address.login.filter(|_| lends_login);
+        if !lends_login {
+            address.login = None;
+        }
         self.connect(&address).map(Some)
     }
 

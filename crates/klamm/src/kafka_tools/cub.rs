@@ -25,9 +25,10 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
         }
         [command, host, port, seconds] => {
             let service = SERVICES.iter().find(|(name, _)| *name == command);
-            let (_, path) = service
-                .filter(|_| flags.iter().next().is_none())
-                .ok_or_else(|| Failure::new(USAGE))?;
+            let (_, path) = service.ok_or_else(|| Failure::new(USAGE))?;
+            if flags.iter().next().is_some() {
+                return Err(Failure::new(USAGE));
+            }
             wait_for_service(
                 &format!("http://{host}:{}/{path}", number(port)?),
                 number(seconds)?,

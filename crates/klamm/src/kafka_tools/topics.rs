@@ -100,7 +100,9 @@ async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), F
     topics.retain(|topic| id.is_none_or(|id| topic.id.to_string() == id));
 
     let lacks_expected_topic = action != "list" && !flags.has("if-exists") && topics.is_empty();
-    if let Some(name) = id.or(pattern).filter(|_| lacks_expected_topic) {
+    if let Some(name) = id.or(pattern)
+        && lacks_expected_topic
+    {
         return Err(Failure::new(format!(
             "Topic '{name}' does not exist as expected"
         )));

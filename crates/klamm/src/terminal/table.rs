@@ -61,7 +61,9 @@ impl Table {
     pub(crate) fn narrow(&mut self, width: usize, dispensable: &[&str]) {
         for name in dispensable {
             let column = self.rows[0].iter().position(|header| header == name);
-            if let Some(column) = column.filter(|_| self.width() > width) {
+            if let Some(column) = column
+                && self.width() > width
+            {
                 self.columns.remove(column);
                 for row in &mut self.rows {
                     row.remove(column);

@@ -104,12 +104,12 @@ fn show_scrub(output: &mut Output, survey: &Survey) -> Result<(), Failure> {
         ));
     }
 
-    match survey.oldest_scrub().filter(|_| io::stdout().is_terminal()) {
-        Some((broker, scrub)) => output.line(format!(
+    match survey.oldest_scrub() {
+        Some((broker, scrub)) if io::stdout().is_terminal() => output.line(format!(
             "last scrub: {} (broker {broker})",
             scrub.shown_age()
         )),
-        None => Ok(()),
+        _ => Ok(()),
     }
 }
 

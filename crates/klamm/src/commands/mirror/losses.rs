@@ -98,12 +98,12 @@ fn summary(report: &Report, tense: Tense) -> String {
         "Would be lost"
     };
 
-    match report.silence_ms.filter(|_| report.source_error.is_some()) {
-        Some(ms) => format!(
+    match report.silence_ms {
+        Some(ms) if report.source_error.is_some() => format!(
             "{label}: {amount}, and all that the source took after the mirror last saw it, {:.1} s ago.",
             ms as f64 / 1000.0
         ),
-        None => format!("{label}: {amount}."),
+        _ => format!("{label}: {amount}."),
     }
 }
 

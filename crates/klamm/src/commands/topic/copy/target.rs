@@ -231,10 +231,10 @@ impl Target {
                 || !is_same_cluster && KEEPING.contains(&&*name);
             // With another replication factor, the source's minimum ISR could refuse all writes.
             let is_unfit = NEVER_COPIED.contains(&&*name) || name == MIN_ISR && !has_same_replicas;
-            match entry
-                .value
-                .filter(|_| is_wanted && !is_unfit && !topic.configs.contains_key(&name))
-            {
+            if !is_wanted || is_unfit || topic.configs.contains_key(&name) {
+                continue;
+            }
+            match entry.value {
                 // `CreateTime` is the one value among these settings that does no harm.
                 Some(value) if AGAINST_OLD_RECORDS.contains(&&*name) && value != "CreateTime" => {
                     self.differences.push(format!(
