@@ -172,7 +172,8 @@ impl LogDirs {
         self.contents.write().futures.remove(partition);
         let reason = "it is the copy of a move, and has records that the replica lacks";
         self.dismiss(partition, &future, Some(&current), reason, now_ms)?;
-        if let Some(target) = future.directory.id().filter(|_| is_elsewhere)
+        if let Some(target) = future.directory.id()
+            && is_elsewhere
             && let Err(error) = self.start_move(partition, target, now_ms)
         {
             tracing::warn!("the move of {partition} cannot begin again: {error}");

@@ -70,7 +70,9 @@ impl LogDirs {
             .directories
             .iter()
             .find(|directory| error.path.starts_with(directory.path()));
-        if let Some(directory) = directory.filter(|_| error.is_full() || error.is_shortage()) {
+        if let Some(directory) = directory
+            && (error.is_full() || error.is_shortage())
+        {
             directory.count_refused_append();
         }
         self.note_error(error);

@@ -244,10 +244,8 @@ impl LogDirs {
         }
 
         let usable = directories.iter().any(|directory| directory.is_online());
-        if let Some(error) = directories
-            .first()
-            .and_then(|first| first.error())
-            .filter(|_| !usable)
+        if let Some(error) = directories.first().and_then(|first| first.error())
+            && !usable
         {
             return Err(DirsError::AllOffline(error));
         }

@@ -140,11 +140,10 @@ impl OffsetIndex {
     pub(crate) fn write(&self) -> Result<(), StorageError> {
         let written = self.written.load(Ordering::Acquire);
         let count = self.entries.load(Ordering::Acquire);
-        let Some(ring) = self
-            .ring
-            .get()
-            .filter(|_| count != UNKNOWN && written < count)
-        else {
+        if count == UNKNOWN || written >= count {
+            return Ok(());
+        }
+        let Some(ring) = self.ring.get() else {
             return Ok(());
         };
 

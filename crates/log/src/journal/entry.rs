@@ -139,7 +139,10 @@ pub(super) fn has_later_write(rest: &[u8], generations: &RangeInclusive<u64>) ->
     let entry_at = |at: usize| {
         let from = rest.get(at..)?;
         let generation = u64::from_le_bytes(take(&mut from.get(GENERATION_AT..)?)?);
-        from.get(..length_of(from).filter(|_| generations.contains(&generation))?)
+        if !generations.contains(&generation) {
+            return None;
+        }
+        from.get(..length_of(from)?)
     };
 
     let pairs = (0..rest.len())

@@ -186,9 +186,12 @@ impl Journal {
     pub(crate) fn commit(&self, sequence: Sequence) -> Result<(), StorageError> {
         let mut files = self.files.lock();
         let mut state = self.state.lock();
-        // The write that this thread has waited for may have covered the entry. Without files the journal was removed,
-        // after all of its logs had been synced.
-        let Some(files) = files.as_mut().filter(|_| state.durable < sequence) else {
+        // The write that this thread has waited for may have covered the entry.
+        if state.durable >= sequence {
+            return Ok(());
+        }
+        // Without files the journal was removed, after all of its logs had been synced.
+        let Some(files) = files.as_mut() else {
             return Ok(());
         };
 

@@ -97,15 +97,19 @@ pub(crate) fn run(
         );
     }
 
-    for (folder, entries) in by_folder.into_iter().filter(|_| !was_clean) {
-        // Only a folder with a partition's plain name is restored. A name with a slash would lead to another place.
-        let Some(partition) = TopicPartition::parse(folder).filter(|_| !folder.contains('/'))
-        else {
-            continue;
-        };
-        notes.extend(
-            restore_log(disk, &directory.join(folder), &entries)?.map(|note| (partition, note)),
-        );
+    if !was_clean {
+        for (folder, entries) in by_folder {
+            // Only a folder with a partition's plain name is restored. A name with a slash would lead to another place.
+            if folder.contains('/') {
+                continue;
+            }
+            let Some(partition) = TopicPartition::parse(folder) else {
+                continue;
+            };
+            notes.extend(
+                restore_log(disk, &directory.join(folder), &entries)?.map(|note| (partition, note)),
+            );
+        }
     }
 
     // The older file goes first, since it may have entries that the newer one voids. It is the file that the next

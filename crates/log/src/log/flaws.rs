@@ -369,9 +369,12 @@ impl Log {
         let mut state = self.lock();
         let is_short = |flaw: &Flaw| flaw.kind == FlawKind::Short;
         let short = self.flaws().into_iter().rfind(is_short);
-        let Some(short) = short.filter(|_| !state.is_closed && !self.is_failed()) else {
+        let Some(short) = short else {
             return Ok(());
         };
+        if state.is_closed || self.is_failed() {
+            return Ok(());
+        }
 
         let offsets = self.log_end_offset()..short.offsets.end;
         let hole = Flaw::new(FlawKind::Gap, offsets, short.cause);

@@ -156,10 +156,13 @@ impl Log {
     /// Keeps the damaged file, from which a person may get more than its checksums allow.
     fn keep_damaged(&self, segment: &Segment, survey: &Survey, end_offset: i64) {
         let damage = survey.runs.iter().find_map(|run| run.damage.as_deref());
-        let Some(reason) = damage.filter(|_| segment.file().size().is_ok_and(|size| size > 0))
-        else {
+        let Some(reason) = damage else {
             return;
         };
+        let has_bytes = segment.file().size().is_ok_and(|size| size > 0);
+        if !has_bytes {
+            return;
+        }
 
         let offsets = segment.base_offset()..end_offset;
         if let Err(error) = self.home.keep_in_trash(&[offsets.start], &offsets, reason) {

@@ -204,7 +204,9 @@ impl Evidence {
     /// log's start back to an offset that has no producer snapshot.
     fn drop_deleted_holes(&mut self, listing: &Listing, opening: &LogOpening) {
         let first = listing.logs.keys().next();
-        if let Some(start) = first.filter(|_| opening.is_own && first == listing.start_marks.last())
+        if let Some(start) = first
+            && opening.is_own
+            && first == listing.start_marks.last()
         {
             self.flaws
                 .0

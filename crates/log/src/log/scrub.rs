@@ -213,9 +213,12 @@ impl Log {
         {
             // The snapshot may have been written again during the first read.
             let mut state = self.lock();
-            let Some(damage) = damage_of(offset).filter(|_| !state.is_closed) else {
+            let Some(damage) = damage_of(offset) else {
                 continue;
             };
+            if state.is_closed {
+                continue;
+            }
             match state.snapshots.remove(&self.home, offset) {
                 Ok(()) => tracing::warn!("{damage}: the snapshot is removed"),
                 Err(error) => tracing::warn!("{damage}, and {error}"),

@@ -226,9 +226,12 @@ impl Log {
             .iter()
             .find(|segment| segment.base_offset() == offsets.start)
             .cloned();
-        let Some(segment) = found.filter(|_| self.is_uncut(&self.lock(), seen.cuts)) else {
+        let Some(segment) = found else {
             return Ok(None);
         };
+        if !self.is_uncut(&self.lock(), seen.cuts) {
+            return Ok(None);
+        }
 
         self.flush(offsets.end)?;
 

@@ -222,7 +222,9 @@ impl Log {
     /// `None` if the log is closed. A helper thread may get to a truncation after a clean stop, and the next start would
     /// trust the checkpoints and the summary of the log as it was.
     fn exclude_flushes_if_open(&self) -> Option<Exclusion<'_>> {
-        Some(self.flush.exclude()).filter(|_| !self.lock().is_closed)
+        let exclusion = self.flush.exclude();
+        let is_open = !self.lock().is_closed;
+        is_open.then_some(exclusion)
     }
 
     /// Begins the removal of all records, after which the log ends at `offset`. `None` if the log is closed.

@@ -353,7 +353,9 @@ fn note_keys(
     let mut waiting = Vec::with_capacity(COMPACTION_KEYS_AT_A_TIME);
     let mut records = batch.records(limits)?;
     while let Some(record) = records.next_record()? {
-        if let Some(key) = record.key.filter(|_| record.offset >= start) {
+        if let Some(key) = record.key
+            && record.offset >= start
+        {
             waiting.push(map.keyed(key, record.offset));
         }
 
