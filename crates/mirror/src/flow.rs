@@ -87,7 +87,9 @@ impl Flow {
         // An exact mirror fetches through its admin client.
         let mut consumer = self.config.with_prefix("consumer.");
         consumer.extend(self.config.with_prefix("source.consumer."));
-        if let Some(rack) = consumer.get("client.rack").filter(|_| side == Side::Source) {
+        if let Some(rack) = consumer.get("client.rack")
+            && side == Side::Source
+        {
             config
                 .set("client.rack", rack)
                 .context("the consumer's rack")?;

@@ -159,10 +159,10 @@ impl Translator {
         (partition, committed): (TopicPartition, GroupOffset),
     ) -> Option<SourceRecord> {
         // An offset has no translation unless its topic is copied, and an offset sync lies at or before it.
-        let history = self
-            .histories
-            .get(&partition)
-            .filter(|_| self.flow.topics.allows(&partition.topic))?;
+        let history = self.histories.get(&partition)?;
+        if !self.flow.topics.allows(&partition.topic) {
+            return None;
+        }
         let checkpoint = Checkpoint {
             group: group.to_owned(),
             partition: TopicPartition::new(

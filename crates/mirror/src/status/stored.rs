@@ -88,11 +88,10 @@ fn json(bytes: &[u8]) -> Value {
 }
 
 fn copied_partition(key: &Value, source: &str) -> Option<TopicPartition> {
-    let index = key["partition"]
-        .as_i64()?
-        .try_into()
-        .ok()
-        .filter(|_| key["cluster"] == source)?;
+    if key["cluster"] != source {
+        return None;
+    }
+    let index = key["partition"].as_i64()?.try_into().ok()?;
     Some(TopicPartition::new(key["topic"].as_str()?, index))
 }
 
