@@ -118,10 +118,15 @@ impl ClientVerifier {
         const ISSUERS_MAX: usize = 64;
         let can_list = trust.certificates.len() <= ISSUERS_MAX
             && trust.certificates.iter().all(java::is_authority);
-        let listed = trust.certificates.iter().filter(|_| can_list);
-        let issuers = listed
-            .map(|authority| authority.subject.der.clone().into())
-            .collect();
+        let issuers = if can_list {
+            trust
+                .certificates
+                .iter()
+                .map(|authority| authority.subject.der.clone().into())
+                .collect()
+        } else {
+            Vec::new()
+        };
         Self {
             trust,
             issuers,

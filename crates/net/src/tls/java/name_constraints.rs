@@ -168,11 +168,10 @@ fn is_at(host: &str, base: &str) -> bool {
 
 fn host_of(uri: &str) -> Option<&str> {
     let (scheme, rest) = uri.split_once(':')?;
-    let authority = rest
-        .strip_prefix("//")
-        .filter(|_| !scheme.is_empty())?
-        .split(['/', '?', '#'])
-        .next()?;
+    if scheme.is_empty() {
+        return None;
+    }
+    let authority = rest.strip_prefix("//")?.split(['/', '?', '#']).next()?;
     let host = authority.rsplit('@').next()?.split(':').next()?;
     (!host.is_empty()
         && host

@@ -197,12 +197,13 @@ fn written(attribute: &AttributeTypeAndValue) -> Option<String> {
 }
 
 fn canonical(attribute: &AttributeTypeAndValue) -> Option<String> {
-    let text = decoded(attribute).filter(|_| {
-        matches!(
-            attribute.value.tag(),
-            Tag::Utf8String | Tag::PrintableString
-        )
-    })?;
+    let text = decoded(attribute)?;
+    if !matches!(
+        attribute.value.tag(),
+        Tag::Utf8String | Tag::PrintableString
+    ) {
+        return None;
+    }
     Some(
         text.split(' ')
             .filter(|word| !word.is_empty())
