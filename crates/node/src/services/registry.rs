@@ -89,8 +89,10 @@ impl OfNode {
         let store = open
             .or(between_brokers)
             .ok_or_else(|| Error::new(format!("{NAME} needs a broker")))?;
-        let store = Some(store).filter(|_| in_file(BOOTSTRAP_SERVERS).is_none());
-        if let Some(secured) = store.filter(|_| open.is_none()) {
+        let store = in_file(BOOTSTRAP_SERVERS).is_none().then_some(store);
+        if let Some(secured) = store
+            && open.is_none()
+        {
             settings.extend(listeners::with_own_login(layers, secured, "kafkastore.")?);
         }
 

@@ -75,7 +75,7 @@ impl OfNode {
         let names_brokers = own
             .iter()
             .any(|property| property.key.trim_start_matches("client.") == BOOTSTRAP_SERVERS);
-        let listener = Some(listener).filter(|_| !names_brokers);
+        let listener = (!names_brokers).then_some(listener);
         Ok(Some(Self { config, listener }))
     }
 

@@ -36,7 +36,10 @@ impl Plan {
             .get("listeners")
             .or(self.get("advertised.listeners"))
             .is_some();
-        let Some(host) = self.get("advertised.host.name").filter(|_| !has_listeners) else {
+        if has_listeners {
+            return;
+        }
+        let Some(host) = self.get("advertised.host.name") else {
             return;
         };
 

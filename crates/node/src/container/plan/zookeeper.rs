@@ -73,12 +73,12 @@ impl Plan {
 
     /// Refuses a request for ZooKeeper that [`Plan::leave_zookeeper`] has not settled.
     pub(super) fn refuse_zookeeper(&self) -> Result<(), Error> {
-        let Some(origin) = self
-            .asks_for_zookeeper()
-            .filter(|_| !self.replaces_zookeeper)
-        else {
+        let Some(origin) = self.asks_for_zookeeper() else {
             return Ok(());
         };
+        if self.replaces_zookeeper {
+            return Ok(());
+        }
 
         let remedy = if self.migrates() {
             "Finish the migration to KRaft with Kafka 3.9 first"
