@@ -415,12 +415,11 @@ fn rates<T, K: Ord, const N: usize>(
         (later.at_ms > earlier.at_ms).then(|| (later.at_ms - earlier.at_ms) as f64 / 1000.0)?;
 
     // Counters that were reset in between, as by a restart, have no earlier values.
-    let before: BTreeMap<_, _> = earlier
-        .rows
-        .iter()
-        .filter(|_| earlier.since_ms == later.since_ms)
-        .map(&counts)
-        .collect();
+    let before: BTreeMap<_, _> = if earlier.since_ms == later.since_ms {
+        earlier.rows.iter().map(&counts).collect()
+    } else {
+        BTreeMap::new()
+    };
     let rates = later.rows.iter().map(&counts).map(|(key, new)| {
         let old = before.get(&key).copied().unwrap_or([0; N]);
         (

@@ -345,7 +345,8 @@ struct OnHost<'h> {
 
 impl Overseer for OnHost<'_> {
     fn order(&self) -> Order {
-        match self.host.config().filter(|_| self.host.is_in_charge()) {
+        match self.host.config() {
+            Some(_) if !self.host.is_in_charge() => Order::HandOver,
             Some(config) if is_wanted(&config) => Order::Go,
             Some(_) => Order::Cancel,
             None => Order::HandOver,

@@ -187,9 +187,11 @@ impl<'d> Drain<'d> {
                 }
 
                 let is_adopted = false;
-                let completed = match wave.filter(|_| !is_watching) {
-                    Some(steps) => Wave::new(admin, steps).run(self, is_adopted).await?,
-                    None => 0,
+                let completed = match wave {
+                    Some(steps) if !is_watching => {
+                        Wave::new(admin, steps).run(self, is_adopted).await?
+                    }
+                    _ => 0,
                 };
                 if completed == 0 {
                     sleep(if is_watching { DRAIN_LOOK / 2 } else { LOOK }).await;

@@ -179,7 +179,9 @@ impl Picture {
                     .replicas
                     .iter_mut()
                     .find(|replica| replica.broker == node.broker.id);
-                if let Some(replica) = replica.filter(|_| !listed.is_future) {
+                if let Some(replica) = replica
+                    && !listed.is_future
+                {
                     replica.directory = Some(index);
                     partition.bytes = partition
                         .bytes

@@ -156,6 +156,9 @@ pub(super) fn spread_over_racks(model: &mut Model) -> bool {
     let mut has_moved = false;
     for item in 0..model.items.len() {
         let found = &model.items[item];
+        if !found.is_free {
+            continue;
+        }
         let crowd =
             |position: usize| model.in_rack(found, model.hosts[found.seats[position].host].rack);
         // The replica to move is in the most crowded rack, and there on the broker with the most replicas.
@@ -165,10 +168,7 @@ pub(super) fn spread_over_racks(model: &mut Model) -> bool {
                 model.hosts[found.seats[position].host].load.replicas,
             )
         };
-        let Some(position) = (0..found.seats.len())
-            .max_by_key(burden)
-            .filter(|_| found.is_free)
-        else {
+        let Some(position) = (0..found.seats.len()).max_by_key(burden) else {
             continue;
         };
 

@@ -106,13 +106,16 @@ impl<'m> Scales<'m> {
     /// Calls `edit` with the list of each pan that the item could leave, and its entry there.
     fn on_pans(&mut self, index: usize, edit: impl Fn(&mut Vec<(u64, usize)>, (u64, usize))) {
         let item = &self.model.items[index];
+        if !item.is_free {
+            return;
+        }
         let entry = (item.size_for(self.measure), index);
         let seats = if self.way == Way::Lead {
             1
         } else {
             item.seats.len()
         };
-        for seat in item.seats.iter().take(seats).filter(|_| item.is_free) {
+        for seat in item.seats.iter().take(seats) {
             if let Some(pan) = self.pan_at(seat) {
                 edit(&mut self.pans[pan].items, entry);
             }

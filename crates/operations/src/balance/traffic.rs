@@ -68,7 +68,9 @@ impl Meter {
                 .partitions
                 .binary_search_by(|partition| partition.name.cmp(&replica.0));
             // The averages of an old and a new leader add up to that of the partition.
-            if let Some(position) = position.ok().filter(|_| gauge.watched >= least) {
+            if let Ok(position) = position
+                && gauge.watched >= least
+            {
                 picture.partitions[position].reads += gauge.per_second as u64;
             }
             self.reads.insert(replica, gauge);

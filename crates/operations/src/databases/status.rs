@@ -161,10 +161,8 @@ impl Table {
         } else {
             self.iceberg_table = Some(report.table.clone());
         }
-        if let Some(error) = report
-            .error
-            .as_ref()
-            .filter(|_| self.state != TableState::Waiting)
+        if let Some(error) = &report.error
+            && self.state != TableState::Waiting
         {
             self.state = TableState::Waiting;
             self.reason = Some(error.clone());

@@ -68,9 +68,11 @@ impl Plan {
             }
         }
 
-        let unnamed = have.iter().filter(|_| rules.is_part);
-        for removal in unnamed.filter_map(|(rule, present)| change(rule, present, &none)) {
-            self.prune(removal);
+        if rules.is_part {
+            let unnamed = have.iter();
+            for removal in unnamed.filter_map(|(rule, present)| change(rule, present, &none)) {
+                self.prune(removal);
+            }
         }
         creations
     }

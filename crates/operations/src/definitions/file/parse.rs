@@ -98,7 +98,9 @@ impl File {
 
         // Rules for topics are stored as settings of all brokers, so a file could give them in two places.
         let rules = parts.get("topic-rules");
-        if let Some(node) = rules.filter(|_| !definitions.topic_rules().is_empty()) {
+        if let Some(node) = rules
+            && !definitions.topic_rules().is_empty()
+        {
             return Err(node.error("rules for topics also stand under brokers; move those here"));
         }
         Ok(Self {
