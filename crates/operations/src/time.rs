@@ -111,11 +111,10 @@ fn parse_span(text: &str) -> Option<i64> {
         .ok()
         .filter(|span| !span.is_negative())?;
     let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
-    duration
-        .as_millis()
-        .try_into()
-        .ok()
-        .filter(|_| duration.subsec_nanos() % 1_000_000 == 0)
+    if duration.subsec_nanos() % 1_000_000 != 0 {
+        return None;
+    }
+    duration.as_millis().try_into().ok()
 }
 
 /// Parses the text after the `P`.

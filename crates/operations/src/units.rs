@@ -53,14 +53,19 @@ impl Counts {
 /// Returns the value of a setting as a broker takes it: `7d` of `retention.ms` as `604800000`.
 /// Anything else stays as it is.
 pub fn without_unit(scope: Scope, name: &str, value: &str) -> String {
-    if let Some((_, clause)) = topic_rules::split(name).filter(|_| scope == Scope::Broker) {
+    if let Some((_, clause)) = topic_rules::split(name)
+        && scope == Scope::Broker
+    {
         return bound_without_units(clause, value);
     }
 
     let is_number = table::find(scope, name)
         .is_none_or(|setting| matches!(setting.kind, Kind::Short | Kind::Int | Kind::Long));
     let is_plain = value.parse::<f64>().is_ok();
-    let number = match Counts::of(name).filter(|_| is_number && !is_plain) {
+    if !is_number || is_plain {
+        return value.to_owned();
+    }
+    let number = match Counts::of(name) {
         Some(Counts::Time { unit_ms }) => parse_duration(value)
             .ok()
             .filter(|ms| ms % unit_ms == 0)

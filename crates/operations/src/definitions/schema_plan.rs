@@ -66,12 +66,11 @@ impl Plan {
                     // deleted is registered and then deleted.
                     Ok(_) => {
                         new.push((name, version));
-                        deleted.extend(
-                            version
-                                .version
-                                .filter(|_| version.is_deleted)
-                                .map(|number| (version.id, name, number)),
-                        );
+                        if let Some(number) = version.version
+                            && version.is_deleted
+                        {
+                            deleted.push((version.id, name, number));
+                        }
                     }
                 }
             }

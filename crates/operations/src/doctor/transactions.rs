@@ -47,10 +47,10 @@ async fn find_long(patient: &Patient<'_>) -> Result<Vec<Finding>, Error> {
 
     for listed in admin.list_transactions(&open).await? {
         let described = admin.describe_transaction(&listed.transactional_id).await?;
-        let open_ms = described
-            .start_ms
-            .filter(|_| described.state == "Ongoing")
-            .map(|start| patient.now_ms - start);
+        if described.state != "Ongoing" {
+            continue;
+        }
+        let open_ms = described.start_ms.map(|start| patient.now_ms - start);
         if let Some(ms) = open_ms
             && ms > ms_max
         {

@@ -159,11 +159,14 @@ impl<'a> Entry<'a> {
 
     /// Returns the record's `klamm-schedule-id`. A bad record has none, so it neither replaces nor is replaced.
     pub fn id(&self) -> Option<&'a [u8]> {
+        if self.fault.is_some() {
+            return None;
+        }
         let header = self
             .headers
             .iter()
             .rfind(|header| header.key == SCHEDULE_ID.as_bytes());
-        header.filter(|_| self.fault.is_none())?.value
+        header?.value
     }
 
     /// Returns about the size of the key, the value and the headers as they are stored.
