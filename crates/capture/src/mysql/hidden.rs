@@ -120,8 +120,10 @@ impl Catalog {
                 .filter(|name| !self.tables.contains_key(name)),
         );
         for (name, now) in self.tables.clone() {
-            let is_captured = capture.includes(&name)?;
-            let Some(now) = now.filter(|_| is_captured) else {
+            if !capture.includes(&name)? {
+                continue;
+            }
+            let Some(now) = now else {
                 continue;
             };
             let has_hidden_column = |old: &&Name| {

@@ -269,7 +269,9 @@ async fn resume(
 ) -> Result<Option<(Position, Catalog)>, Error> {
     let capture = database.capture;
     let mode = database.capture.snapshot_mode;
-    if let Some((position, _)) = stored.as_ref().filter(|_| mode == SnapshotMode::Always) {
+    if let Some((position, _)) = &stored
+        && mode == SnapshotMode::Always
+    {
         if position.place != database.end().await? {
             let reason = "snapshot.mode=always has skipped the binlog since the last run, so rows that were deleted \
                           meanwhile have no events";

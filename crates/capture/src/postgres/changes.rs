@@ -367,11 +367,11 @@ impl<'c> Changes<'c> {
         };
 
         // In the transaction's metadata, messages are counted under this name in place of a table's.
-        let block = match transaction.filter(|_| capture.common.has_transaction_metadata) {
-            Some(open) => self
+        let block = match transaction {
+            Some(open) if capture.common.has_transaction_metadata => self
                 .counts
                 .block(&format!("{}:{lsn}", open.id), "LOGICAL_DECODING_MESSAGE"),
-            None => Value::Null,
+            _ => Value::Null,
         };
 
         self.records

@@ -219,7 +219,9 @@ impl<'c> Chunks<'c> {
             return;
         };
 
-        if let Some(job) = self.backlog.current().filter(|_| !open.is_given_up) {
+        if let Some(job) = self.backlog.current()
+            && !open.is_given_up
+        {
             let common = &self.capture.common;
             let coverage = &self.capture.common.coverage;
             if open.begins_numbers {
@@ -381,12 +383,12 @@ impl<'c> Reading<'c> {
         };
 
         let connection = lookup.connection().await?;
-        let Some(id) = catalog::table_id(connection, &self.name)
-            .await?
-            .filter(|_| capture.may_follow(&self.name))
-        else {
+        let Some(id) = catalog::table_id(connection, &self.name).await? else {
             return Ok(Some(nothing()));
         };
+        if !capture.may_follow(&self.name) {
+            return Ok(Some(nothing()));
+        }
 
         // The table is prepared at the first chunk, and again if it was replaced or altered. Both calls with `None`
         // go by the catalog alone, without a version from the stream.
@@ -441,12 +443,11 @@ impl<'c> Reading<'c> {
 
         // If the key has changed since the last chunk, the table starts again.
         let is_same_key = job.after.iter().map(|(name, _)| name).eq(&key_names);
-        let after: Key = job
-            .after
-            .iter()
-            .filter(|_| is_same_key)
-            .map(|(_, text)| text.clone())
-            .collect();
+        let after: Key = if is_same_key {
+            job.after.iter().map(|(_, text)| text.clone()).collect()
+        } else {
+            Key::new()
+        };
 
         // The filter becomes part of the query, where a semicolon could begin another statement.
         if job

@@ -43,7 +43,9 @@ impl TakenKeys {
             let coverage = &capture.common.coverage;
             coverage.open_gap(&table.name, &lsn.to_string(), reason);
         }
-        self.hashes.extend(new.filter(|_| !is_full));
+        if !is_full {
+            self.hashes.extend(new);
+        }
     }
 }
 

@@ -90,7 +90,7 @@ pub(super) fn block(capture: &Capture, (schema, table): &Name, origin: Origin<'_
     let common = &capture.common;
     let database = capture.server.database.as_str();
     // A row of an incremental snapshot has no position in the log.
-    let lsn = Some(lsn).filter(|_| phase != Phase::Incremental);
+    let lsn = (phase != Phase::Incremental).then_some(lsn);
 
     if !capture.is_debezium() {
         let snapshot = if phase == Phase::Stream {

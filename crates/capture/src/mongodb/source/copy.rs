@@ -136,7 +136,8 @@ impl Task<'_> {
 
         for collection in listed.iter().filter(|collection| collection.has_stream) {
             // A collection that is included again may have lost documents while it was left out.
-            if let Some(copied) = copied.as_ref().filter(|_| is_new_copy)
+            if let Some(copied) = &copied
+                && is_new_copy
                 && !copied.includes(&collection.database, &collection.name)?
             {
                 self.source.coverage.note_inclusion(&collection.full_name());

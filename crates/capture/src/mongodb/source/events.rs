@@ -180,9 +180,12 @@ impl<'s> Events<'s> {
         namespace: (&str, &str),
     ) -> Result<Option<SourceRecord>, Error> {
         let coverage = &self.source.coverage;
-        let Some(collection) = self.collection(namespace)?.filter(|_| coverage.is_copy()) else {
+        let Some(collection) = self.collection(namespace)? else {
             return Ok(None);
         };
+        if !coverage.is_copy() {
+            return Ok(None);
+        }
         coverage.note_definition(&collection.name, copy_definition());
         Ok(Some(copy_definition().record(&collection.topic)))
     }

@@ -216,7 +216,9 @@ impl Task<'_> {
                 .source
                 .requests
                 .is_signal_table(namespace.0, namespace.1);
-        if let Some(signal) = after.filter(|_| is_signal) {
+        if let Some(signal) = after
+            && is_signal
+        {
             Box::pin(self.obey_document(primary, signal)).await?;
         }
 

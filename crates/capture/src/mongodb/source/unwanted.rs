@@ -93,7 +93,10 @@ impl Unwanted {
     pub(super) fn take_stage(&mut self, position: &Position) -> Option<RawDocumentBuf> {
         self.names_in_stream = self.names;
         self.bytes = 0;
-        let reached = position.reached().filter(|_| self.names > 0)?;
+        if self.names == 0 {
+            return None;
+        }
+        let reached = position.reached()?;
 
         let any_of = |names: &BTreeSet<String>| {
             let names: RawArrayBuf = names.iter().map(String::as_str).collect();

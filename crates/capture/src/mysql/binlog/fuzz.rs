@@ -186,11 +186,13 @@ impl Tables {
     fn apply(&mut self, text: &str, session: &Session) -> bool {
         ddl::cascading_keys(text, session);
         let statement = ddl::parse(text, session);
-        let is_applied = self.catalog.apply(&CAPTURE, &statement).is_ok();
+        if self.catalog.apply(&CAPTURE, &statement).is_err() {
+            return false;
+        }
         let (Statement::Create { name, .. } | Statement::Alter { name, .. }) = &statement else {
             return false;
         };
-        let Some(definition) = self.catalog.definition(name).filter(|_| is_applied) else {
+        let Some(definition) = self.catalog.definition(name) else {
             return false;
         };
 

@@ -101,7 +101,9 @@ impl Log {
              @master_heartbeat_period = 500000000, @source_heartbeat_period = 500000000, @mariadb_slave_capability = 4"
         );
         // MariaDB takes the GTIDs from the session, and MySQL from the request.
-        if let Some(gtids) = gtids.filter(|_| connection.is_mariadb) {
+        if let Some(gtids) = gtids
+            && connection.is_mariadb
+        {
             session += &format!(", @slave_connect_state = '{gtids}', @slave_gtid_strict_mode = 1");
         }
         connection.query(&session).await?;

@@ -118,11 +118,11 @@ fn data_type(tokens: &mut Tokens<'_>, name: String) -> Option<Column> {
     let is_national = tokens.eat("NATIONAL") || tokens.is_at(&["NCHAR", "NVARCHAR"]);
     column.charset = is_national.then(|| "utf8".to_owned());
 
+    let written = tokens.identifier()?.to_uppercase();
     // In MariaDB's Oracle mode the names of types have other meanings, so no type is understood.
-    let written = tokens
-        .identifier()
-        .filter(|_| !tokens.session.is_oracle())?
-        .to_uppercase();
+    if tokens.session.is_oracle() {
+        return None;
+    }
     let type_name = match written.as_str() {
         "CHAR" | "CHARACTER" | "NCHAR" if tokens.eat_any(&["VARYING", "VARCHAR"]) => "VARCHAR",
         "CHARACTER" | "NCHAR" => "CHAR",

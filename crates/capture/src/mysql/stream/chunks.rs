@@ -94,10 +94,12 @@ impl Chunks {
             .open
             .as_ref()
             .is_some_and(|chunk| chunk.table.name == table.name);
+        if !is_open {
+            return Vec::new();
+        }
         images
             .into_iter()
             .flatten()
-            .filter(|_| is_open)
             .map(|row| window_key(table, row))
             .collect()
     }
@@ -263,12 +265,8 @@ impl Stream<'_> {
         let has_resumed = std::mem::take(&mut self.chunks.has_resumed);
         self.forget_mappings(has_resumed);
 
-        if let Some(job) = self
-            .chunks
-            .backlog
-            .current()
-            .filter(|_| self.chunks.is_due())
-            .cloned()
+        if self.chunks.is_due()
+            && let Some(job) = self.chunks.backlog.current().cloned()
         {
             Box::pin(self.open_chunk(&job)).await?;
         }
@@ -291,7 +289,9 @@ impl Stream<'_> {
         };
 
         let is_stopped = self.position.stopped.contains_key(&chunk.table.dotted);
-        if let Some(job) = self.chunks.backlog.current().filter(|_| !is_stopped) {
+        if let Some(job) = self.chunks.backlog.current()
+            && !is_stopped
+        {
             let common = &self.capture.common;
             if chunk.first_number == 1 {
                 common
@@ -312,11 +312,9 @@ impl Stream<'_> {
         }
 
         // In a copy, a job's last chunk also sends the table's definition.
-        if let Some(job) = self
-            .chunks
-            .backlog
-            .current()
-            .filter(|_| !is_stopped && chunk.after.is_none())
+        if let Some(job) = self.chunks.backlog.current()
+            && !is_stopped
+            && chunk.after.is_none()
         {
             let definition = chunk
                 .table
@@ -326,23 +324,25 @@ impl Stream<'_> {
         }
 
         chunk.table.events.number_from(chunk.first_number);
-        for row in chunk.window.close().filter(|_| !is_stopped) {
-            let source = self
-                .capture
-                .source(&chunk.table.name, Phase::Incremental, origin);
-            let change = Change {
-                op: Op::Read,
-                before: None,
-                after: Some(row),
-                source,
-            };
-            // A row of a snapshot has no `transaction` block.
-            chunk.table.events.records(
-                &self.capture.common,
-                change,
-                || Value::Null,
-                &mut self.batch.records,
-            );
+        if !is_stopped {
+            for row in chunk.window.close() {
+                let source = self
+                    .capture
+                    .source(&chunk.table.name, Phase::Incremental, origin);
+                let change = Change {
+                    op: Op::Read,
+                    before: None,
+                    after: Some(row),
+                    source,
+                };
+                // A row of a snapshot has no `transaction` block.
+                chunk.table.events.records(
+                    &self.capture.common,
+                    change,
+                    || Value::Null,
+                    &mut self.batch.records,
+                );
+            }
         }
 
         if chunk.after.is_none() {
@@ -492,7 +492,9 @@ impl Stream<'_> {
 
         // After a full chunk the job continues behind its last row, and otherwise behind the query's range.
         let mut after = last_key;
-        if let Some(last) = last.filter(|_| found.len() == limit || bytes >= EVENT_BATCH_BYTES) {
+        if let Some(last) = last
+            && (found.len() == limit || bytes >= EVENT_BATCH_BYTES)
+        {
             let key = table.key_text(&rows, &places, &last);
             after = Some(key.ok_or_else(|| {
                 Error::retriable("a value of its key does not fit its definition")
@@ -527,7 +529,9 @@ impl Stream<'_> {
         let mut spooled = Ok(());
         while let Some(packet) = rows.next(connection).await? {
             // After an error the remaining rows are only received.
-            if let Some(spool) = spool.as_mut().filter(|_| spooled.is_ok()) {
+            if let Some(spool) = &mut spool
+                && spooled.is_ok()
+            {
                 spooled = spool.push(&packet).await;
             }
         }

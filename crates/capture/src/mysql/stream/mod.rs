@@ -413,12 +413,12 @@ impl<'c> Stream<'c> {
     async fn beat(&mut self) -> Result<(), Error> {
         let common = &self.capture.common;
         let now = Instant::now();
-        let Some(interval) = common
-            .heartbeat_interval
-            .filter(|_| now >= self.heartbeat_due)
-        else {
+        let Some(interval) = common.heartbeat_interval else {
             return Ok(());
         };
+        if now < self.heartbeat_due {
+            return Ok(());
+        }
 
         self.heartbeat_due = now + interval;
         self.batch.records.push(common.heartbeat());

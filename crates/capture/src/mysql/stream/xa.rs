@@ -66,9 +66,8 @@ impl Stream<'_> {
         let held = &mut self.transaction(event).held;
         if let Some(own) = held.take_if(|_| is_one_phase) {
             Box::pin(self.release(event, own)).await?;
-        } else if let Some(own) = held
-            .replace(Held::new(FilePosition::default()))
-            .filter(|_| self.prepared.len() < PREPARED_MAX)
+        } else if let Some(own) = held.replace(Held::new(FilePosition::default()))
+            && self.prepared.len() < PREPARED_MAX
         {
             self.prepared.insert(own.id.clone(), own);
         }
@@ -163,10 +162,9 @@ impl Stream<'_> {
             let mut start = FIRST;
             let mut has_rollback = false;
             let mut found = None;
-            while let Some(event) = log
-                .next()
-                .await?
-                .filter(|_| log.place.file == first.file && log.place.rank() < now)
+            while let Some(event) = log.next().await?
+                && log.place.file == first.file
+                && log.place.rank() < now
             {
                 if Begin::parse(&event)?.is_some() {
                     start = event.start;
