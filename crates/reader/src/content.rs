@@ -33,10 +33,10 @@ impl<'r> Content<'r> {
         let Some(bytes) = bytes else {
             return Self::Null;
         };
-        str::from_utf8(bytes)
-            .ok()
-            .filter(|_| !bytes.contains(&0))
-            .map_or(Self::Bytes(bytes, None), Self::Text)
+        match str::from_utf8(bytes) {
+            Ok(text) if !bytes.contains(&0) => Self::Text(text),
+            _ => Self::Bytes(bytes, None),
+        }
     }
 
     /// Returns the text that people see; `None` for null and for bytes.
