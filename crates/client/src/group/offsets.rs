@@ -212,10 +212,14 @@ pub(crate) async fn fetch(
     }
     let offsets = offsets.map_err(OffsetsError::Refused)?;
 
-    let by_id = offsets.keys().filter(|_| version >= FIRST_VERSION_WITH_IDS);
-    let topic_ids = by_id
-        .map(|partition| (partition.clone(), topic_id(&metadata, &partition.topic)))
-        .collect();
+    let topic_ids = if version >= FIRST_VERSION_WITH_IDS {
+        offsets
+            .keys()
+            .map(|partition| (partition.clone(), topic_id(&metadata, &partition.topic)))
+            .collect()
+    } else {
+        TopicIds::new()
+    };
     Ok(Fetched { offsets, topic_ids })
 }
 

@@ -208,7 +208,9 @@ impl Window {
                 self.queued.pop_front();
             }
 
-            if let Some(record) = record.filter(|_| !is_done) {
+            if let Some(record) = record
+                && !is_done
+            {
                 let work = Work::of(record.copied(), self.order);
                 self.open_bytes += work.ticket.bytes;
                 return Some(work);
