@@ -111,16 +111,18 @@ impl Call<'_> {
             Some((direction, _)) => (direction, usize::MAX),
             None => (level, 1),
         };
-        for old in in_group.take(count).filter(|_| direction != "NONE") {
-            let faults = self.compare(
-                new,
-                old,
-                direction,
-                config["compatibilityPolicy"] == "LENIENT",
-            )?;
-            if !faults.is_empty() {
-                messages.extend(faults);
-                break;
+        if direction != "NONE" {
+            for old in in_group.take(count) {
+                let faults = self.compare(
+                    new,
+                    old,
+                    direction,
+                    config["compatibilityPolicy"] == "LENIENT",
+                )?;
+                if !faults.is_empty() {
+                    messages.extend(faults);
+                    break;
+                }
             }
         }
 

@@ -13,15 +13,13 @@ use crate::store::{LATEST, Version};
 pub(super) fn by_schema(call: &Call<'_>) -> Result<Value> {
     let subject = call.subject();
     let schema = schema_in(&call.body("lookUpSchemaUnderSubject")?)?;
-    for namesake in call
-        .namesakes(&subject)
-        .iter()
-        .filter(|_| !schema.is_blank())
-    {
-        match look_in(call, namesake, &schema) {
-            Ok(Some(found)) => return Ok(found),
-            Err(refusal) if *namesake == subject => return Err(refusal),
-            _ => {}
+    if !schema.is_blank() {
+        for namesake in &call.namesakes(&subject) {
+            match look_in(call, namesake, &schema) {
+                Ok(Some(found)) => return Ok(found),
+                Err(refusal) if *namesake == subject => return Err(refusal),
+                _ => {}
+            }
         }
     }
     Err(call.missing(&subject, call.flag("deleted"), Refusal::no_schema()))

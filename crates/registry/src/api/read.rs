@@ -82,10 +82,9 @@ pub(super) fn schemas(call: &Call<'_>) -> Result<Value> {
         .settings(Setting::Config)
         .filter(|(name, _)| has_prefix(name, &prefix))
     {
-        if let Some(subject) = call
-            .store
-            .aliased(name)
-            .filter(|_| call.flag("aliases") && call.rights.sees(name))
+        if let Some(subject) = call.store.aliased(name)
+            && call.flag("aliases")
+            && call.rights.sees(name)
         {
             aliases.entry(subject).or_default().push(name);
         }

@@ -167,7 +167,9 @@ impl Registration {
 
     /// Takes what the request leaves out from the latest version.
     fn complete(&mut self, call: &Call<'_>, latest: Option<&Version>, next: i32) -> Result<()> {
-        if let Some(latest) = latest.filter(|_| self.schema.is_blank()) {
+        if let Some(latest) = latest
+            && self.schema.is_blank()
+        {
             self.schema = Schema {
                 metadata: self.schema.metadata.take(),
                 ..latest.schema.clone()

@@ -156,13 +156,12 @@ impl<'a> Resolver<'a> {
         }
 
         // A reference would show a schema that the caller may not see, so such a one counts as missing.
-        let found = self
-            .store
-            .version(&subject, number, self.with_deleted)
-            .filter(|_| self.rights.may_follow(&subject));
-        found.ok_or_else(|| {
-            format!("No schema reference found for subject \"{subject}\" and version {number}")
-        })
+        match self.store.version(&subject, number, self.with_deleted) {
+            Some(found) if self.rights.may_follow(&subject) => Ok(found),
+            _ => Err(format!(
+                "No schema reference found for subject \"{subject}\" and version {number}"
+            )),
+        }
     }
 
     fn add(

@@ -67,10 +67,10 @@ impl Login {
 
     fn user(&self, authorization: &HeaderValue) -> Option<(&String, &User)> {
         let (scheme, encoded) = authorization.to_str().ok()?.split_once(' ')?;
-        let bytes = BASE64_STANDARD
-            .decode(encoded.trim())
-            .ok()
-            .filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+        if !scheme.eq_ignore_ascii_case("basic") {
+            return None;
+        }
+        let bytes = BASE64_STANDARD.decode(encoded.trim()).ok()?;
 
         // A properties file is ISO 8859-1, and clients send that or UTF-8.
         let latin_1: String = bytes.iter().copied().map(char::from).collect();
