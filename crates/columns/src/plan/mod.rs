@@ -209,8 +209,11 @@ impl Plan {
         let mut matches = Vec::from_iter(fields.list.iter().map(by_id));
 
         for (at, field) in fields.list.iter().enumerate() {
+            if matches[at].is_some() {
+                continue;
+            }
             let named = columns.iter().position(|column| column.name == field.name);
-            let Some(index) = named.filter(|_| matches[at].is_none()) else {
+            let Some(index) = named else {
                 continue;
             };
             // With two ids, the source has given the name to a new column.
