@@ -72,10 +72,10 @@ pub(crate) fn s3_through(
 
 /// The error does not quote the URL, which may hold a password.
 fn proxy(Proxy { url, login }: &Proxy) -> Result<reqwest::Proxy, OpenError> {
-    let proxy = reqwest::Proxy::all(url)
-        .ok()
-        .filter(|_| url.starts_with("http://") || url.starts_with("https://"));
-    let proxy = proxy.ok_or_else(|| failed("the proxy", "give an http:// or https:// URL"))?;
+    let proxy = match reqwest::Proxy::all(url) {
+        Ok(proxy) if url.starts_with("http://") || url.starts_with("https://") => proxy,
+        _ => return Err(failed("the proxy", "give an http:// or https:// URL")),
+    };
     Ok(match login {
         Some((user, password)) => proxy.basic_auth(user, password),
         None => proxy,

@@ -78,14 +78,14 @@ fn open_for(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteSto
 /// is not mounted.
 fn folder(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteStore>, OpenError> {
     let path = required(&config.folder, "klamm.remote.folder")?;
-    let files = LocalFileSystem::new_with_prefix(path)
-        .ok()
-        .filter(|_| Path::new(path).is_dir());
-    let files = files.ok_or_else(|| {
-        OpenError(format!(
-            "klamm.remote.folder: {path} is no folder; create or mount it"
-        ))
-    })?;
+    let files = match LocalFileSystem::new_with_prefix(path) {
+        Ok(files) if Path::new(path).is_dir() => files,
+        _ => {
+            return Err(OpenError(format!(
+                "klamm.remote.folder: {path} is no folder; create or mount it"
+            )));
+        }
+    };
 
     let files = Arc::new(files.with_fsync(urgency == Urgency::Background));
     Ok(Arc::new(Store::start(
