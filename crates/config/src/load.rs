@@ -355,7 +355,10 @@ impl Draft {
     fn check_listener_names(&mut self, node: &NodeConfig) {
         for (name, (_, origin)) in &self.entries {
             let counts = names::setting_of(name).is_some_and(names::counts_for_listeners);
-            let note = match names::listener_of(name).filter(|_| counts) {
+            if !counts {
+                continue;
+            }
+            let note = match names::listener_of(name) {
                 Some(listener) if !node.has_listener(&listener.to_lowercase()) => {
                     Note::NoSuchListener
                 }
