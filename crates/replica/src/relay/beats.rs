@@ -239,7 +239,10 @@ impl Beats {
         now_ms: i64,
     ) -> Option<i64> {
         let is_beating = now_ms.saturating_sub(self.ticked_ms) <= self.patience_ms;
-        let progress = self.progress(key, leader_epoch).filter(|_| is_beating)?;
+        if !is_beating {
+            return None;
+        }
+        let progress = self.progress(key, leader_epoch)?;
         let finished_beat = finished_beat.max(self.direct_through_beat);
         let awaited = progress
             .starts

@@ -107,7 +107,9 @@ impl SharePartition {
         }
 
         // The timer must fire when the new locks expire.
-        self.schedule(Some(lock_deadline_ms).filter(|_| !taking.acquired.is_empty()));
+        if !taking.acquired.is_empty() {
+            self.schedule(Some(lock_deadline_ms));
+        }
         let acquired = self.finish_aborted(taking.acquired, fetched.batches);
         // The start offset can pass the compacted and aborted records that were just archived.
         self.advance_start();

@@ -376,7 +376,9 @@ impl SharePartition {
                 "{first} cannot be undone"
             );
 
-            if let Some(holder) = run.holder.as_ref().filter(|_| run.is_acquired()) {
+            if let Some(holder) = &run.holder
+                && run.is_acquired()
+            {
                 let timer_ms = self.timer_ms.expect("a lock has a timer");
                 assert!(
                     timer_ms <= holder.lock_deadline_ms,

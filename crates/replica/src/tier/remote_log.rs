@@ -98,11 +98,11 @@ impl Lineage<'_> {
     }
 
     pub(super) fn epoch_at(&self, offset: i64) -> Option<i32> {
+        if offset >= self.end_offset {
+            return None;
+        }
         let above = self.epochs.partition_point(|(_, start)| *start <= offset);
-        self.epochs[..above]
-            .last()
-            .filter(|_| offset < self.end_offset)
-            .map(|(epoch, _)| *epoch)
+        self.epochs[..above].last().map(|(epoch, _)| *epoch)
     }
 
     fn end_of(&self, epoch: i32) -> Option<i64> {
