@@ -397,12 +397,10 @@ impl Feed {
                 .position(|(name, _)| dialect.folded(name) == dialect.folded(column))?;
             let text = str::from_utf8(row[index].as_ref()?).ok()?;
             let is_text = columns[index].1 == "TEXT";
-            Some(
-                text.parse()
-                    .ok()
-                    .filter(|_| !is_text)
-                    .map_or_else(|| text.into(), Value::Int64),
-            )
+            Some(match text.parse() {
+                Ok(number) if !is_text => Value::Int64(number),
+                _ => text.into(),
+            })
         };
         self.order
             .iter()

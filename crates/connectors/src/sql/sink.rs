@@ -149,11 +149,10 @@ impl Writer for SqlSink {
             };
             if self.look_up(&table).await? {
                 problems.extend(check::rights(&mut self.database, &table, &rights).await?);
-                problems.extend(
-                    check::key(&mut self.database, &table, &key)
-                        .await?
-                        .filter(|_| self.upserts),
-                );
+                let key_problem = check::key(&mut self.database, &table, &key).await?;
+                if self.upserts {
+                    problems.extend(key_problem);
+                }
             }
         }
 
@@ -480,7 +479,9 @@ impl SqlSink {
             let is_key = cells
                 .iter()
                 .any(|cell| cell.is_key && cell.name == field.name);
-            field.id = field.id.filter(|_| !is_key);
+            if is_key {
+                field.id = None;
+            }
         }
         let following = Following {
             topic: &record.original_topic,

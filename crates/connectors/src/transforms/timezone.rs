@@ -160,7 +160,9 @@ impl TimezoneConverter {
     fn convert_row(&self, row: &Struct, is_chosen: &dyn Fn(&str) -> bool) -> Result<Struct, Error> {
         let mut values = row.values().to_vec();
         for (value, field) in values.iter_mut().zip(row.schema().fields()) {
-            if let Some(type_name) = field.schema.name().filter(|_| is_chosen(&field.name)) {
+            if let Some(type_name) = field.schema.name()
+                && is_chosen(&field.name)
+            {
                 let unfit = || {
                     Error::data(format!(
                         "{} holds no time that can be moved into {ZONE}",
