@@ -61,12 +61,13 @@ impl Guard {
             return Some(error(403, &format!("{foreign}; see {setting}")));
         }
 
-        // The `?` lets the request pass if it needs no credentials. A signature is checked by the route's handler,
-        // and browsers send `OPTIONS` without credentials.
-        let known = self
-            .credentials
-            .as_ref()
-            .filter(|_| !is_signed && head.method != "OPTIONS")?;
+        // The `?` lets the request pass if it needs no credentials.
+        let known = self.credentials.as_ref()?;
+        // A signature is checked by the route's handler, and browsers send `OPTIONS` without credentials.
+        if is_signed || head.method == "OPTIONS" {
+            return None;
+        }
+
         let basic = header("authorization")
             .and_then(|credentials| credentials.split_once(' '))
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));

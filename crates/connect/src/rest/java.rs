@@ -334,7 +334,9 @@ pub(super) fn filter_parts(sight: Sight, name: &str, parts: &mut Value) {
 }
 
 fn filter_settings(sight: Sight, settings: Option<&mut Value>) {
-    if let Some(settings) = settings.filter(|_| !sight.has_secrets) {
+    if let Some(settings) = settings
+        && !sight.has_secrets
+    {
         *settings = json!(Hidden::without_definition(&texts(settings)).shown);
     }
 }

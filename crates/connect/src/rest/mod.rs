@@ -133,13 +133,12 @@ impl Api {
     }
 
     async fn log_in(&self, head: &Parts, path: &[String]) -> Result<Option<Rights>, Refusal> {
-        let Some(logins) = self
-            .logins
-            .as_ref()
-            .filter(|_| routes::needs_login(&head.method, path))
-        else {
+        let Some(logins) = &self.logins else {
             return Ok(None);
         };
+        if !routes::needs_login(&head.method, path) {
+            return Ok(None);
+        }
 
         let caller = logins
             .callers

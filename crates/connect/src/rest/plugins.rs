@@ -200,9 +200,12 @@ async fn hidden_for(
     connector: &str,
     written: &Settings,
 ) -> Result<Option<Hidden>, Refusal> {
-    let Some(rights) = request.rights.as_ref().filter(|_| has_placeholder(written)) else {
+    let Some(rights) = &request.rights else {
         return Ok(None);
     };
+    if !has_placeholder(written) {
+        return Ok(None);
+    }
     if !rights.allows(AlterConfigs, connector).await? || request.sight(connector).await?.has_secrets
     {
         return Ok(None);

@@ -153,11 +153,8 @@ impl Hidden {
             !is_subscription && !is_harmless(name, written.get(*name))
         };
         // An edit that keeps no stored secret may change anything.
-        if let Some(risky) = edit
-            .changed
-            .iter()
-            .find(is_risky)
-            .filter(|_| !edit.kept.is_empty())
+        if let Some(risky) = edit.changed.iter().find(is_risky)
+            && !edit.kept.is_empty()
         {
             let kept = Vec::from_iter(edit.kept.values().map(String::as_str)).join(", ");
             return Err(Lack {
@@ -213,11 +210,10 @@ fn is_public(name: &str) -> bool {
 
 fn has_token(value: &str) -> bool {
     let is_web = value.trim().to_lowercase().starts_with("http");
-    let path = value
-        .splitn(4, '/')
-        .nth(3)
-        .filter(|_| is_web)
-        .unwrap_or_default();
+    if !is_web {
+        return false;
+    }
+    let path = value.splitn(4, '/').nth(3).unwrap_or_default();
     path.split(|letter: char| !letter.is_ascii_alphanumeric())
         .any(|word| {
             word.len() >= TOKEN_CHARS_MIN && !word.bytes().all(|byte| byte.is_ascii_lowercase())

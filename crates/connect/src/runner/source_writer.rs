@@ -104,9 +104,9 @@ impl SourceWriter {
                 if self.common_headers.are_for(&record.topic) {
                     // The encoded headers can only stand alone. Otherwise the plain ones pass the pipeline with the
                     // record.
-                    match common.as_deref().filter(|_| record.headers.is_empty()) {
-                        None => record.headers.extend_from_slice(self.common_headers.all()),
-                        encoded => headers = encoded,
+                    match common.as_deref() {
+                        Some(encoded) if record.headers.is_empty() => headers = Some(encoded),
+                        _ => record.headers.extend_from_slice(self.common_headers.all()),
                     }
                 }
 

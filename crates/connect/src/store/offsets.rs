@@ -265,7 +265,9 @@ impl ConnectorOffsets {
             .partition(|(_, offset)| offset.is_null());
         let no_transaction = None;
         // Resets go to the fallback first, or its old offset could take effect again.
-        if let Some(fallback) = self.fallback.as_ref().filter(|_| !resets.is_empty()) {
+        if let Some(fallback) = &self.fallback
+            && !resets.is_empty()
+        {
             fallback
                 .write(no_transaction, &self.connector, &resets)
                 .await?;

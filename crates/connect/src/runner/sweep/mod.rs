@@ -303,10 +303,8 @@ impl Sweeper {
         *spared += round.spared;
         // A place that is left is an event that vanished from the topic before its delete could be made. The sweep
         // then ends early.
-        if let Some(next) = round
-            .hashes
-            .next()
-            .filter(|_| round.deletes.places.is_empty())
+        if let Some(next) = round.hashes.next()
+            && round.deletes.places.is_empty()
         {
             *hashes = next;
             return;
