@@ -41,8 +41,10 @@ async fn reach(call: &Call, topic: &str, index: i32) -> Result<()> {
 fn respelled(call: &Call, format: Format, key: Option<&RawValue>) -> Result<Option<Box<RawValue>>> {
     let applies =
         call.proxy.config.rewrites_json_keys && matches!(format, Format::Json | Format::JsonSchema);
-    if applies && format == Format::JsonSchema && key.is_some_and(|key| key.get().starts_with('{'))
-    {
+    if !applies {
+        return Ok(None);
+    }
+    if format == Format::JsonSchema && key.is_some_and(|key| key.get().starts_with('{')) {
         call.proxy.warning_of_object_keys.call_once(|| {
             tracing::warn!(
                 "a key under a JSON Schema is an object, and its members keep their order; under draft 7 or older, \
@@ -50,5 +52,5 @@ fn respelled(call: &Call, format: Format, key: Option<&RawValue>) -> Result<Opti
             );
         });
     }
-    key.filter(|_| applies).map(json_key::rewrite).transpose()
+    key.map(json_key::rewrite).transpose()
 }
