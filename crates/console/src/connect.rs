@@ -104,10 +104,10 @@ impl Connect {
 
     /// Returns the refusal of a worker that checks rights and gets no login, so that no right can help the visitor.
     pub(crate) async fn lack_of_login(&self) -> Option<Problem> {
-        let request = self
-            .request(Method::GET, &[], None)
-            .ok()
-            .filter(|_| self.caller.is_none())?;
+        if self.caller.is_some() {
+            return None;
+        }
+        let request = self.request(Method::GET, &[], None).ok()?;
         let response = request.timeout(CALL_TIMEOUT / 4).send().await.ok()?;
         let is_refused = response.status() == StatusCode::UNAUTHORIZED;
         (is_refused && response.headers().contains_key(RIGHTS_HEADER)).then(|| {
@@ -217,7 +217,9 @@ impl Connect {
             .as_ref()
             .and_then(|caller| Some(request.try_clone()?.header(AUTHORIZATION, caller)));
         let mut response = request.send().await.map_err(silent)?;
-        if let Some(again) = again.filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
+        if let Some(again) = again
+            && response.status() == StatusCode::UNAUTHORIZED
+        {
             response = again.send().await.map_err(silent)?;
         }
 

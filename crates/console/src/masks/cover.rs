@@ -160,7 +160,9 @@ impl<'m> Cover<'m> {
     fn embedded(&self, text: &str, way: &mut Vec<String>, depth: usize) -> Option<String> {
         let start = text.trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
         if start.starts_with(['{', '[', '"']) {
-            if let Some(mut json) = Json::parse(text).filter(|_| depth < EMBEDDED_JSON_DEPTH_MAX) {
+            if let Some(mut json) = Json::parse(text)
+                && depth < EMBEDDED_JSON_DEPTH_MAX
+            {
                 return self
                     .cover(&mut json, way, depth + 1)
                     .then(|| json.to_string());

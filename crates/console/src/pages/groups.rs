@@ -195,11 +195,10 @@ pub(super) fn behind(sample: &Sample, id: &str) -> String {
 
 /// By convention, tools begin the names of their own groups with two underscores, and these need not read.
 pub(super) fn fault(sample: &Sample, id: &str) -> Option<GroupFault> {
-    sample
-        .groups
-        .get(id)
-        .filter(|_| !id.starts_with("__"))?
-        .fault()
+    if id.starts_with("__") {
+        return None;
+    }
+    sample.groups.get(id)?.fault()
 }
 
 /// Shows nothing for a group that is stable and reads.

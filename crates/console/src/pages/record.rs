@@ -233,11 +233,11 @@ async fn part(
 
     // The schema's id is in a header, or else at the start of the bytes.
     let id = SchemaId::take(&mut payload.header.unwrap_or(payload.bytes));
-    let schema = match id.filter(|_| matches!(content, Content::Decoded(_))) {
-        Some(id) => {
+    let schema = match id {
+        Some(id) if matches!(content, Content::Decoded(_)) => {
             schemas::of_record(visit, id, &format!("{topic}-{}", title.to_lowercase())).await
         }
-        None => html! {},
+        _ => html! {},
     };
 
     html! {
@@ -272,9 +272,11 @@ fn headers(visit: &Visit, seen: &Seen<'_>) -> Markup {
         html! {},
         |(name, value)| {
             // Dead-letter topics carry whole stack traces in headers.
-            let value = match value.text().filter(|_| !matches!(value, Content::Masked)) {
-                Some(text) => html! { code.lines { (cut(text, DUMPED_BYTES_MAX)) } },
-                None => preview(value),
+            let value = match value.text() {
+                Some(text) if !matches!(value, Content::Masked) => {
+                    html! { code.lines { (cut(text, DUMPED_BYTES_MAX)) } }
+                }
+                _ => preview(value),
             };
             cells![preview(&Content::plain(Some(name))), value]
         },

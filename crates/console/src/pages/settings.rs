@@ -89,10 +89,10 @@ pub(super) async fn change(visit: &Visit, topic: &str) -> Result<String> {
 
 /// Returns `7d` of a setting in milliseconds as `604800000`, and any other value as it is.
 pub(super) fn without_unit(name: &str, value: &str) -> String {
-    parse_duration(value)
-        .ok()
-        .filter(|_| name.ends_with(".ms"))
-        .map_or_else(|| value.to_owned(), |ms| ms.to_string())
+    match parse_duration(value) {
+        Ok(ms) if name.ends_with(".ms") => ms.to_string(),
+        _ => value.to_owned(),
+    }
 }
 
 fn value(entry: &ConfigEntry) -> Markup {

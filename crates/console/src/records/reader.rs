@@ -128,7 +128,10 @@ impl Reader {
         payload: Option<Payload<'_>>,
         content: &mut Content<'_>,
     ) -> Option<Described> {
-        let payload = payload.filter(|_| matches!(content, Content::Decoded(_)))?;
+        let payload = payload?;
+        if !matches!(content, Content::Decoded(_)) {
+            return None;
+        }
         let described = self.schemas.describe(payload).await;
         if described.is_none() {
             *content = Content::Masked;

@@ -52,9 +52,9 @@ impl Sight {
                 .collect(),
         );
 
-        let feeds = match visit.connect_unchecked().filter(|_| !all.is_empty()) {
-            Some(connect) => connect.dead_letter_feeds().await,
-            None => Some(Feeds::new()),
+        let feeds = match visit.connect_unchecked() {
+            Some(connect) if !all.is_empty() => connect.dead_letter_feeds().await,
+            _ => Some(Feeds::new()),
         };
         Ok(Self {
             visit: visit.clone(),

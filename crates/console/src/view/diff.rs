@@ -78,14 +78,16 @@ fn compare<'t>(old: &[&'t str], new: &[&'t str]) -> Vec<(Change, &'t str)> {
             0
         }
     ];
-    for (i, line) in before.iter().enumerate().rev().filter(|_| is_small) {
-        for (j, other) in after.iter().enumerate().rev() {
-            let at = i * width + j;
-            common[at] = if is_same(&(line, other)) {
-                common[at + width + 1] + 1
-            } else {
-                common[at + width].max(common[at + 1])
-            };
+    if is_small {
+        for (i, line) in before.iter().enumerate().rev() {
+            for (j, other) in after.iter().enumerate().rev() {
+                let at = i * width + j;
+                common[at] = if is_same(&(line, other)) {
+                    common[at + width + 1] + 1
+                } else {
+                    common[at + width].max(common[at + 1])
+                };
+            }
         }
     }
 

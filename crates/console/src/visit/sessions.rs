@@ -375,7 +375,9 @@ impl Sessions {
                 .iter()
                 .min_by_key(|(_, ends)| **ends)
                 .map(|(token, _)| *token);
-            if let Some(first) = first.filter(|_| ended.len() >= ENDED_SESSIONS_MAX) {
+            if let Some(first) = first
+                && ended.len() >= ENDED_SESSIONS_MAX
+            {
                 ended.remove(&first);
             }
             ended.insert(token, session.ends);
@@ -457,7 +459,9 @@ impl Sessions {
             .iter()
             .min_by_key(|(_, session)| session.ends)
             .map(|(token, _)| **token);
-        if let Some(oldest) = oldest.filter(|_| own.len() >= SESSIONS_OF_USER_MAX) {
+        if let Some(oldest) = oldest
+            && own.len() >= SESSIONS_OF_USER_MAX
+        {
             open.remove(&oldest);
         }
         if open.len() >= SESSIONS_MAX {

@@ -56,9 +56,10 @@ pub(super) fn fields<'a>(
     for (name, config) in found.chain(draft.typed.keys().map(|name| (&**name, &Value::Null))) {
         // A new form shows no errors, since nothing is filled in yet.
         let messages = |kind: &str| {
-            let all = items(&config["value"][kind])
-                .iter()
-                .filter(|_| draft.is_posted || draft.name.is_some());
+            if !draft.is_posted && draft.name.is_none() {
+                return Vec::new();
+            }
+            let all = items(&config["value"][kind]).iter();
             Vec::from_iter(
                 all.map(|message| cut(&secrets.redact(text(message)), TEXT_BYTES_MAX).into_owned()),
             )
