@@ -72,14 +72,10 @@ impl SweepOrder {
     /// Returns the orders of a record; `None` if it carries none.
     #[inline]
     pub fn of(record: &SourceRecord) -> Option<Vec<Self>> {
-        serde_json::from_str(
-            record
-                .value
-                .value
-                .as_str()
-                .filter(|_| record.is_offset_only())?,
-        )
-        .ok()
+        if !record.is_offset_only() {
+            return None;
+        }
+        serde_json::from_str(record.value.value.as_str()?).ok()
     }
 }
 
