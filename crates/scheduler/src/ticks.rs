@@ -38,28 +38,30 @@ pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
         };
 
         let mut pause = CLOCK_INTERVAL;
-        for (partition, clock) in clocks.into_iter().filter(|_| may_deliver) {
-            let now_ms = board.config.now_ms();
-            let Some(tick_ms) = tick_time(board, partition, &clock, now_ms) else {
-                continue;
-            };
-            match time_until_tick(clock, last_ticks.get(&partition), now_ms) {
-                Some(Duration::ZERO) => {
-                    let delivery = send(board, producer, partition, tick_ms).await;
-                    // `time_until_tick` has found a due time, so the fallback is never used.
-                    let due_ms = clock.next_due_ms.unwrap_or(now_ms);
-                    last_ticks.insert(
-                        partition,
-                        Tick {
-                            sent_at: Instant::now(),
-                            due_ms,
-                            delivery,
-                        },
-                    );
-                    pause = pause.min(TICK_INTERVAL);
+        if may_deliver {
+            for (partition, clock) in clocks {
+                let now_ms = board.config.now_ms();
+                let Some(tick_ms) = tick_time(board, partition, &clock, now_ms) else {
+                    continue;
+                };
+                match time_until_tick(clock, last_ticks.get(&partition), now_ms) {
+                    Some(Duration::ZERO) => {
+                        let delivery = send(board, producer, partition, tick_ms).await;
+                        // `time_until_tick` has found a due time, so the fallback is never used.
+                        let due_ms = clock.next_due_ms.unwrap_or(now_ms);
+                        last_ticks.insert(
+                            partition,
+                            Tick {
+                                sent_at: Instant::now(),
+                                due_ms,
+                                delivery,
+                            },
+                        );
+                        pause = pause.min(TICK_INTERVAL);
+                    }
+                    Some(wait) => pause = pause.min(wait),
+                    None => {}
                 }
-                Some(wait) => pause = pause.min(wait),
-                None => {}
             }
         }
 
