@@ -120,14 +120,13 @@ impl Controller {
             let filter = AclFilter::from(filter);
             // A filter with a name searches only that name's ACLs, unless it also matches prefixes
             // and `*`.
-            let candidates = match filter
-                .resource_name
-                .filter(|_| filter.pattern_type != MATCH)
-            {
+            let candidates = match filter.resource_name {
                 // The filter has an unknown code, for which `check_deletion` refuses it below.
                 _ if !filter.is_known() => &[][..],
-                Some(name) => by_name.get(name).map_or(&[][..], Vec::as_slice),
-                None => &all[..],
+                Some(name) if filter.pattern_type != MATCH => {
+                    by_name.get(name).map_or(&[][..], Vec::as_slice)
+                }
+                _ => &all[..],
             };
 
             let mut found = Vec::new();

@@ -184,8 +184,10 @@ impl Controller {
         let leaderless = self.index.leaderless();
         let elections = leaderless.iter().filter_map(|id| {
             let topic = self.image.topics.by_id(id.topic_id)?;
-            let allowed = self.unclean_election_enabled(topic);
-            let partition = topic.partition(id.partition).filter(|_| allowed)?;
+            if !self.unclean_election_enabled(topic) {
+                return None;
+            }
+            let partition = topic.partition(id.partition)?;
             self.election_record(topic, id, partition, Election::Unclean)
         });
         self.at_most_one_step(elections)

@@ -22,10 +22,10 @@ impl Controller {
         resource: &ConfigResource,
         changes: &ConfigChanges,
     ) -> Result<Vec<MetadataRecord<'static>>, Refusal> {
-        let Some(change) = changes
-            .get(MIRROR_STATE)
-            .filter(|_| resource.kind == ConfigResourceType::Topic)
-        else {
+        if resource.kind != ConfigResourceType::Topic {
+            return Ok(Vec::new());
+        }
+        let Some(change) = changes.get(MIRROR_STATE) else {
             return Ok(Vec::new());
         };
         self.check_mirror_state(&resource.name, change.as_deref())

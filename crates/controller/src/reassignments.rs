@@ -149,11 +149,13 @@ impl Controller {
         if isr.is_empty() {
             // Only replicas that the reassignment added are in sync. Cancelling would lose the
             // records that only they hold.
-            let first = replicas.first().copied().filter(|_| unclean_enabled);
-            isr.push(first.ok_or_else(|| {
-                let message = "going back would need an unclean leader election";
-                Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message)
-            })?);
+            match replicas.first() {
+                Some(&first) if unclean_enabled => isr.push(first),
+                _ => {
+                    let message = "going back would need an unclean leader election";
+                    return Err(Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
+                }
+            }
         }
 
         // The leader may be one of the added replicas. `record` then elects another.

@@ -425,10 +425,9 @@ impl Controller {
 
             // Fencing ends a controlled shutdown, and lets a new incarnation register at once.
             let was_fenced = before.cluster.broker(id).is_none_or(|old| old.fenced);
-            if let Some(session) = self
-                .heartbeats
-                .get_mut(id)
-                .filter(|_| broker.fenced && !was_fenced)
+            if let Some(session) = self.heartbeats.get_mut(id)
+                && broker.fenced
+                && !was_fenced
             {
                 session.shutdown_offset = None;
                 session.is_alive = false;

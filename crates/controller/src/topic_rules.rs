@@ -41,8 +41,10 @@ impl Controller {
         resource: &ConfigResource,
         changes: &ConfigChanges,
     ) -> Result<(), Refusal> {
-        let topic = self.image.topics.by_name(&resource.name);
-        let Some(topic) = topic.filter(|_| resource.kind == ConfigResourceType::Topic) else {
+        if resource.kind != ConfigResourceType::Topic {
+            return Ok(());
+        }
+        let Some(topic) = self.image.topics.by_name(&resource.name) else {
             return Ok(());
         };
         self.check_topic_change(topic, 0, |after| {

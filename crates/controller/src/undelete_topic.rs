@@ -110,9 +110,9 @@ impl Controller {
         ];
         let next_epoch = |epoch: i32| epoch.checked_add(1).filter(|next| *next > 0);
         let epochs = next_epoch(former.leader_epoch).zip(next_epoch(former.partition_epoch));
-        let Some((leader_epoch, partition_epoch)) = epochs.filter(|_| lists.iter().all(is_subset))
-        else {
-            return Err(invalid(format!("partition {index} contradicts itself")));
+        let (leader_epoch, partition_epoch) = match epochs {
+            Some(epochs) if lists.iter().all(is_subset) => epochs,
+            _ => return Err(invalid(format!("partition {index} contradicts itself"))),
         };
 
         let may_lead = |id: &i32| holders.contains(id) && self.is_active(*id);
