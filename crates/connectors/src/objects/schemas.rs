@@ -118,7 +118,9 @@ impl Schemas {
                 return Ok(());
             }
             // Before the first version there are no earlier files to warn about.
-            if let Some(field) = known.first_widened(&merged).filter(|_| *number > 0) {
+            if let Some(field) = known.first_widened(&merged)
+                && *number > 0
+            {
                 let message = format!(
                     "{topic}{field} had only integers or nulls in earlier files, and has another type from now on. A reader \
                      that takes the types of the first file changes its values, so have it merge the schemas of all files"

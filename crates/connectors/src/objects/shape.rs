@@ -336,11 +336,9 @@ fn stored(kind: Kind, field: Typed<'_>) -> Option<Value> {
             .filter(|us| (0..=DAY_MS * 1000).contains(us))?
             .into(),
         Kind::Timestamp | Kind::Instant => {
-            // A time with digits below a microsecond is refused instead of being cut.
-            match kind
-                .micros(value)
-                .filter(|_| finer_digits(value).is_empty())?
-            {
+            match kind.micros(value)? {
+                // A time with digits below a microsecond is refused instead of being cut.
+                _ if !finer_digits(value).is_empty() => return None,
                 us if us.unsigned_abs() >= INFINITE_US => (us.signum() * i64::MAX).into(),
                 us => us.into(),
             }

@@ -97,13 +97,11 @@ impl Capacity {
             return false;
         }
         let text = literal.trim_start_matches('E').trim_matches('\'');
-        match text
-            .strip_prefix("{\"")
-            .or(text.strip_prefix("{NULL"))
-            .filter(|_| literal.starts_with('E'))
-        {
-            Some(items) => items.split('"').any(|item| self.changes_text(item)),
-            None => self.changes_text(text.trim()),
+        match text.strip_prefix("{\"").or(text.strip_prefix("{NULL")) {
+            Some(items) if literal.starts_with('E') => {
+                items.split('"').any(|item| self.changes_text(item))
+            }
+            _ => self.changes_text(text.trim()),
         }
     }
 

@@ -284,7 +284,10 @@ impl Bulk {
         Outcome { status, error }: Outcome,
     ) -> Result<bool, Error> {
         // A delete has reached its goal if the document or its index is missing.
-        let Some(error) = error.filter(|_| (name, status) != ("delete", 404)) else {
+        if name == "delete" && status == 404 {
+            return Ok(true);
+        }
+        let Some(error) = error else {
             return Ok(true);
         };
         let kind = error["type"].as_str().unwrap_or_default();

@@ -163,7 +163,9 @@ impl Feed {
                 .aligned
                 .as_ref()
                 .is_some_and(|aligned| is_alike(aligned, first));
-            if let Some(definition) = Definition::of(first).filter(|_| !is_aligned) {
+            if let Some(definition) = Definition::of(first)
+                && !is_aligned
+            {
                 // The seek to the start must be committed before the table is created, or a restart would skip
                 // rows.
                 if self.state == TargetTable::Missing
