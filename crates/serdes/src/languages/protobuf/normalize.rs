@@ -136,7 +136,9 @@ impl Names<'_> {
                     .iter_mut()
                     .find(|earlier| earlier.is_custom && earlier.name == option.name);
                 // Each occurrence of a repeated option is an element of its own.
-                if let Some(earlier) = earlier.filter(|_| field.label != Some("repeated")) {
+                if let Some(earlier) = earlier
+                    && field.label != Some("repeated")
+                {
                     merge(&mut earlier.value, option.value);
                     continue;
                 }

@@ -180,9 +180,10 @@ fn after_comment(text: &str) -> Option<&str> {
 }
 
 pub(super) fn octal(word: &str) -> Option<i128> {
-    i128::from_str_radix(word, 8)
-        .ok()
-        .filter(|_| word.trim_start_matches('-').starts_with('0'))
+    if !word.trim_start_matches('-').starts_with('0') {
+        return None;
+    }
+    i128::from_str_radix(word, 8).ok()
 }
 
 pub(super) fn integer(word: &str) -> Option<i128> {
