@@ -194,10 +194,10 @@ pub(crate) fn chosen(config: &Config, name: &str) -> Result<String, Error> {
 
 fn short(value: &str) -> &str {
     let value = value.trim();
-    value
-        .rsplit_once('.')
-        .filter(|_| value.starts_with(SERIALIZERS))
-        .map_or(value, |(_, class)| class)
+    match value.rsplit_once('.') {
+        Some((_, class)) if value.starts_with(SERIALIZERS) => class,
+        _ => value,
+    }
 }
 
 /// Refuses unsupported families of settings and near misses of real names, and logs other unknown names.

@@ -50,8 +50,10 @@ pub(crate) fn convert(number: i64, schema_name: &str, logical_type: &str) -> Res
         return Ok(number);
     };
     let nanoseconds = i128::from(number) * from;
-    let converted = i64::try_from(nanoseconds / to)
-        .ok()
-        .filter(|_| nanoseconds % to == 0);
-    converted.ok_or_else(|| format!("{logical_type} cannot hold this {schema_name} exactly"))
+    match i64::try_from(nanoseconds / to) {
+        Ok(converted) if nanoseconds % to == 0 => Ok(converted),
+        _ => Err(format!(
+            "{logical_type} cannot hold this {schema_name} exactly"
+        )),
+    }
 }

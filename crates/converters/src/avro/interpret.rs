@@ -246,7 +246,10 @@ impl Interpreter<'_> {
         name: String,
         value: Option<&String>,
     ) -> Result<Schema, String> {
-        let Some(value) = value.filter(|_| self.format.has_metadata) else {
+        if !self.format.has_metadata {
+            return Ok(schema);
+        }
+        let Some(value) = value else {
             return Ok(schema);
         };
         self.budget.spend(value.len() / 256)?;
@@ -272,7 +275,9 @@ impl Interpreter<'_> {
                 .sum(),
         )?;
 
-        if let Some(doc) = text_property(of, "connect.doc").filter(|_| has_metadata) {
+        if let Some(doc) = text_property(of, "connect.doc")
+            && has_metadata
+        {
             schema = schema.doc(doc);
         }
         if let Some(version) =

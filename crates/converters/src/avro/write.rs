@@ -281,12 +281,14 @@ impl Encoder<'_> {
         let start = self.out.len();
         // Trying several records could take exponential time, so a nested value needs a branch of its own type.
         let is_simple = value.kind().is_none_or(ConnectType::is_primitive);
-        for (index, branch) in branches.iter().enumerate().filter(|_| is_simple) {
-            self.out.put_long(index as i64);
-            if self.any(*branch, schema, value).is_ok() {
-                return Ok(());
+        if is_simple {
+            for (index, branch) in branches.iter().enumerate() {
+                self.out.put_long(index as i64);
+                if self.any(*branch, schema, value).is_ok() {
+                    return Ok(());
+                }
+                self.out.truncate(start);
             }
-            self.out.truncate(start);
         }
 
         let labels: Vec<_> = branches

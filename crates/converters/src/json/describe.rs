@@ -50,7 +50,7 @@ fn required(format: &JsonFormat, schema: &Schema, index: Option<usize>) -> Resul
         Type::Float32 | Type::Float64 => Some("number"),
         // In Confluent's order a boolean's `type` comes last, so it is set below. An enum has no `type`.
         Type::Boolean => None,
-        Type::String | Type::Bytes => Some("string").filter(|_| !is_enum),
+        Type::String | Type::Bytes => (!is_enum).then_some("string"),
         Type::Map if has_text_keys(schema) => Some("object"),
         Type::Array | Type::Map => Some("array"),
         Type::Struct => Some("object"),
@@ -106,7 +106,7 @@ fn required(format: &JsonFormat, schema: &Schema, index: Option<usize>) -> Resul
         }
         Type::Struct => set(
             "properties",
-            Some(properties(format, schema)?).filter(|_| !schema.fields().is_empty()),
+            (!schema.fields().is_empty()).then_some(properties(format, schema)?),
         ),
         _ => {}
     }

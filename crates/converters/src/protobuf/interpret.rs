@@ -44,9 +44,9 @@ impl Interpreted {
             budget: Budget::for_schema(),
         };
 
-        let mut schema = match wrapped(&message).filter(|_| format.unwraps) {
-            Some(field) => unwrapped(&field),
-            None => interpreter.message(&message)?,
+        let mut schema = match wrapped(&message) {
+            Some(field) if format.unwraps => unwrapped(&field),
+            _ => interpreter.message(&message)?,
         };
         if let Some(version) = file.version {
             schema = schema.version(version);
@@ -198,8 +198,8 @@ impl Interpreter<'_> {
         if let Some(name) = logical::name_of(message.full_name()) {
             return Ok(self.logical(name, field));
         }
-        if let Some(inner) =
-            wrapped(message).filter(|_| self.format.uses_wrappers || self.format.unwraps)
+        if let Some(inner) = wrapped(message)
+            && (self.format.uses_wrappers || self.format.unwraps)
         {
             return Ok(unwrapped(&inner));
         }

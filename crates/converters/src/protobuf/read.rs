@@ -58,10 +58,8 @@ impl Decoder<'_> {
                 extension.full_name()
             ));
         }
-        if let Some(field) = message
-            .unknown_fields()
-            .next()
-            .filter(|_| self.format.refuses_unknown)
+        if let Some(field) = message.unknown_fields().next()
+            && self.format.refuses_unknown
         {
             return Err(format!(
                 "{} has no field {}; klamm.fail.unknown.fields=false drops its value",
