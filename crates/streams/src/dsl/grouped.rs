@@ -314,9 +314,9 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
         let prefix = self.name.as_deref().unwrap_or(store);
         let is_named = self.name.is_some() || is_store_named;
 
-        let known = self.shared.borrow().clone().filter(|_| self.name.is_some());
+        let known = self.shared.borrow().clone();
         match known {
-            Some(known) => {
+            Some(known) if self.name.is_some() => {
                 // Kafka uses up the names of a second topic, although it adds none.
                 let mut graph = self.place.graph();
                 for prefix in ["KSTREAM-SINK-", "KSTREAM-FILTER-", "KSTREAM-SOURCE-"] {
@@ -326,7 +326,7 @@ impl<K: 'static, V: 'static> KGroupedStream<K, V> {
                 drop(graph);
                 known
             }
-            None => {
+            _ => {
                 let added = add_repartition(&self.place, prefix, serdes, is_named);
                 self.shared.replace(Some(added.clone()));
                 added

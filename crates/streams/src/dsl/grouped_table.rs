@@ -231,7 +231,9 @@ impl<K: HasSerde, V: HasSerde> KGroupedTable<K, V> {
                 graph.suffixed(chosen, "-source", "KSTREAM-SOURCE-"),
             )
         };
-        if let Some(known) = self.shared.borrow().clone().filter(|_| self.name.is_some()) {
+        if let Some(known) = self.shared.borrow().clone()
+            && self.name.is_some()
+        {
             // The edge exists already. This moves the topic to the end of the order in which nodes are written.
             self.place.graph().attach(self.place.id, known.id);
             return known;

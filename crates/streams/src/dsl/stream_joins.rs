@@ -344,14 +344,10 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         }
         let is_named = name.is_some();
         let prefix = name.unwrap_or_else(|| self.place.name.clone());
-        let known = self
-            .repartition
-            .borrow()
-            .clone()
-            .filter(|_| self.place.name == prefix);
+        let known = self.repartition.borrow().clone();
 
         let added = match known {
-            Some(known) => {
+            Some(known) if self.place.name == prefix => {
                 // Kafka uses up the names of a second topic, although it adds none.
                 let mut graph = self.place.graph();
                 for prefix in ["KSTREAM-SINK-", "KSTREAM-FILTER-", "KSTREAM-SOURCE-"] {
@@ -360,7 +356,7 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
                 drop(graph);
                 known
             }
-            None => add_repartition(&self.place, &prefix, self.serdes(), is_named),
+            _ => add_repartition(&self.place, &prefix, self.serdes(), is_named),
         };
         self.repartition.replace(Some(added.clone()));
         added

@@ -495,7 +495,10 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
 
     /// The left side sweeps for both.
     fn emit_due(&mut self, context: &Context<'_>) -> ProcessResult {
-        let Some(open) = self.open.as_ref().filter(|_| self.side.is_left) else {
+        if !self.side.is_left {
+            return Ok(());
+        }
+        let Some(open) = &self.open else {
             return Ok(());
         };
         let Some(slot) = &open.waiting else {

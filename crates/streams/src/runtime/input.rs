@@ -220,7 +220,9 @@ impl Input {
         };
         let Some(batch) = self.batches.pop_front() else {
             // Markers, or records that were deleted, may lie before the committed offset.
-            if let Some(end) = self.fetched_to.filter(|_| self.at_end_since.is_some()) {
+            if let Some(end) = self.fetched_to
+                && self.at_end_since.is_some()
+            {
                 fill.next = end.max(fill.committed.offset);
             }
             return Ok(0);

@@ -233,7 +233,9 @@ impl Restorer {
         for record in records.into_iter().flatten() {
             let record = record?;
             // A record without a key is no row. In a mirrored input topic, those from `end` on are yet to be processed.
-            if let Some(key) = record.key.filter(|_| record.offset < reading.end) {
+            if let Some(key) = record.key
+                && record.offset < reading.end
+            {
                 let task = reading.task;
                 let store = &*reading.store;
                 // A store with a `source` mirrors an input topic, whose records are converted to the store's serdes.

@@ -110,7 +110,10 @@ impl StateDir {
     ) -> Option<Folder> {
         let is_in_memory =
             store.spec.is_of_dsl && config.dsl_stores_in_memory && store.spec.engine.is_none();
-        let root = self.root.as_ref().filter(|_| !is_in_memory)?;
+        if is_in_memory {
+            return None;
+        }
+        let root = self.root.as_ref()?;
         Some(root.join(owner).join(&store.stored_name))
     }
 

@@ -112,12 +112,12 @@ impl Topology {
                 NodeKind::Processor { supplier, stores } => (supplier(), stores.clone(), true),
                 NodeKind::Sink { supplier, .. } => (supplier(), Vec::new(), false),
             };
-            let made = match config.interceptor.clone().filter(|_| handles_errors) {
-                Some(interceptor) => Box::new(Intercepted {
+            let made = match config.interceptor.clone() {
+                Some(interceptor) if handles_errors => Box::new(Intercepted {
                     node: made,
                     interceptor,
                 }),
-                None => made,
+                _ => made,
             };
             NodeSlot {
                 name: node.name.clone(),

@@ -140,8 +140,11 @@ impl Earlier {
     fn description(&self, topology: &Topology, store: &StoreEntry) -> Option<&StoreDescription> {
         // A store without a changelog has no rows from before.
         let has_rows = store.spec.logged || store.source_topic.is_some();
+        if !has_rows {
+            return None;
+        }
         let name = NameHash::of(topology.stored_name(store.spec.name()));
-        self.descriptions.get(&name).filter(|_| has_rows)
+        self.descriptions.get(&name)
     }
 
     /// Returns the reason why a new store would lack rows of a table whose records are already processed.
@@ -217,14 +220,14 @@ fn describe(topology: &Topology, flow: &RecordFlow, store: &StoreEntry) -> Store
     // Its topics tell a store with a generated name from others. An application that has chosen a name
     // may move that store to other topics.
     let is_generated = names::generated_kind(store.spec.name()).is_some();
-    if let Some(&writer) = topology.users_of(store).first().filter(|_| is_generated) {
+    if let Some(&writer) = topology.users_of(store).first()
+        && is_generated
+    {
         let hashes = |topics: BTreeSet<&str>| {
-            let are_few = topics.len() <= DESCRIBED_TOPICS_MAX;
-            topics
-                .into_iter()
-                .filter(|_| are_few)
-                .map(NameHash::of)
-                .collect()
+            if topics.len() > DESCRIBED_TOPICS_MAX {
+                return Vec::new();
+            }
+            topics.into_iter().map(NameHash::of).collect()
         };
         description.source = hashes(topology.inputs_above(flow, writer));
         description.sinks = hashes(topology.outputs_below(flow, writer));

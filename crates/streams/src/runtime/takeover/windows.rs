@@ -25,7 +25,10 @@ pub(super) async fn conflict(
     earlier: &Earlier,
     store: &StoreEntry,
 ) -> Result<Option<String>, StreamsError> {
-    let Some(windows) = store.spec.time_windows.filter(|_| store.spec.logged) else {
+    if !store.spec.logged {
+        return Ok(None);
+    }
+    let Some(windows) = store.spec.time_windows else {
         return Ok(None);
     };
     let Some(mut changelog) = Changelog::open(application, admin, earlier, store).await? else {

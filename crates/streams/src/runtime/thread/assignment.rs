@@ -104,7 +104,10 @@ impl StreamThread {
             self.looked_up(found)?;
         }
         // A look-up needs an assignment, and only one runs at a time.
-        let Some(assigned) = self.assigned.as_ref().filter(|_| self.lookup.is_empty()) else {
+        if !self.lookup.is_empty() {
+            return Ok(());
+        }
+        let Some(assigned) = &self.assigned else {
             return Ok(());
         };
 

@@ -301,10 +301,12 @@ impl StreamThread {
         let gone = offsets
             .extract_if(.., |partition, _| self.plan.reader_of(partition).is_none())
             .last();
-        match gone.filter(|_| self.application.config.is_exactly_once()) {
-            Some((partition, _)) => Err(unknown(format!("topic `{}`", partition.topic)).into()),
-            None => Ok(()),
+        if let Some((partition, _)) = gone
+            && self.application.config.is_exactly_once()
+        {
+            return Err(unknown(format!("topic `{}`", partition.topic)).into());
         }
+        Ok(())
     }
 
     /// Leaves these tasks without uncommitted work: commits it, or else rolls it back.

@@ -80,13 +80,16 @@ pub(super) struct Holder {
 impl Watermarks {
     /// Returns the time until the next survey is due; `None` if one is under way or none is needed.
     pub(super) fn due_in(&self, tasks: &BTreeMap<TaskId, Active>) -> Option<Duration> {
+        if !self.survey.is_empty() {
+            return None;
+        }
         let inputs = tasks.values().flat_map(|active| &active.inputs);
         let intervals = inputs.filter_map(|input| match input.clock.as_ref()? {
             InputClock::Source(clock) if clock.is_pressed() => Some(URGENT_SURVEY_INTERVAL),
             _ => Some(SURVEY_INTERVAL),
         });
 
-        let interval = intervals.min().filter(|_| self.survey.is_empty())?;
+        let interval = intervals.min()?;
         let since = self.surveyed_at.map_or(Duration::MAX, |at| at.elapsed());
         Some(interval.saturating_sub(since))
     }

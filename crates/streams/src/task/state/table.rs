@@ -199,9 +199,12 @@ impl Table {
 
     /// Returns the rows that were moved to disk, if any.
     fn write_run(&mut self) -> Result<Option<Unsaved>, TableError> {
-        let Some(folder) = self.folder.as_ref().filter(|_| self.unsaved_len() > 0) else {
+        let Some(folder) = &self.folder else {
             return Ok(None);
         };
+        if self.unsaved_len() == 0 {
+            return Ok(None);
+        }
 
         let files = match &mut self.files {
             Some(files) => files,
