@@ -120,12 +120,9 @@ impl<'g> Draft<'g> {
 
         // Members that have to join again keep reading their partitions until then, so no other
         // member may get those meanwhile.
-        let assigned = |member_id: &str| {
-            let held = self.state.members.get(member_id).filter(|_| rebalances);
-            held.map_or_else(
-                || self.state.target(member_id),
-                |member| Arc::new(member.held_partitions()),
-            )
+        let assigned = |member_id: &str| match self.state.members.get(member_id) {
+            Some(member) if rebalances => Arc::new(member.held_partitions()),
+            _ => self.state.target(member_id),
         };
         let assignment = |member_id: &str, version: i16| {
             consumer_protocol::write_assignment(&assigned(member_id), version, surroundings.cluster)

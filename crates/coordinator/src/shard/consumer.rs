@@ -80,7 +80,7 @@ impl Shard {
             .iter()
             .any(|refresh| *refresh.group_id == *group_id);
         // No regular expression is resolved while an earlier result waits to be written.
-        let may_see = Some(may_see).filter(|_| !is_refreshing);
+        let may_see = (!is_refreshing).then_some(may_see);
 
         let changes = self.cluster.changes();
         let mut surroundings = Surroundings {

@@ -91,7 +91,9 @@ impl Draft<'_> {
                 topic_id,
                 partitions: answered.collect(),
             });
-            if let Some(topic) = topic.filter(|_| !indexes.is_empty()) {
+            if let Some(topic) = topic
+                && !indexes.is_empty()
+            {
                 starting.insert(topic.id, (Arc::clone(&topic.name), indexes));
             }
         }

@@ -166,7 +166,10 @@ impl StreamsGroup {
     }
 
     pub(crate) fn is_subscribed(&self, topic: &str) -> bool {
-        let topology = self.state.topology.as_ref().filter(|_| !self.is_empty());
+        if self.is_empty() {
+            return false;
+        }
+        let topology = self.state.topology.as_ref();
         topology.is_some_and(|topology| topology::reader(topology, topic).is_some())
     }
 
@@ -267,7 +270,10 @@ impl StreamsGroup {
         &self,
         surroundings: &mut Surroundings<'_>,
     ) -> Vec<CoordinatorRecord<'static>> {
-        let Some(topology) = self.state.topology.clone().filter(|_| !self.is_empty()) else {
+        if self.is_empty() {
+            return Vec::new();
+        }
+        let Some(topology) = self.state.topology.clone() else {
             return Vec::new();
         };
         let Ok((plan, _)) = self.plan_topics(&topology, surroundings) else {

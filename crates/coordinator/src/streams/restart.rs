@@ -26,7 +26,10 @@ impl Draft<'_> {
         let is_first_join = request.member_epoch == JOINING_EPOCH
             && tags::of_request(request, tags::REJOINS).is_none()
             && !self.state.members.contains_key(&*request.member_id);
-        let start = tags::of_request(request, tags::START).filter(|_| is_first_join)?;
+        if !is_first_join {
+            return None;
+        }
+        let start = tags::of_request(request, tags::START)?;
         let process_id = request.process_id.as_deref()?;
 
         let of_process = self

@@ -50,13 +50,12 @@ impl Draft<'_> {
         &self,
         request: &StreamsGroupHeartbeatRequest<'_>,
     ) -> Result<Option<Version>, Refusal> {
-        let given = request
-            .topology
-            .as_ref()
-            .filter(|_| tags::asks_for_help(request));
-        let (Some(known), Some(given)) = (&self.state.topology, given) else {
+        let (Some(known), Some(given)) = (&self.state.topology, &request.topology) else {
             return Ok(None);
         };
+        if !tags::asks_for_help(request) {
+            return Ok(None);
+        }
 
         let given = topology::from_request(given)?;
         // A rollout keeps the topology's epoch, so a member with another epoch is left to Kafka's rules.

@@ -168,7 +168,10 @@ impl TransactionShard {
     pub(super) fn early_check_ms(&self, transaction: &Transaction, now: Moment) -> Option<i64> {
         let is_short = i64::from(transaction.timeout_ms)
             < self.settings.transaction_abort_timed_out_interval_ms;
-        let deadline_ms = transaction.deadline_ms().filter(|_| is_short)?;
+        if !is_short {
+            return None;
+        }
+        let deadline_ms = transaction.deadline_ms()?;
         let left_ms = deadline_ms.saturating_sub(now.wall_ms).saturating_add(1);
         Some(
             now.monotonic_ms
