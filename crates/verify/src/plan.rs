@@ -167,7 +167,10 @@ impl Plan {
         tables: &dyn Tables,
         keys: &[&[u8]],
     ) -> Option<String> {
-        let reading = half.reading.as_ref().filter(|_| self.key_length > 0)?;
+        if self.key_length == 0 {
+            return None;
+        }
+        let reading = half.reading.as_ref()?;
         let keys: Vec<_> = keys
             .iter()
             .map(|key| Value::decode_all(key))

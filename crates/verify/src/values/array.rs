@@ -14,7 +14,10 @@ pub(super) fn parse(text: &str, item: &Kind) -> Option<Value> {
 
 /// Takes `{ELEMENT,…}` from the start of `rest`.
 fn list(rest: &mut &str, item: &Kind, depth: usize) -> Option<Value> {
-    *rest = rest.strip_prefix('{').filter(|_| depth < DEPTH_MAX)?;
+    if depth >= DEPTH_MAX {
+        return None;
+    }
+    *rest = rest.strip_prefix('{')?;
     let mut items = Vec::new();
     loop {
         if let Some(after) = rest.strip_prefix('}') {

@@ -67,7 +67,10 @@ fn parse_offset(text: &str) -> Option<i128> {
 }
 
 fn unsigned(digits: &str) -> Option<i64> {
-    let number = digits.parse::<u32>().ok().filter(|_| is_digits(digits))?;
+    if !is_digits(digits) {
+        return None;
+    }
+    let number = digits.parse::<u32>().ok()?;
     Some(number.into())
 }
 

@@ -42,7 +42,9 @@ pub(in crate::sides) fn of_sink(
     login: &Login,
 ) -> Result<Box<dyn Tables>, Error> {
     let mut options = parse(url)?;
-    if let Some(user) = setting(settings, "connection.user").filter(|_| login.url.is_none()) {
+    if let Some(user) = setting(settings, "connection.user")
+        && login.url.is_none()
+    {
         options = options.username(user);
     }
     open(options, login.password(settings, "connection.password"))

@@ -44,7 +44,9 @@ pub(in crate::sides) fn of_sink(
     login: &Login,
 ) -> Result<Box<dyn Tables>, Error> {
     let mut options: PgConnectOptions = url.parse().map_err(|_| Error::config(INVALID_URL))?;
-    if let Some(user) = setting(settings, "connection.user").filter(|_| login.url.is_none()) {
+    if let Some(user) = setting(settings, "connection.user")
+        && login.url.is_none()
+    {
         options = options.username(user);
     }
     open(options, login.password(settings, "connection.password"))
