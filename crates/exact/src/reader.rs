@@ -54,8 +54,9 @@ impl Reader {
         }
 
         // A fetch without a rack keeps the leader from redirecting it to a follower.
-        let Some(nearby) = self.nearby.clone().filter(|_| self.leader_until.is_none()) else {
-            return (leader.clone(), String::new());
+        let nearby = match &self.nearby {
+            Some(nearby) if self.leader_until.is_none() => nearby.clone(),
+            _ => return (leader.clone(), String::new()),
         };
         if Some(nearby.broker_id) == leader_id {
             return (leader.clone(), nearby.rack);

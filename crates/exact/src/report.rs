@@ -353,10 +353,10 @@ impl Mirror {
                     .map(|(view, range)| (view.name.clone(), range)),
             );
             // A compacted topic that has been behind for longer than `delete.retention.ms` may miss tombstones.
-            let outage = pair
-                .zip(report.silence_ms)
-                .filter(|_| row.lag_records != Some(0));
-            if let Some(warning) = outage.and_then(|(pair, ms)| pair.source.outage_warning(ms)) {
+            if let Some((pair, ms)) = pair.zip(report.silence_ms)
+                && row.lag_records != Some(0)
+                && let Some(warning) = pair.source.outage_warning(ms)
+            {
                 report.status.problems.push(warning);
             }
 

@@ -148,9 +148,12 @@ impl Mirror {
                 .binary_search_by(|source| source.name.cmp(&copy.name))
                 .ok()
                 .map(|at| &sources[at]);
-            let Some(source) = source.filter(|_| self.flow.groups.allows(&copy.name)) else {
+            let Some(source) = source else {
                 continue;
             };
+            if !self.flow.groups.allows(&copy.name) {
+                continue;
+            }
 
             let ahead = source.offsets.iter().filter(|(partition, wanted)| {
                 ends.contains_key(partition)

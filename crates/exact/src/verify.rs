@@ -295,10 +295,8 @@ impl Mirror {
 
         let mut theirs = Reader::new(&source, source.offsets.clone());
         let mut ours = Reader::new(&copy, copy.offsets.clone());
-        while let Some(their) = theirs
-            .peek()
-            .await?
-            .filter(|_| walk.result.differences.is_empty())
+        while let Some(their) = theirs.peek().await?
+            && walk.result.differences.is_empty()
         {
             match walk
                 .step(&their, ours.peek().await?.as_ref())
