@@ -51,7 +51,9 @@ impl Avro {
 
         // This is rule 1. An unknown label leaves no candidate, so the value is refused.
         let marked = sole_member.and_then(|member| member.name.strip_prefix(BRANCH_MARK));
-        if let Some(label) = marked.filter(|_| choice == Choice::Best) {
+        if let Some(label) = marked
+            && choice == Choice::Best
+        {
             return Vec::from_iter(labelled(label));
         }
         let wrapped = sole_member.and_then(|member| labelled(&member.name));

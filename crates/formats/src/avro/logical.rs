@@ -101,9 +101,10 @@ impl Logical {
                 let size = take_long(&mut bytes)?.try_into().ok()?;
                 let unscaled = bytes.split_off(..size)?;
                 let scale = take_long(&mut bytes)?;
-                decimal_text(unscaled, scale)
-                    .filter(|_| bytes.is_empty())?
-                    .into()
+                if !bytes.is_empty() {
+                    return None;
+                }
+                decimal_text(unscaled, scale)?.into()
             }
             Self::Uuid => uuid_text(bytes.try_into().ok()?).into(),
             _ => DURATION_PARTS
@@ -214,14 +215,17 @@ impl Logical {
             Self::Instant(_) => jiff::tz::Offset::UTC.to_datetime(text.parse::<Timestamp>().ok()?),
             Self::Time(_) if text.contains(['+', '-', '[', 'T', 't', ' ']) => return None,
             Self::Time(_) => EPOCH.date().to_datetime(text.parse().ok()?),
-            _ => text.parse().ok().filter(|_| !has_zone)?,
+            _ if has_zone => return None,
+            _ => text.parse().ok()?,
         };
 
         let nanoseconds = at.duration_since(EPOCH).as_nanos();
         let unit = self.unit_ns()?;
+        if nanoseconds % unit != 0 {
+            return None;
+        }
         i64::try_from(nanoseconds / unit)
             .ok()
-            .filter(|_| nanoseconds % unit == 0)
             .map(|count| Given::Integer(count.into()))
     }
 

@@ -339,9 +339,9 @@ fn without_comments(text: &str) -> String {
     let mut is_quoted = false;
     let mut is_escaped = false;
     while let Some(c) = rest.chars().next() {
-        let end = match rest.get(..2).filter(|_| !is_quoted) {
-            Some("//") => "\n",
-            Some("/*") => "*/",
+        let end = match rest.get(..2) {
+            Some("//") if !is_quoted => "\n",
+            Some("/*") if !is_quoted => "*/",
             _ => {
                 is_quoted ^= c == '"' && !is_escaped;
                 is_escaped = c == '\\' && !is_escaped;

@@ -168,10 +168,10 @@ fn readable_start(bytes: &[u8]) -> &str {
 
 /// Returns the UTF-8 error instead if the scanner failed just where the valid UTF-8 ends.
 fn cause(error: Error, bytes: &[u8], readable: &str) -> Error {
-    utf8(bytes)
-        .err()
-        .filter(|_| error.offset() == readable.len())
-        .unwrap_or(error)
+    match utf8(bytes) {
+        Err(not_utf8) if error.offset() == readable.len() => not_utf8,
+        _ => error,
+    }
 }
 
 impl Sink for Skipper {

@@ -379,7 +379,7 @@ impl<'de> Deserializer<'de> for Source<'_> {
 
         // The struct's field names choose between the reader's and the writer's name of a field. A map's keys have
         // only one name.
-        let fields = Some(fields).filter(|_| self.node.of().is_record());
+        let fields = self.node.of().is_record().then_some(fields);
         visitor.visit_map(Entries::new(self, entries, fields))
     }
 
