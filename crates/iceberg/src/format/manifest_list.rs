@@ -74,7 +74,7 @@ pub(crate) fn encode(snapshot: &Snapshot, manifests: &[Manifest]) -> Vec<u8> {
                 out.put_long(count);
             }
         }
-        let ranges = Some(&manifest.partitions).filter(|_| !manifest.hides_ranges);
+        let ranges = (!manifest.hides_ranges).then_some(&manifest.partitions);
         out.put_optional(ranges, |out, ranges| out.put_items(ranges, encode_range));
         out.put_optional(manifest.key_metadata.as_deref(), Encode::put_bytes);
     }

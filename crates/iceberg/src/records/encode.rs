@@ -342,16 +342,14 @@ fn write(shape: &Shape, column: &Field, input: Input<'_>, out: &mut Vec<u8>) -> 
             input.members(put).ok_or_else(unfit)??;
 
             // JSON may repeat a name, and readers refuse a whole file for such a map.
-            let mut keys: Vec<_> = row::Cells(&out[start..])
-                .step_by(2)
-                .filter(|_| matches!(input, Input::Json(_)))
-                .collect();
-            keys.sort_unstable_by(|a, b| a.order(*b));
-            if keys.windows(2).any(|two| two[0] == two[1]) {
-                Err(Misfit::new("the map has a key twice"))
-            } else {
-                Ok(())
+            if matches!(input, Input::Json(_)) {
+                let mut keys: Vec<_> = row::Cells(&out[start..]).step_by(2).collect();
+                keys.sort_unstable_by(|a, b| a.order(*b));
+                if keys.windows(2).any(|two| two[0] == two[1]) {
+                    return Err(Misfit::new("the map has a key twice"));
+                }
             }
+            Ok(())
         }),
     }
 }
