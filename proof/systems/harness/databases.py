@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Self
 
-from harness.launcher import CACHE, Server, program, run, scratch
+from harness.launcher import CACHE, Server, fetching, program, run, scratch
 from harness.servers import PASSWORD, Postgres
 from harness.waiting import becomes, until
 
@@ -22,9 +22,10 @@ def conda(name: str, *packages: str) -> Path:
     if installed := os.environ.get("KLAMM_DATABASES"):
         return Path(installed, name, "bin")
     folder = CACHE / name
-    if not (folder / "bin").exists():
-        micromamba = program("micromamba", "your system's package manager")
-        run(micromamba, "create", "-qy", "-p", folder, "-c", "conda-forge", *packages)
+    with fetching(folder):
+        if not (folder / "bin").exists():
+            micromamba = program("micromamba", "your system's package manager")
+            run(micromamba, "create", "-qy", "-p", folder, "-c", "conda-forge", *packages)
     return folder / "bin"
 
 

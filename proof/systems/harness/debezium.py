@@ -4,7 +4,7 @@ from pathlib import Path
 
 from harness.cluster import Broker, Settings, Worker
 from harness.databases import Database
-from harness.launcher import CACHE, Server, http, program, run
+from harness.launcher import CACHE, Server, fetching, http, program, run
 from harness.servers import HERE, PASSWORD
 
 CLASSES = {
@@ -23,12 +23,13 @@ def jars(name: str) -> Path:
     """Returns the folder with the jars of `maven/NAME.xml`."""
     pom, folder = HERE / f"maven/{name}.xml", CACHE / f"debezium/{name}/jars"
     fetched = folder.parent.with_suffix(".xml")
-    if not fetched.exists() or fetched.read_text() != pom.read_text():
-        for old in folder.glob("*.jar"):
-            old.unlink()
-        options = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={folder}"]
-        run(program("mvn", "apt install maven default-jre-headless"), "-q", "-B", "-f", pom, *options)
-        fetched.write_text(pom.read_text())
+    with fetching(folder.parent):
+        if not fetched.exists() or fetched.read_text() != pom.read_text():
+            for old in folder.glob("*.jar"):
+                old.unlink()
+            options = ["dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={folder}"]
+            run(program("mvn", "apt install maven default-jre-headless"), "-q", "-B", "-f", pom, *options)
+            fetched.write_text(pom.read_text())
     return folder
 
 

@@ -17,7 +17,7 @@ import tempfile
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from harness.waiting import PATIENCE_SECONDS, until
@@ -89,6 +89,15 @@ def scratch(volume: str | None = None) -> Path:
     folder = tempfile.mkdtemp(prefix="klamm-systems-", dir=volume)
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     return Path(folder)
+
+
+@contextmanager
+def fetching(folder: Path) -> Iterator[None]:
+    """Locks a folder of the cache, so that programs that run side by side never find it half filled."""
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with Path(f"{folder}.fetching").open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 def program(name: str, how_to_get: str) -> str:
