@@ -1,11 +1,15 @@
-"""Walks through the console in the Chromium on PATH. examples/word_count must be built beside $KLAMM."""
+"""Walks through the console in the Chromium on PATH.
+
+The example word_count must be built in $KLAMM_STREAMS_EXAMPLES, or else in the folder examples beside $KLAMM.
+"""
 
 import argparse
 import sys
 from pathlib import Path
 
 from console import walk
-from harness.launcher import KLAMM, program, scratch, volume_with_room
+from console.stage import WORD_COUNT
+from harness.launcher import program, scratch, volume_with_room
 
 
 def main() -> None:
@@ -16,7 +20,7 @@ def main() -> None:
     parser.add_argument("--guarded", action="store_true", help="turn on logins, rights, masks and validation")
     options = parser.parse_args()
     chromium = program("chromium", "apt install chromium")
-    if not (Path(KLAMM).parent / "examples/word_count").exists():
+    if not WORD_COUNT.exists():
         sys.exit("the Streams example is missing: cargo build -p klamm-streams --example word_count")
     walk.run(options, chromium, scratch(volume_with_room()))
 

@@ -1,6 +1,7 @@
 """A cluster with something to show on every page of the console."""
 
 import json
+import os
 import signal
 import threading
 from collections.abc import Sequence
@@ -9,6 +10,7 @@ from pathlib import Path
 
 from harness.launcher import KLAMM, Process, address, clean_environment, run
 
+WORD_COUNT = Path(os.environ.get("KLAMM_STREAMS_EXAMPLES", Path(KLAMM).parent / "examples"), "word_count").absolute()
 MARKUP = "\"'></textarea><script>alert(1)</script><img src=x onerror=alert(1)>"
 ODD_NAME = MARKUP + "\x1b[31m\u202e\n/../?#%"
 SECRET = "never-on-a-page"
@@ -56,7 +58,7 @@ class Stage(ExitStack):
 
     def set_up(self, bootstrap: str | None) -> None:
         self.environment["KLAMM_BOOTSTRAP"] = bootstrap = bootstrap or self.start_broker()
-        streams = self.start("streams", bootstrap, Path(KLAMM).parent / "examples/word_count")
+        streams = self.start("streams", bootstrap, WORD_COUNT)
         self.start_services()
         self.console = self.wait_for("console")
         self.fill()
