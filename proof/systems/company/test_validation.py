@@ -7,6 +7,7 @@ import struct
 import subprocess
 import time
 import unittest
+from pathlib import Path
 
 import requests
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
@@ -74,9 +75,8 @@ class Validation(unittest.TestCase):
 
     def java(self, topic, values, *more):
         lines = b"\n".join(base64.b64encode(value) for value in values)
-        done = subprocess.run(
-            [*JAVA, "Produce.java", self.broker, topic, *more], input=lines, capture_output=True, check=True
-        )
+        source = Path(__file__).with_name("Produce.java")
+        done = subprocess.run([*JAVA, source, self.broker, topic, *more], input=lines, capture_output=True, check=True)
         return [line for line in done.stdout.decode().splitlines() if line.startswith("outcome: ")]
 
     def test_ids_of_keys_and_values(self):
