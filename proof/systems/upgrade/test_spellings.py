@@ -34,8 +34,8 @@ class Node:
 class Spellings(Case):
     moves_replicas = True
 
-    def cluster(self, name, *releases):
-        """Starts a node of each release. The first is the only controller."""
+    def cluster(self, name, *releases, checked_by="new"):
+        """Starts a node of each release. The first is the only controller. The new health check sends DescribeNode."""
         nodes, voter, cluster_id = [Node() for _ in releases], address(), run(KLAMM, "random-uuid")
         for number, (node, release) in enumerate(zip(nodes, releases, strict=True), 1):
             controller = f",CONTROLLER://{voter}" if number == 1 else ""
@@ -51,7 +51,7 @@ class Spellings(Case):
             file = self.node_file(f"{name}{number}", 1, node.broker, [voter], settings)
             run(BINARIES[release], "format", "--config", file, f"--cluster-id={cluster_id}", folder=self.folder)
             node.process = self.spawn(f"{name}{number}", BINARIES[release], "start", "--config", file)
-        health = f"klamm cluster health -b {nodes[0].broker} --brokers {len(nodes)}"
+        health = f"{BINARIES[checked_by]} cluster health -b {nodes[0].broker} --brokers {len(nodes)}"
         until(lambda: self.sh(health, None) == "healthy\n", what=f"cluster {name}")
         return nodes
 
@@ -77,7 +77,8 @@ class Spellings(Case):
     def operate(self, command, release):
         """Runs each command that needs an extension. Returns the extensions that the nodes have received."""
         klamm = BINARIES[command]
-        source, restored, migrated = (self.cluster(name, release)[0] for name in ["source", "restored", "migrated"])
+        names = ["source", "restored", "migrated"]
+        source, restored, migrated = (self.cluster(name, release, checked_by="old")[0] for name in names)
         self.fill(source)
         records = read(source.broker, "t")
 
@@ -105,7 +106,7 @@ class Spellings(Case):
         self.assertEqual(self.operate("new", "new"), EXTENSIONS)
 
     def test_a_refusal_has_one_line_in_the_audit_log_for_both_spellings(self):
-        (node,) = self.cluster("node", "new")
+        (node,) = self.cluster("node", "new", checked_by="old")
         self.fill(node)
         login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512"}
         file = self.file("shop", login | {"sasl.jaas.config": f'{MODULE} username="shop" password="secret";'})
