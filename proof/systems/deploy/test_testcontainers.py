@@ -96,7 +96,9 @@ def test_the_manuals_line_starts_a_broker(socket, language, tmp_path):
     page = (ROOT / "docs/containers.md").read_text()
     (line,) = re.findall(rf"^\| {language} \|.*`(.*{TAG}.*)` \|$", page, re.MULTILINE | re.IGNORECASE)
     (source,) = (ROOT / "proof/systems/deploy/modules" / language).glob("[sS]tart.*")
-    assert line.replace(f'"{IMAGE}"', "image").replace(f'"{TAG}"', "tag") in source.read_text()
+    # rustfmt puts each call of a chain on a line of its own.
+    joined = re.sub(r"\n +\.", ".", source.read_text())
+    assert line.replace(f'"{IMAGE}"', "image").replace(f'"{TAG}"', "tag") in joined
     with started(language, "manual", tmp_path) as address:
         round_trip({"bootstrap.servers": address})
 
