@@ -144,12 +144,19 @@ class Records(unittest.TestCase):
         self.assertEqual([len(schema.fields) for schema in table(dev.url, "wide").schemas().values()], [60])
 
 
+class Forgetful(Dev):
+    """A node that gives the offsets of a cut to new records. It would skip those below a stored high watermark."""
+
+    def prepare(self) -> list[str]:
+        return [*super().prepare(), f"--set=replica.high.watermark.checkpoint.interval.ms={60 * MINUTE_MS}"]
+
+
 class CutLog(unittest.TestCase):
     def test_records_in_the_place_of_lost_ones_stop_the_task(self):
         def ids():
             return sorted(row["id"] for row in by_pyiceberg(node.url, "t"))
 
-        node = Dev()
+        node = Forgetful()
         self.addCleanup(node.kill)
         node.tool("topic", "create", "t")
         node.send("t", {"id": 0})
@@ -173,7 +180,7 @@ class CutLog(unittest.TestCase):
         becomes(ids, [0, 3, 4, 5, 6])
 
     def test_a_cut_is_noticed_by_the_leader_epoch_if_the_timestamps_are_equal(self):
-        node, now_ms = Dev(), time.time_ns() // 10**6
+        node, now_ms = Forgetful(), time.time_ns() // 10**6
         self.addCleanup(node.kill)
         node.tool("topic", "create", "t")
         node.send("t", {"id": 0})

@@ -9,7 +9,7 @@ from pathlib import Path
 from harness.launcher import http
 from harness.waiting import becomes, until
 from tables.lake import Dev, by_pyiceberg
-from tables.test_records import change
+from tables.test_records import Forgetful, change
 
 DAY_MS = 86_400_000
 EAGER = ["cleanup.policy=compact", "delete.retention.ms=1", "segment.ms=100", "min.cleanable.dirty.ratio=0"]
@@ -22,7 +22,7 @@ class Cleaning(Dev):
 
 class Time(unittest.TestCase):
     def setUp(self) -> None:
-        self.node = Cleaning()
+        self.node: Dev = Cleaning()
         self.addCleanup(self.node.kill)
 
     def has(self, ids: list[int]) -> None:
@@ -78,6 +78,9 @@ class Time(unittest.TestCase):
         self.warns("may keep deleted rows")
 
     def test_a_cut_that_retention_may_hide_leaves_a_warning(self) -> None:
+        self.node.kill()
+        self.node = Forgetful()
+        self.addCleanup(self.node.kill)
         self.node.tool("topic", "create", "t")
         self.node.send("t", {"id": 0})
         segment = next(self.node.folder.rglob("t-0/*.log"))
