@@ -17,8 +17,19 @@ const HEAD: [&str; 7] = [
 ];
 const OTHER_BUILD_HEAD: [&str; 2] = ["other build", "to the other build"];
 
+/// The aims guide the work on a run's figures. The page has only the figures.
+#[derive(Clone, Copy, PartialEq)]
+enum Aims {
+    Shown,
+    LeftOut,
+}
+
 /// The rows as a Markdown table that can be read as plain text too.
 pub(crate) fn markdown(results: &Results) -> String {
+    table(results, Aims::Shown)
+}
+
+fn table(results: &Results, aims: Aims) -> String {
     let has_other_build = results
         .rows
         .iter()
@@ -37,7 +48,7 @@ pub(crate) fn markdown(results: &Results) -> String {
     let mut previous = "";
     for row in &results.rows {
         lines.push(line(
-            cells(row, row.scenario != previous),
+            cells(row, row.scenario != previous, aims),
             other_build_cells(row),
         ));
         previous = &row.scenario;
@@ -47,7 +58,10 @@ pub(crate) fn markdown(results: &Results) -> String {
 
 /// The page of `proof/bench/results.md`.
 pub(crate) fn page(results: &Results, machine: &Machine) -> String {
-    let mut page = format!("{METHOD}\nMachine: {machine}.\n\n{}\n", markdown(results));
+    let mut page = format!(
+        "{METHOD}\nMachine: {machine}.\n\n{}\n",
+        table(results, Aims::LeftOut)
+    );
     let mut previous = "";
     for row in results.rows.iter() {
         if row.scenario != previous {
@@ -58,11 +72,12 @@ pub(crate) fn page(results: &Results, machine: &Machine) -> String {
     page
 }
 
-fn cells(row: &Row, is_first: bool) -> [String; 7] {
+fn cells(row: &Row, is_first: bool, aims: Aims) -> [String; 7] {
+    let shown = |goal: Option<Goal>| if aims == Aims::Shown { goal } else { None };
     let figure = |target| row.series(target).map(series_cell).unwrap_or_default();
     let floor = row.floor.map(figure).unwrap_or_default();
     let klamm = row.series(Target::Klamm).map(Series::median);
-    let judged = match (klamm, row.metric.absolute) {
+    let judged = match (klamm, shown(row.metric.absolute)) {
         (Some(value), Some(goal)) => format!(" {}", verdict(value, goal)),
         _ => String::new(),
     };
@@ -76,10 +91,10 @@ fn cells(row: &Row, is_first: bool) -> [String; 7] {
         figure(Target::Klamm) + &judged,
         figure(Target::Kafka),
         floor,
-        ratio_cell(row.ratio(Target::Kafka), row.metric.against_kafka),
+        ratio_cell(row.ratio(Target::Kafka), shown(row.metric.against_kafka)),
         ratio_cell(
             row.floor.and_then(|floor| row.ratio(floor)),
-            row.metric.against_floor,
+            shown(row.metric.against_floor),
         ),
     ]
 }
