@@ -17,6 +17,7 @@ from harness.launcher import (
     Process,
     address,
     clean_environment,
+    fetching,
     http,
     properties,
     start_node,
@@ -58,11 +59,12 @@ def rest(url: str, method: str = "GET", body: object = None) -> Any:
 
 def kafka_jars(version: str) -> Path:
     folder = CACHE / f"kafka/earlier-{version}"
-    if not (folder / ".done").exists():
-        pom = str(Path(__file__).with_name("kafka.pom.xml"))
-        fetch = ["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"]
-        subprocess.run([*fetch, f"-Dkafka.version={version}"], check=True)
-        (folder / ".done").touch()
+    with fetching(folder):
+        if not (folder / ".done").exists():
+            pom = str(Path(__file__).with_name("kafka.pom.xml"))
+            fetch = ["mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"]
+            subprocess.run([*fetch, f"-Dkafka.version={version}"], check=True)
+            (folder / ".done").touch()
     return folder
 
 
