@@ -1,5 +1,6 @@
 //! Delegation tokens: created, renewed and expired. The caller has checked that tokens are enabled and that
-//! the session may manage them. Owners and renewers are checked here.
+//! the session may manage them, including the right to create one for another owner. This module checks that only
+//! a token's owner or one of its renewers renews or expires it.
 
 use std::sync::Arc;
 
@@ -95,7 +96,8 @@ impl Controller {
             token_id: token_id.clone().into(),
         };
 
-        // Kafka cannot load a metadata log with a longer string, and every user may ask for a token.
+        // Every user may ask for a token, and Kafka cannot load a metadata log with a string above this limit.
+        // Limiting the sum covers each string, and also bounds the size of a record with many renewers.
         let principals = record
             .renewers
             .iter()
