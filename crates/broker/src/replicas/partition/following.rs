@@ -336,8 +336,10 @@ impl Partition {
         let topic = &self.topic;
         let index = self.index;
 
-        // A tiered log needs its start offset in the checkpoint. If a full disk refused that only after the cut, the
-        // log would have to be given up.
+        // After the cut, `finish_cut` must make the checkpoints true, or else the log directory goes offline. On a full
+        // disk it can remove the recovery points, but cannot update a tiered log's start offset, below which records
+        // may have no remote copy. So that offset is written now, while a failure only postpones the cut. The call
+        // does nothing unless the log is tiered and its checkpointed start is outdated.
         if offset < end {
             self.log_dirs
                 .checkpoint_before_cut(&log)
