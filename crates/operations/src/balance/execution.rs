@@ -328,6 +328,7 @@ fn next_wave(
             .first()
             .is_none_or(|first| is_repair(first) == is_repair(step));
         // The leader sends only if a new broker gets a replica, and not for a copy between log directories.
+        // It is charged one copy even if the step adds several replicas, so such a wave can take longer.
         let source = partition.leader.filter(|_| step.adding().next().is_some());
         let parties = || {
             step.copiers()
@@ -343,6 +344,7 @@ fn next_wave(
         });
 
         let disks = || step.copiers().map(|id| (id, step.directories.get(&id)));
+        // A directory has no `volume` if its broker reports no disk size. It is then assumed to have room.
         let has_room = disks().all(|disk @ (id, path)| {
             let mut directories = picture
                 .brokers
