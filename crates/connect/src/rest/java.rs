@@ -165,7 +165,9 @@ impl<'r> Java<'r> {
         may_replace: bool,
     ) -> Answer {
         self.require_administrator().await?;
-        // Java trims these characters, and would then use a name that was not checked.
+        // Java trims spaces and control characters off the name in a POST, and would then use a name that was not
+        // checked. `connectors::create` has trimmed the spaces before the checks. Both workers store the name in the
+        // path of a PUT as it is.
         if name.contains(char::is_control) {
             return Err(Refusal::new(
                 400,
