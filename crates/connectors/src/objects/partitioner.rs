@@ -166,7 +166,8 @@ impl Partitioner {
                 let local_us = ms.checked_mul(1000).and_then(|us| zone.local(us));
                 let local_ms =
                     local_us.ok_or_else(|| Error::data("its time is beyond the calendar"))? / 1000;
-                // The folder is named after the start of the record's period, in local time.
+                // The folder is named after the start of the record's period, in local time. The division rounds a
+                // time before 1970 up, as Confluent's `TimeBasedPartitioner` does.
                 names.extend(
                     format
                         .format(local_ms / duration_ms * duration_ms)
