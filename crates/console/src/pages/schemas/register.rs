@@ -1,5 +1,6 @@
 //! The form for a new schema or version, with a check of its compatibility that changes nothing.
 
+use axum::http::StatusCode;
 use klamm_client::AclOperation;
 use klamm_serdes::{Reference, Schema, SchemaType};
 use maud::{Markup, html};
@@ -102,11 +103,12 @@ async fn verdict(visit: &Visit, registry: &Registry) -> Result<Markup> {
         .call("POST", &path, "verbose=true", json!(new))
         .await?;
     let latest = latest(registry, subject).await?;
-    // A POST to the subject itself only looks the schema up. It fails if no version has it.
-    let same = registry
+    // A POST to the subject itself only looks the schema up.
+    let lookup = registry
         .call("POST", &["subjects", subject], "", json!(new))
-        .await
-        .ok();
+        .await;
+    let is_compatible = answer["is_compatible"] == true;
+    let same = same_version(lookup, is_compatible)?;
 
     // The registry adds its settings and the whole old schema to the reasons; the diff shows more.
     let reasons = items(&answer["messages"]).iter().map(text);
@@ -116,7 +118,7 @@ async fn verdict(visit: &Visit, registry: &Registry) -> Result<Markup> {
     Ok(html! {
         @if let Some(same) = same {
             p.notice.plain role="status" { "This schema is registered already: " (version_link(subject, &same["version"])) "." }
-        } @else if answer["is_compatible"] != true {
+        } @else if !is_compatible {
             div.notice.bad role="status" {
                 strong { "The subject would refuse this schema." }
                 ul { @for reason in reasons.take(PAGE_ROWS) { li { (cut(&readable(reason), REASON_BYTES_MAX)) } } }
@@ -132,6 +134,15 @@ async fn verdict(visit: &Visit, registry: &Registry) -> Result<Markup> {
             (section(&format!("Changes from version {version}"), diff(&compared(&old), &compared(&new))))
         }
     })
+}
+
+/// Returns the version that a look-up of the schema has found. `None` if no version has the schema.
+fn same_version(lookup: Result<Value>, is_compatible: bool) -> Result<Option<Value>> {
+    match lookup {
+        // The look-up also fails for an invalid schema. The reasons of the compatibility check are shown then.
+        Err(problem) if problem.status == StatusCode::NOT_FOUND || !is_compatible => Ok(None),
+        answer => answer.map(Some),
+    }
 }
 
 /// Returns the sentence in a reason such as `{errorType:'…', description:'…', additionalInfo:'…'}`.
@@ -215,4 +226,21 @@ fn page(fields: &Fields, verdict: Markup) -> Page {
         }
     };
     Page::new("Register a schema", body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_lookup_does_not_make_a_schema_new() {
+        let outage = Problem::unavailable("The schema registry does not answer.");
+        assert!(same_version(Err(outage), true).is_err());
+
+        let missing = Problem::missing("Schema not found");
+        assert_eq!(same_version(Err(missing), true).unwrap(), None);
+
+        let invalid = Problem::invalid("Invalid schema");
+        assert_eq!(same_version(Err(invalid), false).unwrap(), None);
+    }
 }
