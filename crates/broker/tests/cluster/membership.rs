@@ -46,7 +46,8 @@ fn controllers(cluster: &Cluster, asked: i32) -> Vec<i32> {
 
 #[test]
 fn a_controller_is_forgotten_when_it_is_asked_for_unless_it_is_a_voter() {
-    let mut cluster = Cluster::started(THREE);
+    // A busy machine must not cause an election, after which a broker would send its request twice.
+    let mut cluster = Cluster::started_with(THREE, &["controller.quorum.fetch.timeout.ms=15000"]);
     until("all controllers are registered", || {
         controllers(&cluster, 1) == [1, 2, 3]
     });
@@ -59,12 +60,17 @@ fn a_controller_is_forgotten_when_it_is_asked_for_unless_it_is_a_voter() {
         }],
         ..Default::default()
     };
-    cluster.ask_controller(cluster.active_controller(1), &former_voter, 0);
+    until("the active controller takes the registration", || {
+        (1..=3).any(|id| cluster.ask_controller(id, &former_voter, 0).error_code == ErrorCode::NONE)
+    });
     until("the fourth is registered", || {
         controllers(&cluster, 1) == [1, 2, 3, 4]
     });
 
     cluster.kill(3);
+    until("the other two agree on a controller", || {
+        (1..=2).any(|active| (1..=2).all(|id| cluster.active_controller(id) == active))
+    });
     for controller_id in 1..=3 {
         let voter = UnregisterControllerRequest { controller_id };
         assert_eq!(

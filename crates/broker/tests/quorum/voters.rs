@@ -308,7 +308,8 @@ fn raise_kraft_version(cluster: &Cluster) -> (ErrorCode, String) {
 
 #[test]
 fn voters_of_the_settings_move_to_the_log_and_may_change_from_then_on() {
-    let mut cluster = static_voters(&["controller.quorum.fetch.timeout.ms=1000"]);
+    // Voters describe themselves once in this time, so it cannot be `PATIENT`.
+    let mut cluster = static_voters(&["controller.quorum.fetch.timeout.ms=5000"]);
     in_step(&cluster);
     let leader = elected(&cluster);
     let other = (1..=3).find(|id| *id != leader).unwrap();
