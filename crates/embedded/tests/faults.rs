@@ -110,7 +110,8 @@ async fn a_lost_or_late_acknowledgement_doubles_a_record_only_without_idempotenc
         let topic = format!("topic-{number}");
         let settings = [
             ("enable.idempotence", is_idempotent),
-            ("request.timeout.ms", "1000"),
+            // Only the delayed answer may take this long, since each time-out doubles a record.
+            ("request.timeout.ms", "10000"),
         ];
         let producer = producer(broker.bootstrap_servers(), &settings);
         send(&producer, &topic, "first").await.unwrap();
