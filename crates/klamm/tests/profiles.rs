@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
+use klamm_harness::waiting::until;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -230,10 +231,13 @@ fn a_profile_means_one_cluster_and_a_read_only_one_changes_nothing() {
             .count(),
         1
     );
-    assert_eq!(
-        user.out("klamm complete-names -- --profile one consume -e"),
-        "first\n"
-    );
+
+    // A completion gives up after a second.
+    let names = until("the names come in time", || {
+        let Run { code, out, err } = user.run("klamm complete-names -- --profile one consume -e");
+        if code == 0 { Ok(out) } else { Err(err) }
+    });
+    assert_eq!(names, "first\n");
 }
 
 #[test]

@@ -3,6 +3,8 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use klamm_harness::process::free_ports_from;
+
 use super::stack::{Dev, address};
 use crate::binary::Run;
 
@@ -58,7 +60,9 @@ fn faults_are_injected_counted_and_kept_through_a_stop_of_the_node() {
         "--faults-port=0",
         "--connect-set=offset.storage.partitions=1",
     ];
-    let Dev { broker, .. } = Dev::start(folder.path(), &options);
+    // No other test may get the node's ports while it is stopped.
+    let port = free_ports_from(&[0, 1]).unwrap();
+    let Dev { broker, .. } = Dev::start_on(port, folder.path(), &options);
     let url = address(&broker.server, "faults");
     let fault = |words: &str| -> Run {
         let words = ["fault"].into_iter().chain(words.split(' '));

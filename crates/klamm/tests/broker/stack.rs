@@ -25,8 +25,17 @@ pub(super) struct Dev {
 
 impl Dev {
     pub(super) fn start(folder: &Path, options: &[&str]) -> Self {
-        let mut dev = command(&["dev", "--port=0", "--set=offsets.topic.num.partitions=1"]);
-        dev.args(["--registry-port=0", "--connect-port=0", "--console-port=0"])
+        Self::start_on(0, folder, options)
+    }
+
+    /// The same with this port for the broker, and the next one for the controller.
+    pub(super) fn start_on(port: u16, folder: &Path, options: &[&str]) -> Self {
+        // Services that start again take the same ports, which no other test may get meanwhile.
+        let services = ["registry", "connect", "console", "catalog"]
+            .map(|service| format!("--{service}-port={}", free_port().unwrap()));
+        let mut dev = command(&["dev", "--set=offsets.topic.num.partitions=1"]);
+        dev.arg(format!("--port={port}"))
+            .args(services)
             .args(options)
             .env("NOTES_FILE", folder.join("notes.txt"))
             .current_dir(folder);
@@ -188,5 +197,6 @@ fn the_image_applies_a_file_and_its_services_work_behind_a_mapped_port() {
     let page = |port: u16, path| get(&format!("127.0.0.1:{port}"), path);
     assert!(page(registry, "/subjects").contains("orders-value"));
     assert!(page(console, "/topics/orders").contains("rope"));
+    server.wait_for("the REST proxy serves");
     assert!(page(rest, "/topics").contains("dlq.mails"));
 }

@@ -29,7 +29,8 @@ fn start(site: &Site, id: i32, controller: &str, more: &str) -> Server {
         sasl.mechanism.inter.broker.protocol=PLAIN
         listener.name.secured.plain.sasl.jaas.config=PlainLoginModule required \
             username=alice password=alice-secret user_alice=alice-secret;
-        connections.max.reauth.ms=2000
+        connections.max.reauth.ms=10000
+        replica.fetch.wait.max.ms=2500
         min.insync.replicas=2
         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
         super.users=User:alice
@@ -57,10 +58,11 @@ fn nodes_authenticate_each_other_and_strangers_stay_out() {
     client.out("topic create orders --partitions 1 --replication-factor 2");
     client.assert_round_trip("orders", 1000);
 
-    // The follower is idle from now on, and has to log in again all the same.
+    // The follower is idle from now on, and has to log in again all the same. It has the last fifth of a
+    // session for that, which is less than a fetch waits.
     let idle_since = Instant::now();
     until("two sessions to pass", || {
-        idle_since.elapsed().as_secs() > 4
+        idle_since.elapsed().as_secs() > 20
     });
     for node in [&first, &second] {
         assert!(!node.log().contains("the session has expired"));
