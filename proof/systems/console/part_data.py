@@ -9,7 +9,7 @@ from urllib.parse import quote
 from playwright.sync_api import Locator, Page, expect
 
 from console.stage import MARKUP, SECRET
-from console.walk import Walk, button, field, link, shows, unfold
+from console.walk import Walk, button, field, link, loaded, shows, unfold
 
 # Subjects and connectors take no slash in every worker and registry, but all other markup.
 NAME = "\"'><img src=x onerror=alert(1)>"
@@ -48,7 +48,7 @@ def records_by_fields(walk: Walk) -> None:
     walk.inspect(page, "options")
     link(page, "All fields").click()
     expect(page.locator("#records th")).to_contain_text(["amount", "zip", MARKUP])
-    page.locator("#records td.key").first.click()
+    loaded(page.locator("#records td.key").first).click()
     expect(page.locator(".unfolded")).to_contain_text(f'"id": {2**53 + 396}')
     walk.inspect(page, "columns")
     unfold(page, "Export")
@@ -92,7 +92,7 @@ def change_events(walk: Walk) -> None:
     field(page, "find").fill("after.total = 12.5 and op = 'u'")
     page.keyboard.press("Enter")
     expect(page.locator("#progress")).to_contain_text("1 shown")
-    page.locator("a.record").click()
+    loaded(page.locator("a.record")).click()
     expect(page.locator(".unfolded del")).to_have_text("new")
     walk.inspect(page, "change-event")
 
@@ -220,7 +220,7 @@ def connectors(walk: Walk) -> None:
     expect(page.locator(".plugins h2", has_text="MongoDB")).to_have_count(1)
     page.locator(".plugins section", has_text="FileStreamSink").locator("summary").click()
     page.get_by_role("link", name=re.compile("FileStreamSink")).click()
-    setting(page, "name").fill(NAME)
+    loaded(setting(page, "name")).fill(NAME)
     setting(page, "tasks.max").fill(MARKUP)
     expect(page.locator('[data-setting="tasks.max"] .messages')).to_contain_text(MARKUP)
     expect(setting(page, "tasks.max")).to_be_focused()

@@ -10,7 +10,7 @@ from playwright.sync_api import Page, expect
 
 from console.part_data import setting
 from console.stage import SECRET
-from console.walk import Walk, button, field, link, shows, unfold
+from console.walk import Walk, button, field, link, loaded, shows, unfold
 from harness.waiting import until
 
 VALIDATION = "-c confluent.value.schema.validation=true -c klamm.schema.validation.content=true"
@@ -65,7 +65,7 @@ class Day:
         self.look("unknown-field")
         field(page, "find").fill("order_id = 7")
         page.keyboard.press("Enter")
-        page.locator("a.record").click()
+        loaded(page.locator("a.record")).click()
         expect(page.locator(".unfolded")).to_contain_text("[masked]" if self.team == "shop" else "buyer@")
         self.look("order")
 

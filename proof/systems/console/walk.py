@@ -70,6 +70,13 @@ def field(page: Page, name: str) -> Locator:
     return page.locator(f"[name={name}]:visible")
 
 
+def loaded(target: Locator) -> Locator:
+    """Waits for an element of a new page, and for that page's script, which may come later."""
+    expect(target).to_be_visible()
+    target.page.wait_for_load_state()
+    return target
+
+
 def unfold(page: Page, name: str) -> None:
     """Opens a panel of the search line."""
     page.locator(".finder summary", has_text=name).click()
@@ -115,6 +122,7 @@ class Walk:
         return page
 
     def inspect(self, page: Page, name: str) -> None:
+        page.wait_for_load_state()
         assert page.locator("main script, [onerror]").count() == 0, f"{name} has markup of its data"
         assert SECRET not in page.content(), f"{name} shows a secret"
         for width in [390, 1280]:
