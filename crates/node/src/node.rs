@@ -76,7 +76,8 @@ impl Launch {
         self
     }
 
-    /// Runs `step` once the broker serves, after the steps added earlier and before the services start.
+    /// Runs `step` once the broker serves, after the steps added earlier. The REST proxy and the console listen by
+    /// then, and the other services start afterwards.
     #[must_use]
     pub fn when_serving(mut self, step: impl FnOnce(&Server) + Send + 'static) -> Self {
         self.when_serving.push(Box::new(step));
@@ -102,13 +103,19 @@ impl Launch {
         if let Some(services) = &self.services {
             services.connect_validation(&server);
         }
+        // So do the ports of the proxy and the console, or their first callers would be refused.
+        #[cfg(feature = "services")]
+        let services = match self.services {
+            Some(services) => Some(services.listen(server.addresses()).await),
+            None => None,
+        };
         for step in self.when_serving {
             step(&server);
         }
 
         Ok(Node {
             #[cfg(feature = "services")]
-            services: self.services.map(|services| services.start(&server)),
+            services: services.map(|services| services.start(&server)),
             server,
         })
     }

@@ -197,6 +197,5 @@ fn the_image_applies_a_file_and_its_services_work_behind_a_mapped_port() {
     let page = |port: u16, path| get(&format!("127.0.0.1:{port}"), path);
     assert!(page(registry, "/subjects").contains("orders-value"));
     assert!(page(console, "/topics/orders").contains("rope"));
-    server.wait_for("the REST proxy serves");
     assert!(page(rest, "/topics").contains("dlq.mails"));
 }

@@ -11,6 +11,7 @@ pub mod settings;
 mod thread;
 pub mod validation;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use klamm_broker::Server;
@@ -29,6 +30,14 @@ pub(crate) struct Services {
     console: Option<console::OfNode>,
     has_balancer: bool,
     layers: Layers,
+}
+
+/// The proxy and the console listen, and the services that need the cluster have not started yet.
+pub(crate) struct ListeningServices {
+    registry: Option<registry::OfNode>,
+    rest: Option<Running>,
+    console: Option<Running>,
+    has_balancer: bool,
 }
 
 pub(crate) struct RunningServices {
@@ -54,13 +63,27 @@ impl Services {
         validation::connect_configured(&server.schemas(), &self.layers);
     }
 
+    /// Opens the ports of the proxy and the console, which dial the broker's `bound` listeners only for a caller.
+    pub(crate) async fn listen(self, bound: &[(String, SocketAddr)]) -> ListeningServices {
+        let rest = match self.rest {
+            Some(rest) => Some(rest.start(bound).await),
+            None => None,
+        };
+        ListeningServices {
+            registry: self.registry,
+            rest,
+            console: self.console.and_then(|console| console.start(bound)),
+            has_balancer: self.has_balancer,
+        }
+    }
+}
+
+impl ListeningServices {
     pub(crate) fn start(self, server: &Server) -> RunningServices {
         RunningServices {
             registry: self.registry.map(|registry| registry.start(server)),
-            rest: self.rest.map(|rest| rest.start(server.addresses())),
-            console: self
-                .console
-                .and_then(|console| console.start(server.addresses())),
+            rest: self.rest,
+            console: self.console,
             balancer: self.has_balancer.then(|| start_balancer(server)),
         }
     }

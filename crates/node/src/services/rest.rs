@@ -6,6 +6,7 @@ use std::path::Path;
 use klamm_config::Listener;
 use klamm_config::load::Loaded;
 use klamm_rest::{Config, ConfigError, Server};
+use tokio::sync::oneshot;
 
 use super::listeners;
 use super::settings::{Configurable, read_properties, text};
@@ -79,19 +80,29 @@ impl OfNode {
         Ok(Some(Self { config, listener }))
     }
 
-    pub(super) fn start(mut self, bound: &[(String, SocketAddr)]) -> Running {
+    /// Returns once the proxy listens or has failed. Neither depends on the cluster.
+    pub(super) async fn start(mut self, bound: &[(String, SocketAddr)]) -> Running {
         let broker = self
             .listener
             .as_ref()
             .map(|listener| listeners::address_of(listener, bound));
-        Running::spawn("the REST proxy", move |mut stopped| async move {
+        let (report, listening) = oneshot::channel();
+        let running = Running::spawn("the REST proxy", move |mut stopped| async move {
             if let Some(broker) = broker {
                 self.config
                     .set(BOOTSTRAP_SERVERS, &broker)
                     .context(|| "the REST proxy".to_owned())?;
             }
-            serve(self.config, stopped.changed()).await
-        })
+            // `serve` polls this only once the ports are open. A failure drops it, which ends the wait too.
+            let stop = async {
+                let _ = report.send(());
+                let _ = stopped.changed().await;
+            };
+            serve(self.config, stop).await
+        });
+
+        let _ = listening.await;
+        running
     }
 }
 
