@@ -82,6 +82,11 @@ pub(crate) async fn move_leader(
     index: i32,
     to: Option<i32>,
 ) -> Result<i32, Error> {
+    // Any node may answer the description, so all must know a new partition first. The timeout in `run` bounds this.
+    while is_known_only_to_some(nodes, topic, index) {
+        sleep(LOOK_PAUSE).await;
+    }
+
     let partition = TopicPartition::new(topic, index);
     let missing = || Error::Invalid(format!("there is no partition {partition}"));
     let (_, described) = admin
@@ -136,6 +141,16 @@ pub(crate) async fn move_leader(
         sleep(LOOK_PAUSE).await;
     }
     Ok(leader)
+}
+
+/// Returns whether one running node has the partition in its metadata while another lacks it.
+fn is_known_only_to_some(nodes: &[Observer], topic: &str, index: i32) -> bool {
+    let mut known = Vec::new();
+    for image in nodes.iter().filter_map(Observer::image) {
+        let found = image.topics.by_name(topic);
+        known.push(found.is_some_and(|found| found.partition(index).is_some()));
+    }
+    known.contains(&true) && known.contains(&false)
 }
 
 /// Asks for the election of the first replica, which may not be in sync yet.
