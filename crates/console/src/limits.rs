@@ -178,6 +178,8 @@ pub(crate) const COPY_SEARCH_TIME: Duration = Duration::from_secs(1);
 /// `PAST_PARTITIONS_MAX` partitions.
 pub(crate) const PAST_STEPS: usize = 30;
 pub(crate) const PAST_PARTITIONS_MAX: usize = 2000;
+/// How often in a row that hour is asked for again. Searches by time must not burden a slow cluster for ever.
+pub(crate) const PAST_RETRIES_MAX: usize = 5;
 
 /// The flaws of replicas, and the waiting elections, that a page lists.
 pub(crate) const DAMAGE_ROWS_MAX: usize = 200;

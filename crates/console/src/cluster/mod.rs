@@ -24,7 +24,7 @@ pub(crate) use self::history::{History, Series};
 pub(crate) use self::offsets::{Offsets, led_partitions, list_offsets};
 pub(crate) use self::sample::{Sample, TopicSample, stored_lag};
 use self::slow::Slow;
-use crate::limits::{CALL_TIMEOUT, HISTORY, UNWATCHED_PAUSE_FACTOR, topic_list_life};
+use crate::limits::{HISTORY, UNWATCHED_PAUSE_FACTOR, topic_list_life};
 use crate::problem::{Result, only};
 
 type Topics = Arc<[Arc<Topic>]>;
@@ -221,13 +221,8 @@ impl View {
 
             // `past::fill` works out the charts before the first sample from the records' timestamps. Pages wait
             // for the sample, so that is published first.
-            if sample.exists()
-                && !matches!(
-                    timeout(CALL_TIMEOUT, past::fill(&self, &sample)).await,
-                    Ok(Ok(()))
-                )
-            {
-                tracing::debug!("the console's charts lack the time before their first sample");
+            if sample.exists() {
+                past::fill(&self, &sample).await;
             }
 
             // One pause always passes. The further ones end as soon as a page wants a sample.

@@ -10,22 +10,25 @@ use std::sync::Arc;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
 use klamm_operations::offsets::look_up;
 use klamm_operations::time::now_ms;
+use tokio::time::timeout;
 
 use super::groups::GroupSample;
 use super::history::{History, Series};
 use super::{Sample, View};
-use crate::limits::{HISTORY, PAST_PARTITIONS_MAX, PAST_STEPS};
+use crate::limits::{CALL_TIMEOUT, HISTORY, PAST_PARTITIONS_MAX, PAST_RETRIES_MAX, PAST_STEPS};
 use crate::problem::Result;
 
 const STEP_MS: i64 = HISTORY.as_millis() as i64 / PAST_STEPS as i64;
 const OF_STORED: &str = "from the timestamps of the stored records";
 const OF_UNREAD: &str = "only the records that are still unread";
 
-/// The topics and groups whose past was asked for. One that failed is not asked for again.
+/// The topics and groups whose past was asked for.
 #[derive(Default)]
 pub(super) struct Asked {
     topics: HashSet<Arc<str>>,
     groups: HashSet<String>,
+    /// The retries since the last look-up that succeeded.
+    retries: usize,
 }
 
 /// The work that follows one sample.
@@ -43,14 +46,21 @@ struct Later {
 }
 
 /// Gives a past to all topics and groups of a small cluster, and in a large one to those that pages have shown.
-pub(super) async fn fill(view: &View, sample: &Sample) -> Result<()> {
+pub(super) async fn fill(view: &View, sample: &Sample) {
     let plan = Plan::new(&mut view.history.lock(), sample);
     if plan.topics.is_empty() && plan.groups.is_empty() {
-        return Ok(());
+        return;
     }
 
-    let later = Later::look_up(&view.bulk, sample, &plan.partitions).await?;
+    let looking = Later::look_up(&view.bulk, sample, &plan.partitions);
+    let Ok(Ok(later)) = timeout(CALL_TIMEOUT, looking).await else {
+        tracing::debug!("the console's charts lack the time before their first sample");
+        view.history.lock().asked.note_failure(&plan);
+        return;
+    };
+
     let mut history = view.history.lock();
+    history.asked.retries = 0;
     for (name, partitions) in &plan.topics {
         history
             .topics
@@ -87,7 +97,23 @@ pub(super) async fn fill(view: &View, sample: &Sample) -> Result<()> {
         let groups: Vec<_> = lagging.iter().map(|(_, group)| *group).collect();
         history.lag.set_past(later.unread(&groups), OF_UNREAD);
     }
-    Ok(())
+}
+
+impl Asked {
+    /// Lets the next sample ask for the plan's topics and groups again, unless the retries are used up.
+    fn note_failure(&mut self, plan: &Plan<'_>) {
+        if self.retries == PAST_RETRIES_MAX {
+            return;
+        }
+
+        self.retries += 1;
+        for (name, _) in &plan.topics {
+            self.topics.remove(*name);
+        }
+        for (id, _) in &plan.groups {
+            self.groups.remove(*id);
+        }
+    }
 }
 
 impl<'s> Plan<'s> {
@@ -219,5 +245,28 @@ impl Later {
             .iter()
             .map(|time_ms| (*time_ms, (time_ms - written_ms).max(0) as f64))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_plan_is_asked_for_again_a_few_times() {
+        let name: Arc<str> = Arc::from("orders");
+        let plan = Plan {
+            topics: vec![(&name, Vec::new())],
+            ..Plan::default()
+        };
+        let mut asked = Asked::default();
+        asked.topics.insert(Arc::from("filled"));
+
+        for _ in 0..=PAST_RETRIES_MAX {
+            assert!(asked.topics.insert(name.clone()));
+            asked.note_failure(&plan);
+        }
+        assert!(asked.topics.contains("orders"));
+        assert!(asked.topics.contains("filled"));
     }
 }
