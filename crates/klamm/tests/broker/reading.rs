@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{Producer, ProducerConfig, ProducerRecord};
+use klamm_harness::waiting::until;
 
 use super::registry::with_registry;
 use crate::binary::Broker;
@@ -134,8 +135,15 @@ fn a_bad_record_is_passed_on_request_and_a_copy_gets_its_subject() {
 
     let encoded = format!("produce t --registry {url} --schema {file}");
     broker.klamm_with_input(&words(&encoded), b"1\n");
-    let plain = broker.klamm_with_input(&words(&format!("produce t --registry {url}")), b"{}\n");
-    assert!(plain.err.contains("t-value has a schema"), "{}", plain.err);
+    let plain = format!("produce t --registry {url}");
+    // A slow registry gives no warning. Only the first attempt has input, so the topic gets one bad record.
+    let mut input = "{}\n";
+    until("the warning of an unused schema", || {
+        let run = broker.klamm_with_input(&words(&plain), input.as_bytes());
+        input = "";
+        let has_warned = run.err.contains("t-value has a schema");
+        if has_warned { Ok(()) } else { Err(run.err) }
+    });
     broker.klamm_with_input(&words(&encoded), b"2\n");
 
     for schema in [
