@@ -13,6 +13,20 @@ from pathlib import Path
 SYSTEMS = Path(__file__).resolve().parents[1]
 
 
+class PromptResult(unittest.TextTestResult):
+    """Also prints each failure when its test ends, because a suite can run for an hour."""
+
+    printed_errors = 0
+    printed_failures = 0
+
+    def stopTest(self, test: unittest.TestCase) -> None:
+        super().stopTest(test)
+        self.printErrorList("ERROR", self.errors[self.printed_errors :])
+        self.printErrorList("FAIL", self.failures[self.printed_failures :])
+        self.printed_errors = len(self.errors)
+        self.printed_failures = len(self.failures)
+
+
 def allowed_skips() -> set[tuple[str, str]]:
     """Returns pairs of a test's name and the reason that it gives."""
     lines = (SYSTEMS / "allowed-skips.txt").read_text().splitlines()
@@ -48,7 +62,9 @@ def main() -> None:
     if not sys.argv[1:]:
         sys.exit(__doc__)
     suite = unittest.TestSuite(map(load, sys.argv[1:]))
-    result = unittest.TextTestRunner(verbosity=2, buffer=True).run(suite)
+    # The stubs of unittest make a result generic in its stream, which a subclass cannot say at run time.
+    runner = unittest.TextTestRunner(verbosity=2, buffer=True, resultclass=PromptResult)  # type: ignore[arg-type]
+    result = runner.run(suite)
     if found := faults(result, allowed_skips()):
         sys.exit("\n".join(found))
     sys.exit(not result.wasSuccessful())
