@@ -72,7 +72,7 @@ fn markers_and_aborted_records_are_neither_counted_nor_latest_nor_copied() {
     ]);
     broker.out(&words("topic create t"));
     write_transactions(&broker, &["a:1 b:2", "c:3", "a:4", "b:5 b:6 !"]);
-    klamm_harness::waiting::until("the last marker", || {
+    until("the last marker", || {
         broker
             .out(&words("topic offsets t --json"))
             .contains("\"end\": 10")
