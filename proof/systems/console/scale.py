@@ -41,7 +41,7 @@ def visit(console: str, page: str) -> tuple[float, float]:
 
 
 def main() -> None:
-    topics, groups = map(int, sys.argv[2:] or ["10000", "1000"])
+    topics, groups = map(int, sys.argv[1:] or ["10000", "1000"])
     with Stage(scratch()) as stage:
         broker = address()
         stage.environment["KLAMM_BOOTSTRAP"] = broker
