@@ -18,7 +18,7 @@ const FIRST_EPOCH: i32 = 1;
 pub(crate) struct StoredStreamsGroup {
     /// The group's epoch, and what it was begun for.
     pub(crate) group: StreamsGroupMetadataValue<'static>,
-    /// What the application computes. The first member sets it, and a rollout of a new version may replace it.
+    /// The application's topology. The first member sets it, and a rollout of a new version may replace it.
     pub(crate) topology: Option<Arc<StreamsGroupTopologyValue<'static>>>,
     pub(crate) members: BTreeMap<Arc<str>, Arc<Member>>,
     /// Member ids by instance id.
