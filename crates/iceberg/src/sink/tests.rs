@@ -1,4 +1,4 @@
-//! What the sink says about its settings, and about records that fit no row, and when it commits.
+//! Tests of the sink's commits, and of its messages about settings and records that fit no row.
 
 use std::sync::Arc;
 
