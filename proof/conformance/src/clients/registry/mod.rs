@@ -35,21 +35,24 @@ fn confluent_kafka(stage: &Stage<'_>) -> Verdict {
 }
 
 fn franz_go(stage: &Stage<'_>) -> Verdict {
-    let (_registry, url) = start(stage)?;
     stage.file("go.mod", GO_MODULE)?;
     stage.file("main.go", include_str!("main.go"))?;
     let mut fetch = Command::new("go");
     fetch.args(["mod", "tidy"]).current_dir(stage.scratch());
     klamm_peers::fetch_step(&mut fetch, "franz-go could not be fetched with go")
         .map_err(Fault::Skipped)?;
-    stage
-        .run(
-            Command::new("go")
-                .args(["run", ".", &url])
-                .current_dir(stage.scratch()),
-            "",
-        )
-        .map(drop)
+
+    // With an empty cache, Go compiles its standard library first. On a busy machine that takes longer than the time
+    // limit of a check's program, so the build is a step of its own.
+    let mut build = Command::new("go");
+    build
+        .args(["build", "-o", "check", "."])
+        .current_dir(stage.scratch());
+    klamm_peers::fetch_step(&mut build, "cannot build franz-go").map_err(Fault::Skipped)?;
+
+    let (_registry, url) = start(stage)?;
+    let mut check = Command::new(stage.scratch().join("check"));
+    stage.run(check.arg(url), "").map(drop)
 }
 
 /// Starts a registry with a topic and a group of its own, and returns its URL.
