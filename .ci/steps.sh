@@ -53,6 +53,7 @@ finish() {
   printf '\nstart seconds   CPU  step\n'
   sort -sn "$step_list"
   rm "$step_list"
+  printf '%s' "$failed_jobs"
   if ((status == 0)); then echo "passed in $SECONDS s"; else echo "FAILED after $SECONDS s"; fi
 }
 
@@ -88,10 +89,15 @@ beside() {
   trap finish EXIT
 }
 
+# The last lines of each job that failed. They are printed again at the end, which is where people read a log.
+failed_jobs=
 join_all() {
   local job status=0
   for job in "${!beside[@]}"; do
-    wait "$job" || status=$?
+    wait "$job" || {
+      status=$?
+      failed_jobs+=$'\n'$(tail -n 15 "${beside[$job]}")$'\n'
+    }
     cat "${beside[$job]}"
     rm "${beside[$job]}"
     unset "beside[$job]"
