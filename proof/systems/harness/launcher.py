@@ -14,6 +14,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -67,7 +68,19 @@ def reserve_ports() -> Iterator[int]:
     raise RuntimeError(f"no port of {PORT_RANGE} is free")
 
 
-PORTS = reserve_ports()
+class Ports(Iterator[int]):
+    """Tests start servers from several threads, and a generator fails if two of them enter it at once."""
+
+    def __init__(self) -> None:
+        self.reserved = reserve_ports()
+        self.lock = threading.Lock()
+
+    def __next__(self) -> int:
+        with self.lock:
+            return next(self.reserved)
+
+
+PORTS = Ports()
 
 
 def address() -> str:

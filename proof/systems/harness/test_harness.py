@@ -2,6 +2,7 @@
 
 import sys
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from harness.__main__ import faults
 from harness.launcher import PORTS, Process, run, scratch
@@ -48,3 +49,8 @@ class Harness(unittest.TestCase):
         own = next(PORTS)
         other = run(sys.executable, "-c", "from harness.launcher import PORTS; print(*(next(PORTS) for _ in range(9)))")
         self.assertNotIn(str(own), other.split())
+
+    def test_threads_reserve_ports_side_by_side(self):
+        with ThreadPoolExecutor(8) as pool:
+            ports = set(pool.map(lambda _: next(PORTS), range(32)))
+        self.assertEqual(len(ports), 32)
