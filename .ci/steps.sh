@@ -7,6 +7,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 tools=$CARGO_TARGET_DIR/tools
 export CARGO_TARGET_DIR PYTHONPYCACHEPREFIX=$tools/pycache PYTHONPATH=$PWD/proof/systems
+# With that prefix, Python ignores the bytecode that it came with. Each process would compile the standard library again.
+unset PYTHONDONTWRITEBYTECODE
 PATH=$PATH:/usr/sbin:$tools/minio/bin:$tools/go/bin:$tools/npm/bin
 # A debug build of the binary checks its invariants, whichever test or instrument starts it.
 export KLAMM_CHECK_INVARIANTS=1
