@@ -3,7 +3,6 @@
 import json
 import signal
 import subprocess
-import threading
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -16,8 +15,6 @@ CLUSTER_ID = "q1Sh-9_ISia_zwGINzRvyQ"
 # The id of a controller that is no broker.
 CONTROLLER = 9
 STOP_SECONDS_MAX = 120
-# Trials run side by side, and only one thread at a time may take ports.
-PORTS_LOCK = threading.Lock()
 KAFKA_LOGGING = {
     "log4j.rootLogger": "WARN, out",
     "log4j.appender.out": "org.apache.log4j.ConsoleAppender",
@@ -45,9 +42,8 @@ class Cluster:
         self.folder = folder
         self.is_kafka = is_kafka
         self.brokers = list(range(1, broker_count + 1))
-        with PORTS_LOCK:
-            self.addresses = {node: address() for node in self.brokers}
-            self.voters = {node: address() for node in (self.brokers if are_voters else [CONTROLLER])}
+        self.addresses = {node: address() for node in self.brokers}
+        self.voters = {node: address() for node in (self.brokers if are_voters else [CONTROLLER])}
         self.bootstrap = ",".join(self.addresses.values())
         self.nodes = sorted({*self.brokers, *self.voters})
         self.disks = {node: Disk(folder / f"data-{node}", []) for node in self.brokers}

@@ -44,6 +44,8 @@ class Topic:
     times: dict[int, int] = field(default_factory=dict)
     # The offsets that a consumer has not got.
     missed: set[int] = field(default_factory=set)
+    # The offsets that a search by time has passed over, although they have that time or a later one.
+    passed_over: set[int] = field(default_factory=set)
     outcome: Outcome = Outcome.WHOLE
     reason: str = ""
     # Further waits for it would only cost time.
@@ -52,6 +54,16 @@ class Topic:
     def give_up(self, outcome: Outcome, reason: str) -> None:
         self.note(outcome, reason)
         self.is_given_up = True
+
+    def note_search(self, timestamp: int, found: int) -> None:
+        """A later offset, or -1 for none, is right only if the records before it are lost. The trial judges that."""
+        expected = self.times[timestamp]
+        if found != -1 and found < expected:
+            self.note(Outcome.WRONG_DATA, f"a search finds offset {found}, not {expected}")
+
+        # Visits have earlier timestamps than all other records.
+        later = (at for at, value in self.values.items() if at >= expected and value.startswith(b"kept"))
+        self.passed_over |= {at for at in later if found == -1 or at < found}
 
     def note(self, outcome: Outcome, reason: str) -> None:
         if outcome > self.outcome:
@@ -182,17 +194,38 @@ class Judge:
 
     def visit(self) -> None:
         """Writes a record to each topic, reads up to it, and searches by time."""
-        self.visits += 1
-        last = f"visit {self.visits}".encode()
-        ends = self.append(last)
-        for name, values in read(self.cluster.bootstrap, sorted(ends), last).items():
-            self.compare(name, values, ends[name], last)
+        behind = self.read_to_new_record(self.living())
+
+        # A record that went into a removed file is lost with it, so a consumer waits for it in vain. The loss has to be
+        # named like any other, and the next record has to arrive.
+        if behind:
+            behind = self.read_to_new_record({name: self.topics[name] for name in behind})
+        for name, offset in behind.items():
+            self.topics[name].give_up(Outcome.STUCK, f"a consumer stays behind offset {offset}")
+
         self.search({name for name, topic in self.living().items() if not topic.missed})
 
-    def append(self, value: bytes) -> dict[str, int]:
+    def read_to_new_record(self, topics: Mapping[str, Topic]) -> dict[str, int]:
+        """Returns the topics in which a consumer has not reached the record, each with the last offset that it got."""
+        self.visits += 1
+        last = f"visit {self.visits}".encode()
+        ends = self.append(topics, last)
+
+        behind = {}
+        for name, values in read(self.cluster.bootstrap, sorted(ends), last).items():
+            if values is None:
+                topics[name].give_up(Outcome.WRONG_DATA, "a batch makes librdkafka abort")
+                continue
+
+            self.compare(name, values, ends[name], last)
+            if last not in values.values() and not self.cluster.ended():
+                topics[name].missed.add(ends[name])
+                behind[name] = max(values, default=-1)
+        return behind
+
+    def append(self, topics: Mapping[str, Topic], value: bytes) -> dict[str, int]:
         """Returns the offsets of the topics that have taken the record."""
         producer = Producer(self.settings | {"acks": "all", "topic.metadata.refresh.interval.ms": 1000})
-        topics = self.living()
         unsent = set(topics)
         offsets = {}
         errors = {}
@@ -219,12 +252,9 @@ class Judge:
         producer.purge()
         return offsets
 
-    def compare(self, name: str, values: Values | None, end: int, last: bytes) -> None:
+    def compare(self, name: str, values: Values, end: int, last: bytes) -> None:
         """Judges what a consumer got from a topic, whose last record has the offset `end` and the value `last`."""
         topic = self.topics[name]
-        if values is None:
-            topic.give_up(Outcome.WRONG_DATA, "a batch makes librdkafka abort")
-            return
 
         # A repeated write may have put the same visit in twice.
         records = {at: value for at, value in values.items() if not value.startswith(b"visit")}
@@ -235,23 +265,18 @@ class Judge:
         if last in values.values():
             topic.missed |= {at for at, value in topic.values.items() if at not in wrong and values.get(at) != value}
             topic.values[end] = last
-        elif not self.cluster.ended():
-            topic.give_up(Outcome.STUCK, f"a consumer stays behind offset {max(values, default=-1)}")
 
     def search(self, names: set[str]) -> None:
-        admin = AdminClient(self.settings)
         for timestamp in sorted({timestamp for name in names for timestamp in self.topics[name].times}):
 
             def step(left: set[str], timestamp: int = timestamp) -> Iterable[str]:
+                # A leader that meets damage hands over, and librdkafka's admin client would go on asking the old one.
+                admin = AdminClient(self.settings)
                 asked = {TopicPartition(name, 0): OffsetSpec.for_timestamp(timestamp) for name in left}
                 done = []
                 for partition, answer in admin.list_offsets(asked, request_timeout=10).items():
                     with suppress(KafkaException):
-                        topic = self.topics[partition.topic]
-                        if (found := answer.result().offset) != topic.times[timestamp]:
-                            topic.note(
-                                Outcome.WRONG_DATA, f"a search finds offset {found}, not {topic.times[timestamp]}"
-                            )
+                        self.topics[partition.topic].note_search(timestamp, answer.result().offset)
                         done.append(partition.topic)
                 time.sleep(0 if done else 0.2)
                 return done

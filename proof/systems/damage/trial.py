@@ -69,7 +69,9 @@ def fill(judge: Judge, cells: Sequence[Cell]) -> None:
         judge.write_segment(number, take_copies)
 
     judge.visit()
-    faulty = {name: topic.reason for name, topic in judge.topics.items() if topic.outcome or topic.missed}
+    for topic in judge.topics.values():
+        judge_losses(topic, named=[])
+    faulty = {name: topic.reason for name, topic in judge.topics.items() if topic.outcome}
     assert not faulty and not cluster.ended(), f"before any damage: {faulty} {cluster.ended()}"
     until(lambda: is_checkpointed(judge), what="the high watermarks in their checkpoints")
 
@@ -166,7 +168,11 @@ def named_losses(judge: Judge) -> list[tuple[str, range]]:
 
 
 def judge_losses(topic: Topic, named: Sequence[range]) -> None:
-    if unnamed := sorted(offset for offset in topic.missed if not any(offset in offsets for offsets in named)):
+    lost = {offset for offsets in named for offset in offsets}
+    if passed_over := topic.passed_over - lost:
+        topic.note(Outcome.WRONG_DATA, f"a search passes over offset {min(passed_over)}")
+
+    if unnamed := sorted(topic.missed - lost):
         topic.note(Outcome.SILENT_LOSS, f"{len(unnamed)} records from offset {unnamed[0]} on are missing")
     elif named:
         topic.note(Outcome.LOSS_NAMED, ", ".join(f"{offsets.start} to {offsets.stop - 1}" for offsets in named))
