@@ -31,22 +31,6 @@ fn kernel_version(release: &str) -> (u32, u32) {
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }
 
-/// Returns whether a page is cached, by reading one byte without waiting. If the kernel cannot
-/// tell, the page counts as cached, and its reader waits.
-pub fn is_page_cached(file: &File, position: u64) -> bool {
-    match rustix::io::preadv2(
-        file,
-        &mut [IoSliceMut::new(&mut [0])],
-        position,
-        ReadWriteFlags::NOWAIT,
-    ) {
-        Err(error) => error != Errno::AGAIN,
-        // Linux 5.9 and 5.10 may return 0 bytes in place of the error.
-        Ok(0) => file.metadata().is_ok_and(|found| position >= found.len()),
-        Ok(_) => true,
-    }
-}
-
 /// Reads from the page cache alone. Fails with `WouldBlock` if the first page is not there, and with another error
 /// if the file system cannot tell.
 pub fn read_cached(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {

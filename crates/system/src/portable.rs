@@ -24,11 +24,6 @@ pub fn syncs_volumes() -> bool {
 /// Does nothing, since the priority would be that of the whole process.
 pub fn lower_thread_priority() {}
 
-/// Every page counts as cached, and its reader waits.
-pub fn is_page_cached(_file: &File, _position: u64) -> bool {
-    true
-}
-
 /// Fails, since the system cannot tell what is cached.
 pub fn read_cached(_file: &File, _buffer: &mut [u8], _position: u64) -> io::Result<usize> {
     Err(io::ErrorKind::Unsupported.into())

@@ -10,6 +10,7 @@
 //! - data is durable after [`File::sync_data`], a name (created, renamed, removed) after [`Disk::sync_dir`]
 //!   of its folder.
 
+mod page_cache;
 mod real;
 pub mod simulated;
 pub(crate) mod waiting;
@@ -129,7 +130,7 @@ pub trait File: Send + Sync + fmt::Debug {
     fn sync_data(&self) -> io::Result<()>;
 
     /// Whether the range can be read without waiting for the device, as far as a look at some of its pages
-    /// tells. Asking brings nothing into memory.
+    /// tells. Asking may begin to load those that are missing.
     fn is_cached(&self, _position: u64, _length: usize) -> bool {
         true
     }

@@ -12,12 +12,7 @@ use std::time::UNIX_EPOCH;
 use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
 
-use super::{Access, Disk, Entry, File, Lock, Metadata, Space};
-
-/// The distance between the pages that are probed to tell whether a range is cached. The kernel
-/// evicts the pages that were unused for longest. Those are usually at the beginning or the end of
-/// a range.
-const CACHE_PROBE_BYTES: usize = 512 * 1024;
+use super::{Access, Disk, Entry, File, Lock, Metadata, Space, page_cache};
 
 /// Below this the kernel takes longer over a list of parts than it takes to copy them together.
 const GATHERED_BYTES_MAX: usize = 512;
@@ -224,9 +219,7 @@ impl File for RealFile {
     }
 
     fn is_cached(&self, position: u64, length: usize) -> bool {
-        let last = length.saturating_sub(1);
-        let mut looked_at = (0..last).step_by(CACHE_PROBE_BYTES).chain([last]);
-        looked_at.all(|offset| klamm_system::is_page_cached(&self.0, position + offset as u64))
+        page_cache::has_range(&self.0, position, length)
     }
 
     fn prefetch(&self, position: u64, length: usize) {
@@ -324,6 +317,8 @@ mod tests {
             .unwrap();
         let bytes = vec![7; 1_000_000];
         crate::disk::write_all_at(&*file, &mut [IoSlice::new(&bytes)], 0).unwrap();
+        // The first probe may load its own code from the device, which counts as a miss.
+        file.is_cached(0, bytes.len());
         assert!(file.is_cached(0, bytes.len()));
         assert!(file.is_cached(999_999, 1));
         file.sync_data().unwrap();
