@@ -23,6 +23,7 @@ use super::settings::ShareSettings;
 use crate::coordinators::share_state::ShareStateRequest;
 use crate::environment::{Help, TaskThread};
 use crate::replicas::partition::{OffsetWaiters, Partition, Reader, Waiting};
+use crate::tier::TierError;
 
 /// A partition that is led here, as one share group sees it.
 pub(crate) struct SharedPartition {
@@ -267,12 +268,15 @@ impl SharedPartition {
                         let found = shares.node().environment().helped(Help::Read, search).await;
                         // The helper thread is missing only if the broker is stopping.
                         let found = found.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-                        Ok(found.map_err(|error| self.partition.search_error(&error))?)
+                        found.map_err(TierError::Storage)
                     }
                 };
-                found.map_err(|error| {
-                    tracing::error!("cannot look up an offset by timestamp: {error}");
-                    ErrorCode::KAFKA_STORAGE_ERROR
+                found.map_err(|error| match error {
+                    TierError::Storage(error) => self.partition.search_error(&error),
+                    error => {
+                        tracing::error!("cannot look up an offset by timestamp: {error}");
+                        ErrorCode::KAFKA_STORAGE_ERROR
+                    }
                 })?
             }
         };
