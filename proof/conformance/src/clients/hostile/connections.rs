@@ -14,7 +14,9 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// given back.
 pub(super) fn many_connections(stage: &Stage<'_>) -> Verdict {
     let count = stage.records(1_000, 10_000);
-    let siege = Siege::start(stage, &[])?;
+    // Without this setting, Klamm gives clients less than half of the limit of open files, which may be 20,000.
+    let siege = Siege::start(stage, &[("max.connections", "11000")])?;
+
     let before = siege.memory.now_kib();
     let start = Instant::now();
     let mut connections = Vec::new();
