@@ -65,7 +65,12 @@ pub fn format_options(cluster_id: &str, controllers: InitialControllers) -> Form
 impl Node {
     /// Returns a stopped node on a simulated disk, whose directories the settings name.
     pub fn on_disk(disk: &SimulatedDisk, settings: &[&str]) -> Self {
-        Self::new(Some(disk.clone())).with(settings)
+        // Without optimisation, the simulated disk needs a fifth of a second to fill the usual reserve of 16 MiB. On a
+        // busy machine that lasts until the node takes its disk for silent, and a controller resigns.
+        let small_reserve = "klamm.metadata.reserve.bytes=262144";
+        Self::new(Some(disk.clone()))
+            .with(&[small_reserve])
+            .with(settings)
     }
 
     /// Returns a stopped node in a real folder.
