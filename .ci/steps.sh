@@ -75,8 +75,9 @@ some_tests() {
 # may_mount COMMAND..: runs it with the right to mount. A user other than root gets that in a namespace.
 may_mount() { if ((EUID == 0)); then "$@"; else unshare --map-root-user --mount "$@"; fi; }
 
-# For a job that computes and never waits: it gets the processor time that the others leave.
-yield_processors() { renice -n 10 -p $BASHPID >/dev/null; }
+# yield_processors JOB: for a job that computes and never waits. It gets the processor time that the others leave.
+# The job may have ended already, and joining it says how.
+yield_processors() { renice -n 10 -g "$1" >/dev/null 2>&1 || true; }
 
 # beside FUNCTION: runs it in the background. `join_all` prints its output in one piece, and fails if it did.
 declare -A beside=()
@@ -93,9 +94,12 @@ beside() {
 
 # The last lines of each job that failed. They are printed again at the end, which is where people read a log.
 failed_jobs=
-join_all() {
+join_all() { join_jobs "${!beside[@]}"; }
+
+# join_jobs JOB..: the same for some of the jobs. A job is named by what `$!` is after `beside`.
+join_jobs() {
   local job status=0
-  for job in "${!beside[@]}"; do
+  for job; do
     wait "$job" || {
       status=$?
       failed_jobs+=$'\n'$(tail -n 15 "${beside[$job]}")$'\n'
