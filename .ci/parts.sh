@@ -5,12 +5,18 @@ verdicts=${KLAMM_VERDICTS:-proof/verdicts.md}
 
 # Prints what is tested, as `0.3.0 (fd11d00f)`. The table itself does not count as a change.
 tested_version() {
-  local number commit
+  local number commit length lengths=''
   number=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
   commit=$(git rev-parse --short=8 HEAD)
   [[ -z $(git status --porcelain -- . ':!proof/verdicts.md') ]] || commit+=', changed'
+
+  # A shortened run must not look like a whole one.
+  for length in CHURN_SECONDS FIRE_SECONDS FUZZ_SECONDS LONG_LIFE_MINUTES SEEDS_PERCENT; do
+    [[ -z ${!length:-} ]] || lengths+=", $length=${!length}"
+  done
+
   # Some parts check the binary and others the sources, so both are named.
-  echo "$number ($commit)${KLAMM_BINARY:+ with $("$KLAMM_BINARY" --version)}"
+  echo "$number ($commit)${KLAMM_BINARY:+ with $("$KLAMM_BINARY" --version)}$lengths"
 }
 
 # run_part PART: stores its verdict at once, so that a run that is interrupted keeps those that it has.

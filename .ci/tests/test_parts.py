@@ -77,6 +77,10 @@ class Parts(unittest.TestCase):
         versions = [version for _, version in self.table().values()]
         self.assertEqual(versions, [self.version, self.version, self.version.replace(")", ", changed)")])
 
+    def test_a_shortened_run_names_its_length(self):
+        self.long("good", FUZZ_SECONDS="5")
+        self.assertEqual(self.table()["good"], ("passed", f"{self.version}, FUZZ_SECONDS=5"))
+
     def test_the_oldest_parts_run_until_one_would_not_end_in_time(self):
         self.earlier_runs(("good", 1, "2001-01-02"), ("bad", 7200, "2001-01-01"), ("gone", 1, "2000-01-01"))
         self.assertEqual(self.started("--oldest", "60"), ["other"])
