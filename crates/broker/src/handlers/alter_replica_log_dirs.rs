@@ -1,6 +1,7 @@
 //! AlterReplicaLogDirs v1–2: moves replicas between the log directories of this broker. The copying goes on
 //! after the answer.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -108,26 +109,23 @@ fn start(broker: &Arc<Broker>, replica: &TopicPartition, path: &Path) -> Result<
 }
 
 fn answer(results: Vec<(TopicPartition, ErrorCode)>) -> AlterReplicaLogDirsResponse<'static> {
-    let mut topics: Vec<AlterReplicaLogDirTopicResult<'static>> = Vec::new();
+    let mut by_topic: BTreeMap<String, Vec<_>> = BTreeMap::new();
     for (replica, error_code) in results {
         let result = AlterReplicaLogDirPartitionResult {
             partition_index: replica.partition,
             error_code,
         };
-        match topics
-            .iter_mut()
-            .find(|topic| topic.topic_name == replica.topic)
-        {
-            Some(topic) => topic.partitions.push(result),
-            None => topics.push(AlterReplicaLogDirTopicResult {
-                topic_name: replica.topic.into(),
-                partitions: vec![result],
-            }),
-        }
+        by_topic.entry(replica.topic).or_default().push(result);
     }
 
+    let topics = by_topic
+        .into_iter()
+        .map(|(name, partitions)| AlterReplicaLogDirTopicResult {
+            topic_name: name.into(),
+            partitions,
+        });
     AlterReplicaLogDirsResponse {
-        results: topics,
+        results: topics.collect(),
         ..AlterReplicaLogDirsResponse::default()
     }
 }

@@ -1,6 +1,8 @@
 //! OffsetDelete v0: removes committed offsets of topics that a group does not consume. Unknown topics and
 //! partitions are refused here.
 
+use std::collections::BTreeMap;
+
 use klamm_coordinator::Response as GroupResponse;
 use klamm_metadata::MetadataImage;
 use klamm_protocol::messages::OffsetDeleteRequest;
@@ -87,13 +89,14 @@ fn add(
     response: &mut OffsetDeleteResponse<'static>,
     unknown: Vec<OffsetDeleteResponseTopic<'static>>,
 ) {
-    for topic in unknown {
-        match response
-            .topics
-            .iter_mut()
-            .find(|known| known.name == topic.name)
-        {
-            Some(known) => known.partitions.extend(topic.partitions),
+    let known = std::mem::take(&mut response.topics);
+    let mut positions = BTreeMap::new();
+    for topic in known.into_iter().chain(unknown) {
+        let position = *positions
+            .entry(topic.name.clone())
+            .or_insert(response.topics.len());
+        match response.topics.get_mut(position) {
+            Some(earlier) => earlier.partitions.extend(topic.partitions),
             None => response.topics.push(topic),
         }
     }

@@ -347,7 +347,7 @@ impl ShareFetch {
     ) -> Result<Response, RequestError> {
         let mut slices = Vec::new();
         let mut leaders = BTreeSet::new();
-        let mut responses: Vec<ShareFetchableTopicResponse<'static>> = Vec::new();
+        let mut by_topic: BTreeMap<Uuid, Vec<PartitionData<'static>>> = BTreeMap::new();
 
         // The answer lists partitions by topic, and the slices have to be in the same order.
         taken.sort_by_key(|(at, _)| at.topic_id);
@@ -381,7 +381,7 @@ impl ShareFetch {
                 data.acknowledge_error_code = error_code;
                 data.acknowledge_error_message = message.map(Into::into);
             }
-            push(&mut responses, at.topic_id, data);
+            by_topic.entry(at.topic_id).or_default().push(data);
         }
 
         // The remaining partitions have acknowledgements, but were not fetched.
@@ -389,9 +389,16 @@ impl ShareFetch {
             let mut data = partition_data(at.partition, Taken::default(), &mut slices);
             data.acknowledge_error_code = error_code;
             data.acknowledge_error_message = message.map(Into::into);
-            push(&mut responses, at.topic_id, data);
+            by_topic.entry(at.topic_id).or_default().push(data);
         }
 
+        let topics =
+            by_topic
+                .into_iter()
+                .map(|(topic_id, partitions)| ShareFetchableTopicResponse {
+                    topic_id,
+                    partitions,
+                });
         let bytes: usize = slices.iter().map(|slice| slice.length).sum();
         let response = ShareFetchResponse {
             throttle_time_ms: self
@@ -399,28 +406,11 @@ impl ShareFetch {
                 .as_ref()
                 .map_or(0, |account| account.charge(bytes as f64)),
             acquisition_lock_timeout_ms: self.settings.records.record_lock_duration_ms as i32,
-            responses,
+            responses: topics.collect(),
             node_endpoints: leader_endpoints(&self.broker, &self.listener, &leaders, node_endpoint),
             ..ShareFetchResponse::default()
         };
         self.responder.encode_with_slices(&response, slices)
-    }
-}
-
-fn push(
-    responses: &mut Vec<ShareFetchableTopicResponse<'static>>,
-    topic_id: Uuid,
-    data: PartitionData<'static>,
-) {
-    match responses
-        .iter_mut()
-        .find(|topic| topic.topic_id == topic_id)
-    {
-        Some(topic) => topic.partitions.push(data),
-        None => responses.push(ShareFetchableTopicResponse {
-            topic_id,
-            partitions: vec![data],
-        }),
     }
 }
 
