@@ -70,18 +70,19 @@ impl Inbound {
 
     /// Returns the buffer of a connection that has come from another thread with these
     /// [pending](Inbound::pending) bytes.
-    pub fn resume(pool: BufferPool, frame_bytes_max: usize, mut pending: Vec<u8>) -> Self {
-        let end = pending.len();
-        if end > 0 {
-            pending.resize(end.max(READ_BYTES_MIN), 0);
+    pub fn resume(pool: BufferPool, frame_bytes_max: usize, pending: Vec<u8>) -> Self {
+        let mut inbound = Self::new(pool, frame_bytes_max);
+        if pending.is_empty() {
+            return inbound;
         }
-        Self {
-            pool,
-            buffer: pending,
-            start: 0,
-            end,
-            frame_bytes_max,
-        }
+
+        // The buffer ends up in the pool, so it comes from there. A new one for each move would fill the pool.
+        inbound.buffer = inbound.pool.take();
+        inbound.end = pending.len();
+        let room = inbound.buffer.len().max(inbound.end).max(READ_BYTES_MIN);
+        inbound.buffer.resize(room, 0);
+        inbound.buffer[..inbound.end].copy_from_slice(&pending);
+        inbound
     }
 
     /// Returns the received bytes that belong to no handled frame.
@@ -158,13 +159,18 @@ impl Inbound {
     #[doc(hidden)]
     pub fn shrink_to(&mut self, frame_bytes: usize) {
         let needed = frame_bytes.max(self.pending_bytes()).max(READ_BYTES_MIN);
-        if self.buffer.len() / 2 > needed {
-            *self = Self::resume(
-                self.pool.clone(),
-                self.frame_bytes_max,
-                self.pending().to_vec(),
-            );
+        if self.buffer.len() / 2 <= needed {
+            return;
         }
+
+        // The pool's next buffer may be as large as this one, so the pending bytes get a new one.
+        let mut smaller = self.pending().to_vec();
+        self.start = 0;
+        self.end = smaller.len();
+        if !smaller.is_empty() {
+            smaller.resize(self.end.max(READ_BYTES_MIN), 0);
+        }
+        self.pool.give(std::mem::replace(&mut self.buffer, smaller));
     }
 
     /// Returns the size in the next frame's prefix, once the prefix has arrived.
@@ -319,6 +325,29 @@ mod tests {
         inbound.release();
         assert!(inbound.buffer.is_empty());
         assert_eq!(pool.take().len(), READ_BYTES_MIN);
+    }
+
+    #[test]
+    fn connections_that_move_with_pending_bytes_share_one_buffer() {
+        let pool = BufferPool::new(1 << 20);
+        for size in [10, 100_000, 5, 10] {
+            let inbound = Inbound::resume(pool.clone(), 1 << 20, frame_of(size));
+            assert_eq!(inbound.pending(), frame_of(size));
+        }
+
+        assert!(!pool.take().is_empty());
+        assert!(pool.take().is_empty());
+    }
+
+    #[test]
+    fn a_buffer_that_shrinks_keeps_its_pending_bytes() {
+        let received = [frame_of(500_000), frame_of(10)].concat();
+        let mut inbound = Inbound::resume(BufferPool::new(1 << 20), 1 << 20, received);
+        inbound.next_frame().unwrap().unwrap();
+
+        inbound.shrink_to(10);
+        assert_eq!(inbound.buffer.len(), READ_BYTES_MIN);
+        assert_eq!(inbound.pending(), frame_of(10));
     }
 
     #[test]
