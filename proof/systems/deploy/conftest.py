@@ -94,6 +94,7 @@ def plane(tmp_path_factory):
 
 @pytest.fixture
 def cluster(plane, engine, image, tmp_path, request):
+    plane.add_volumes()
     cluster = Cluster(plane, engine, tmp_path, request.node.name.replace("_", "-")[:40].strip("-"))
     yield cluster
     restarted = [pod.name for pod in cluster.kubelet.pods.values() if pod.restarts and pod.is_node]

@@ -73,7 +73,13 @@ class ControlPlane:
             labels = {"topology.kubernetes.io/zone": zone, "kubernetes.io/hostname": zone}
             status = {"capacity": room, "addresses": [{"type": "InternalIP", "address": GATEWAY}]}
             self.create("/api/v1/nodes", {"metadata": {"name": zone, "labels": labels}, "status": status})
-        for number in range(VOLUMES):
+        self.add_volumes()
+
+    def add_volumes(self) -> None:
+        """Makes VOLUMES volumes free. One that was claimed keeps its data, and is never given out again."""
+        volumes = self.get("/api/v1/persistentvolumes")["items"]
+        claimed = sum("claimRef" in volume["spec"] for volume in volumes)
+        for number in range(len(volumes), claimed + VOLUMES):
             place = {"path": str(self.folder / f"volume-{number}")}
             spec = {"capacity": {"storage": "20Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": place}
             self.create("/api/v1/persistentvolumes", {"metadata": {"name": f"volume-{number}"}, "spec": spec})
