@@ -18,6 +18,7 @@ pub use hyper::{Method, StatusCode, header};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use klamm_net::BoxFuture;
 use klamm_net::tls::{self, TlsConnector};
 use percent_encoding::percent_decode_str;
 pub use url::Url;
@@ -152,8 +153,7 @@ impl Requester {
     /// No whole answer came in time, or it is too long.
     pub async fn send(&self, request: Request) -> Result<Answer, NoAnswer> {
         let late = |_| NoAnswer::Failed(format!("timed out after {:?}", self.timeout));
-        // The box keeps this large future out of the futures of all callers.
-        tokio::time::timeout(self.timeout, Box::pin(self.exchange(request)))
+        tokio::time::timeout(self.timeout, self.exchange_erased(request))
             .await
             .map_err(late)?
     }
@@ -187,6 +187,12 @@ impl Requester {
         Err(NoAnswer::Failed(format!(
             "it redirects more than {REDIRECTS_MAX} times"
         )))
+    }
+
+    /// The future is erased, so that other crates do not compile hyper's client again.
+    #[inline(never)]
+    fn exchange_erased(&self, request: Request) -> BoxFuture<'_, Result<Answer, NoAnswer>> {
+        Box::pin(self.exchange(request))
     }
 
     async fn exchange(&self, mut request: Request) -> Result<Answer, NoAnswer> {
