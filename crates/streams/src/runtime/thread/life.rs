@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 use tokio::sync::{SetOnce, mpsc, oneshot};
 use tokio::time::{sleep, sleep_until, timeout};
 
@@ -36,43 +37,50 @@ struct Life<'l> {
 }
 
 /// Runs a stream thread, and those that replace it, to the end.
-pub(in crate::runtime) async fn run(application: Arc<Application>, orders: Orders) {
-    let Orders {
-        number,
-        mut questions,
-        stop,
-        pulse,
-    } = orders;
-    let stopping = SetOnce::new();
-    let life = Life {
-        application: &application,
-        number,
-        questions: &mut questions,
-        stopping: &stopping,
-        pulse: &pulse,
-    };
+// The future is erased, so that other crates do not compile the whole runtime again.
+#[inline(never)]
+pub(in crate::runtime) fn run(
+    application: Arc<Application>,
+    orders: Orders,
+) -> LocalBoxFuture<'static, ()> {
+    Box::pin(async move {
+        let Orders {
+            number,
+            mut questions,
+            stop,
+            pulse,
+        } = orders;
+        let stopping = SetOnce::new();
+        let life = Life {
+            application: &application,
+            number,
+            questions: &mut questions,
+            stopping: &stopping,
+            pulse: &pulse,
+        };
 
-    let deadline = async {
-        // If the sender is dropped, the thread gets no time to close.
-        let patience = stop.await.unwrap_or_default();
-        let _ = stopping.set(());
-        // The deadline counts from the request, which a blocked thread hears late. There is none if the
-        // sender was dropped, or if the patience overflows an `Instant`.
-        match pulse.deadline.get() {
-            Some(deadline) => sleep_until(*deadline).await,
-            None => sleep(patience).await,
-        }
-        StreamsError::CloseTimedOut(patience)
-    };
+        let deadline = async {
+            // If the sender is dropped, the thread gets no time to close.
+            let patience = stop.await.unwrap_or_default();
+            let _ = stopping.set(());
+            // The deadline counts from the request, which a blocked thread hears late. There is none if the
+            // sender was dropped, or if the patience overflows an `Instant`.
+            match pulse.deadline.get() {
+                Some(deadline) => sleep_until(*deadline).await,
+                None => sleep(patience).await,
+            }
+            StreamsError::CloseTimedOut(patience)
+        };
 
-    // A thread that has finished wins over its deadline. The box keeps its large state out of this future.
-    let result = tokio::select! {
-        biased;
-        result = Box::pin(without_panics(life.live())) => result,
-        error = deadline => Err(error),
-    };
-    // This removes the thread from its instance. An error closes the other threads too.
-    application.change(|board| board.dismiss(number, result));
+        // A thread that has finished wins over its deadline. The box keeps its large state out of this future.
+        let result = tokio::select! {
+            biased;
+            result = Box::pin(without_panics(life.live())) => result,
+            error = deadline => Err(error),
+        };
+        // This removes the thread from its instance. An error closes the other threads too.
+        application.change(|board| board.dismiss(number, result));
+    })
 }
 
 impl Life<'_> {
