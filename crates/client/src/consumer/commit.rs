@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_core::future::BoxFuture;
 use klamm_protocol::ErrorCode;
 use tokio::time::Instant;
 
@@ -89,16 +90,20 @@ pub(super) enum Done {
 
 /// Commits the positions behind the records that are done. Commits take turns, and each reads its
 /// positions when its turn has come, so that a retried commit cannot undo a later one.
-pub(super) async fn commit_positions(
+// The future is erased, so that other crates do not compile the commit again.
+#[inline(never)]
+pub(super) fn commit_positions(
     shared: &ConsumerShared,
     done: Done,
-) -> Result<(), CommitError> {
-    let _turn = shared.committing.lock().await;
-    if shared.state.lock().has_dispatcher() {
-        commit_acknowledged(shared).await
-    } else {
-        commit_current(shared, done).await
-    }
+) -> BoxFuture<'_, Result<(), CommitError>> {
+    Box::pin(async move {
+        let _turn = shared.committing.lock().await;
+        if shared.state.lock().has_dispatcher() {
+            commit_acknowledged(shared).await
+        } else {
+            commit_current(shared, done).await
+        }
+    })
 }
 
 /// Commits what a dispatcher has stored, also through a rebalance. Each attempt reads the partitions
@@ -184,37 +189,41 @@ async fn commit_current(shared: &ConsumerShared, done: Done) -> Result<(), Commi
 }
 
 /// Commits these offsets when the earlier commits are done.
-pub(super) async fn commit_offsets(
-    shared: &ConsumerShared,
-    offsets: &BTreeMap<TopicPartition, GroupOffset>,
-) -> Result<(), CommitError> {
-    let _turn = shared.committing.lock().await;
-    // The application's offsets belong to the topic ids that its last records came from.
-    let (read_from, committer) = {
-        let state = shared.state.lock();
-        check_membership(&state, offsets)?;
-        (
-            state.positions.topics_of_deliveries(offsets),
-            state.committer.clone(),
-        )
-    };
+// The future is erased, so that other crates do not compile the commit again.
+#[inline(never)]
+pub(super) fn commit_offsets<'a>(
+    shared: &'a ConsumerShared,
+    offsets: &'a BTreeMap<TopicPartition, GroupOffset>,
+) -> BoxFuture<'a, Result<(), CommitError>> {
+    Box::pin(async move {
+        let _turn = shared.committing.lock().await;
+        // The application's offsets belong to the topic ids that its last records came from.
+        let (read_from, committer) = {
+            let state = shared.state.lock();
+            check_membership(&state, offsets)?;
+            (
+                state.positions.topics_of_deliveries(offsets),
+                state.committer.clone(),
+            )
+        };
 
-    let replaced = commit(
-        shared,
-        Commit {
-            offsets,
-            read_from: &read_from,
-        },
-        &committer,
-    )
-    .await?;
-    match replaced.into_keys().next() {
-        None => Ok(()),
-        partition => Err(CommitError::Refused {
-            code: ErrorCode::UNKNOWN_TOPIC_ID,
-            partition,
-        }),
-    }
+        let replaced = commit(
+            shared,
+            Commit {
+                offsets,
+                read_from: &read_from,
+            },
+            &committer,
+        )
+        .await?;
+        match replaced.into_keys().next() {
+            None => Ok(()),
+            partition => Err(CommitError::Refused {
+                code: ErrorCode::UNKNOWN_TOPIC_ID,
+                partition,
+            }),
+        }
+    })
 }
 
 /// Refuses two commits of a subscribed consumer that a coordinator would accept:
@@ -347,15 +356,19 @@ pub(super) async fn committed(
 }
 
 /// Commits once, behind the member's other requests.
-pub(super) async fn attempt(
-    cluster: &Cluster,
-    group: &str,
-    committer: &Committer,
-    commit: Commit<'_>,
-) -> Result<Answers, OffsetsError> {
-    let coordinator = cluster.group_coordinator(group).await?;
-    let connection = coordinator.connection().await?;
-    offsets::commit(cluster, coordinator, &connection, group, committer, commit).await
+// The future is erased, so that other crates do not compile the commit again.
+#[inline(never)]
+pub(super) fn attempt<'a>(
+    cluster: &'a Cluster,
+    group: &'a str,
+    committer: &'a Committer,
+    commit: Commit<'a>,
+) -> BoxFuture<'a, Result<Answers, OffsetsError>> {
+    Box::pin(async move {
+        let coordinator = cluster.group_coordinator(group).await?;
+        let connection = coordinator.connection().await?;
+        offsets::commit(cluster, coordinator, &connection, group, committer, commit).await
+    })
 }
 
 /// Commits once, on another connection than the member's join. Behind a join, the commit would wait

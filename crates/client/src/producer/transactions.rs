@@ -312,27 +312,25 @@ erased!(
             self.flush().await;
             self.shared.end_transaction(/* committed */ false).await
         }
+
+        /// Sends offsets that were read from these topics. Returns the partitions whose topics were
+        /// created again, with the new ids. If there are any, the caller must abort, or send all the
+        /// partitions' offsets again.
+        #[doc(hidden)]
+        pub async fn send_offsets_by_id(
+            &self,
+            offsets: &BTreeMap<TopicPartition, GroupOffset>,
+            read_from: &TopicIds,
+            group: &GroupMetadata,
+        ) -> Result<TopicIds, TransactionError> {
+            self.shared
+                .add_offsets(Commit { offsets, read_from }, group)
+                .await
+        }
     }
 );
 
 impl Producer {
-    /// Sends offsets that were read from these topics. Returns the partitions whose topics were
-    /// created again, with the new ids. If there are any, the caller must abort, or send all the
-    /// partitions' offsets again.
-    #[doc(hidden)]
-    pub async fn send_offsets_by_id(
-        &self,
-        offsets: &BTreeMap<TopicPartition, GroupOffset>,
-        read_from: &TopicIds,
-        group: &GroupMetadata,
-    ) -> Result<TopicIds, TransactionError> {
-        Box::pin(
-            self.shared
-                .add_offsets(Commit { offsets, read_from }, group),
-        )
-        .await
-    }
-
     /// Begins a transaction. All records are sent in it until it is committed or aborted.
     pub fn begin_transaction(&self) -> Result<(), TransactionError> {
         self.shared.transactions()?;
