@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use klamm_http::requester::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use klamm_http::requester::{Method, Options, Request, Requester, StatusCode};
+use klamm_net::BoxFuture;
 use klamm_net::tls::TlsConnector;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -268,20 +269,24 @@ impl Client {
         Ok(self.call_nodes(method, path, query, body).await?)
     }
 
-    async fn call_nodes(
-        &self,
+    // The future is erased, so that other crates do not compile the request again.
+    #[inline(never)]
+    fn call_nodes<'a>(
+        &'a self,
         method: Method,
-        path: &[&str],
-        query: &str,
+        path: &'a [&'a str],
+        query: &'a str,
         body: Value,
-    ) -> Result<Value, Failure> {
-        // Registering and looking up may happen twice. A repeated deletion would be refused.
-        let may_overlap = method == Method::GET
-            || (method == Method::POST && matches!(path, ["subjects" | "compatibility", ..]));
-        let ask = |node| self.call_node(node, &method, path, query, &body);
-        self.preference
-            .first_answer(self.nodes.len(), may_overlap, ask)
-            .await
+    ) -> BoxFuture<'a, Result<Value, Failure>> {
+        Box::pin(async move {
+            // Registering and looking up may happen twice. A repeated deletion would be refused.
+            let may_overlap = method == Method::GET
+                || (method == Method::POST && matches!(path, ["subjects" | "compatibility", ..]));
+            let ask = |node| self.call_node(node, &method, path, query, &body);
+            self.preference
+                .first_answer(self.nodes.len(), may_overlap, ask)
+                .await
+        })
     }
 
     async fn call_node(
