@@ -8,8 +8,8 @@ use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::unstable::given;
 use klamm_connect_api::{Context, Error, Problem};
 use klamm_dial::Address;
-use klamm_net::SecuritySettings;
 use klamm_net::tls::TlsConnector;
+use klamm_net::{BoxFuture, SecuritySettings};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connection::{Connection, integer, strings};
@@ -258,30 +258,34 @@ impl Server {
         ))
     }
 
-    async fn search(&self) -> Result<Primary, NoPrimary> {
-        let Some(directory) = &self.directory else {
-            return self.ask_seeds().await;
-        };
-        let entry = directory.look_up().await?;
+    // The future is erased, so that other crates do not compile the search and the login again.
+    #[inline(never)]
+    fn search(&self) -> BoxFuture<'_, Result<Primary, NoPrimary>> {
+        Box::pin(async move {
+            let Some(directory) = &self.directory else {
+                return self.ask_seeds().await;
+            };
+            let entry = directory.look_up().await?;
 
-        let mut login = self.login.clone();
-        if let Some(login) = &mut login
-            && let Some(database) = entry.auth_source
-            && !self.has_auth_source
-        {
-            login.database = database;
-        }
+            let mut login = self.login.clone();
+            if let Some(login) = &mut login
+                && let Some(database) = entry.auth_source
+                && !self.has_auth_source
+            {
+                login.database = database;
+            }
 
-        let listed = Self {
-            seeds: entry.hosts,
-            directory: None,
-            origin: self.origin.clone(),
-            tls: self.tls.clone(),
-            login,
-            replica_set: self.replica_set.clone().or(entry.replica_set),
-            ..*self
-        };
-        listed.ask_seeds().await
+            let listed = Self {
+                seeds: entry.hosts,
+                directory: None,
+                origin: self.origin.clone(),
+                tls: self.tls.clone(),
+                login,
+                replica_set: self.replica_set.clone().or(entry.replica_set),
+                ..*self
+            };
+            listed.ask_seeds().await
+        })
     }
 
     /// Asks each seed once, and each member that one of them names.
