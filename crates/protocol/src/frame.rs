@@ -77,7 +77,7 @@ pub fn encode_response(
     key: ApiKey,
     version: i16,
     correlation_id: i32,
-    response: &impl Encode,
+    response: &(impl Encode + ?Sized),
 ) -> Result<(), EncodeError> {
     encode(w, |w| {
         header::encode_response(w, key, version, correlation_id)?;
