@@ -156,9 +156,11 @@ impl Responder {
     }
 
     /// The whole frame of an answer whose external records are `slices`, in the order in which they occur.
+    // The message is erased, so that the framing is not compiled again for each type of response.
+    #[inline(never)]
     pub(crate) fn encode_with_slices(
         &self,
-        message: &impl Encode,
+        message: &dyn Encode,
         slices: Vec<FileSlice>,
     ) -> Result<Response, RequestError> {
         let mut writer = Writer::appending_to(Vec::with_capacity(USUAL_ANSWER_BYTES));

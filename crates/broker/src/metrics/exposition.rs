@@ -1,4 +1,6 @@
 //! Where a scrape's samples go: into Prometheus' text, or into the points of an OpenTelemetry export.
+//!
+//! The writers have hundreds of callers, so they are not inlined. That keeps the machine code small.
 
 use std::fmt::Display;
 
@@ -31,6 +33,7 @@ impl Page {
     }
 
     /// Begins a family. A family is begun once on a page.
+    #[inline(never)]
     pub(super) fn family(&mut self, name: &str, kind: Kind, help: &str) -> Family<'_> {
         match &mut self.points {
             Some(points) => points.family(name, kind, help),
@@ -40,11 +43,13 @@ impl Page {
     }
 
     /// A gauge without labels.
+    #[inline(never)]
     pub(super) fn gauge(&mut self, name: &'static str, help: &str, value: impl Display) {
         self.family(name, Kind::Gauge, help).sample(&[], value);
     }
 
     /// A counter without labels.
+    #[inline(never)]
     pub(super) fn counter(&mut self, name: &'static str, help: &str, value: impl Display) {
         self.family(name, Kind::Counter, help).sample(&[], value);
     }
@@ -70,6 +75,7 @@ impl Family<'_> {
     }
 
     /// A sample whose name is the family's with a suffix, as histograms have.
+    #[inline(never)]
     pub(super) fn sample_of(&mut self, suffix: &str, labels: &[Label<'_>], value: impl Display) {
         match &mut self.0.points {
             Some(points) => points.sample(
