@@ -72,6 +72,8 @@ impl Error {
     }
 
     /// Returns an error with the name of a Java exception, package included.
+    // Inlining this into every error path would only add machine code.
+    #[inline(never)]
     pub fn of_class(class: &'static str, message: impl Into<String>) -> Self {
         Self {
             class,
@@ -83,6 +85,8 @@ impl Error {
 
     /// Returns this error with a cause.
     #[must_use]
+    // Inlining this into every error path would only add machine code.
+    #[inline(never)]
     pub fn caused_by(mut self, cause: impl Into<Self>) -> Self {
         self.cause = Some(Box::new(cause.into()));
         self

@@ -133,6 +133,7 @@ macro_rules! kinds {
     };
 }
 
+// The common builders have hundreds of callers, so they are not inlined. That keeps the machine code small.
 impl Setting {
     kinds!(boolean Boolean "`true` or `false`", string String "text", int Int "an integer of 32 bits",
         short Short "an integer of 16 bits", long Long "an integer of 64 bits", double Double "a number",
@@ -140,6 +141,7 @@ impl Setting {
         password Password "a text that is never shown");
 
     /// Returns a required setting of this kind.
+    #[inline(never)]
     pub fn new(name: impl Into<String>, kind: Kind) -> Self {
         let name = name.into();
         Self {
@@ -161,6 +163,7 @@ impl Setting {
 
     /// Allows the setting to be missing. It then has no value.
     #[must_use]
+    #[inline(never)]
     pub fn optional(self) -> Self {
         Self {
             is_required: false,
@@ -170,6 +173,7 @@ impl Setting {
 
     /// Sets the value that is used if the setting is missing.
     #[must_use]
+    #[inline(never)]
     pub fn default(self, value: impl Into<String>) -> Self {
         Self {
             is_required: false,
@@ -180,6 +184,7 @@ impl Setting {
 
     /// Sets the description: the setting's purpose, in a sentence or two.
     #[must_use]
+    #[inline(never)]
     pub fn doc(self, doc: impl Into<String>) -> Self {
         Self {
             doc: doc.into(),
@@ -189,6 +194,7 @@ impl Setting {
 
     /// Sets the importance. The default is medium.
     #[must_use]
+    #[inline(never)]
     pub fn importance(self, importance: Importance) -> Self {
         Self { importance, ..self }
     }

@@ -58,6 +58,8 @@ impl Config {
     /// assert_eq!(config.get::<Option<String>>("topic")?, None);
     /// # Ok::<(), klamm_connect_api::Error>(())
     /// ```
+    // Inlining this into its hundreds of callers would only add machine code.
+    #[inline(never)]
     pub fn get<T: FromSetting>(&self, name: &str) -> Result<T, Error> {
         let given = self.settings.get(name).map(String::as_str);
         let otherwise = || {

@@ -61,33 +61,8 @@ impl<W: Writer> SinkConnector for WriterConnector<W> {
     type Task = WriterTask<W>;
 
     fn config() -> ConfigDef {
-        W::config()
-            .define(
-                Setting::int("batch.size")
-                    .default("1000")
-                    .at_least(1)
-                    .doc("Most records in one write."),
-            )
-            .define(
-                Setting::long("write.timeout.ms")
-                    .default("60000")
-                    .at_least(1)
-                    .doc("Time for one write."),
-            )
-            .define(
-                Setting::int("max.retries")
-                    .default("5")
-                    .at_least(0)
-                    .doc("Retries before the task fails."),
-            )
-            .define(
-                Setting::long("retry.backoff.ms")
-                    .default("500")
-                    .at_least(1)
-                    .doc("First pause; each further one is twice as long."),
-            )
-            // Defining the writer's own settings again lets their defaults replace those above.
-            .and(W::config())
+        // Defining the writer's own settings again lets their defaults replace the common ones.
+        with_common_settings(W::config()).and(W::config())
     }
 
     async fn start(config: Config, _: SinkConnectorContext) -> Result<Self, Error> {
@@ -107,9 +82,43 @@ impl<W: Writer> SinkConnector for WriterConnector<W> {
     }
 }
 
+/// Adds the settings that every writer has. It is not generic, so that it is compiled once.
+fn with_common_settings(definition: ConfigDef) -> ConfigDef {
+    definition
+        .define(
+            Setting::int("batch.size")
+                .default("1000")
+                .at_least(1)
+                .doc("Most records in one write."),
+        )
+        .define(
+            Setting::long("write.timeout.ms")
+                .default("60000")
+                .at_least(1)
+                .doc("Time for one write."),
+        )
+        .define(
+            Setting::int("max.retries")
+                .default("5")
+                .at_least(0)
+                .doc("Retries before the task fails."),
+        )
+        .define(
+            Setting::long("retry.backoff.ms")
+                .default("500")
+                .at_least(1)
+                .doc("First pause; each further one is twice as long."),
+        )
+}
+
 /// The task that runs a [`Writer`]. Tests can start it and put records as a worker does.
 pub struct WriterTask<W> {
     writer: W,
+    state: TaskState,
+}
+
+/// The part of a task that does not depend on the type of its writer, so that its code is compiled once.
+struct TaskState {
     context: SinkTaskContext,
     batch_size: usize,
     timeout: Duration,
@@ -130,8 +139,70 @@ impl<W: Writer> SinkTask for WriterTask<W> {
         writer.attach(&context);
         writer.connect().await?;
 
+        let state = TaskState::new(&config, context)?;
+        Ok(Self { writer, state })
+    }
+
+    async fn put(&mut self, mut records: Vec<SinkRecord>) -> Result<(), Error> {
+        self.state.resume(&mut records)?;
+
+        let mut rest = records.as_slice();
+        if let Err(error) = self.write_all(&mut rest).await {
+            let done = &records[..records.len() - rest.len()];
+            self.state.note_failure(error, done, rest)?;
+        }
+
+        self.state.written.clear();
+        Ok(())
+    }
+
+    async fn pre_commit(&mut self, mut offsets: Offsets) -> Result<Offsets, Error> {
+        if let Some((_, unwritten)) = &self.state.failure {
+            offsets.extend(unwritten.clone());
+        }
+        Ok(offsets)
+    }
+
+    async fn close(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
+        self.state
+            .written
+            .retain(|partition, _| !partitions.contains(partition));
+        Ok(())
+    }
+}
+
+impl<W: Writer> WriterTask<W> {
+    /// Leaves in `rest` the records that are not written.
+    async fn write_all(&mut self, rest: &mut &[SinkRecord]) -> Result<(), Error> {
+        let Self { writer, state } = self;
+        let mut count = state.batch_size;
+        while !rest.is_empty() {
+            let batch = first_batch(rest, count);
+            let late =
+                |_| Error::retriable("the destination did not answer within write.timeout.ms");
+            match tokio::time::timeout(state.timeout, writer.write(batch))
+                .await
+                .map_err(late)?
+            {
+                Ok(()) => count = state.batch_size.min(count * 2),
+                Err(error) if !error.is_data() => return Err(error),
+                Err(error) if batch.len() == 1 => state.context.reject(&batch[0], error).await?,
+                Err(_) => {
+                    count = batch.len() / 2;
+                    continue;
+                }
+            }
+
+            state.retries = 0;
+            *rest = &rest[batch.len()..];
+        }
+        Ok(())
+    }
+}
+
+impl TaskState {
+    fn new(config: &Config, context: SinkTaskContext) -> Result<Self, Error> {
         Ok(Self {
-            writer,
             context,
             batch_size: config.get("batch.size")?,
             timeout: config.get("write.timeout.ms")?,
@@ -143,7 +214,8 @@ impl<W: Writer> SinkTask for WriterTask<W> {
         })
     }
 
-    async fn put(&mut self, mut records: Vec<SinkRecord>) -> Result<(), Error> {
+    /// Removes the records that an earlier `put` has written, or returns the error that it has put off.
+    fn resume(&self, records: &mut Vec<SinkRecord>) -> Result<(), Error> {
         if let Some((error, _)) = &self.failure {
             return Err(error.clone());
         }
@@ -154,70 +226,32 @@ impl<W: Writer> SinkTask for WriterTask<W> {
                 .get(&record.origin())
                 .is_none_or(|next| record.offset >= *next)
         });
-
-        let mut rest = records.as_slice();
-        if let Err(error) = self.write_all(&mut rest).await {
-            let done = &records[..records.len() - rest.len()];
-            self.written.extend(
-                done.iter()
-                    .map(|record| (record.origin(), record.offset + 1)),
-            );
-
-            let error = self.count_retry(error);
-            // A final error is put off until the next `put` only if there is progress to commit first.
-            if error.is_retriable() || self.written.is_empty() {
-                return Err(error);
-            }
-
-            let mut unwritten = Offsets::new();
-            for record in rest {
-                unwritten.entry(record.origin()).or_insert(record.offset);
-            }
-            self.failure = Some((error, unwritten));
-        }
-
-        self.written.clear();
         Ok(())
     }
 
-    async fn pre_commit(&mut self, mut offsets: Offsets) -> Result<Offsets, Error> {
-        if let Some((_, unwritten)) = &self.failure {
-            offsets.extend(unwritten.clone());
+    /// Notes how far a failed `put` has come. Returns its error, unless that is put off.
+    fn note_failure(
+        &mut self,
+        error: Error,
+        done: &[SinkRecord],
+        rest: &[SinkRecord],
+    ) -> Result<(), Error> {
+        self.written.extend(
+            done.iter()
+                .map(|record| (record.origin(), record.offset + 1)),
+        );
+
+        let error = self.count_retry(error);
+        // A final error is put off until the next `put` only if there is progress to commit first.
+        if error.is_retriable() || self.written.is_empty() {
+            return Err(error);
         }
-        Ok(offsets)
-    }
 
-    async fn close(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
-        self.written
-            .retain(|partition, _| !partitions.contains(partition));
-        Ok(())
-    }
-}
-
-impl<W: Writer> WriterTask<W> {
-    /// Leaves in `rest` the records that are not written.
-    async fn write_all(&mut self, rest: &mut &[SinkRecord]) -> Result<(), Error> {
-        let mut count = self.batch_size;
-        while !rest.is_empty() {
-            let batch = first_batch(rest, count);
-            let late =
-                |_| Error::retriable("the destination did not answer within write.timeout.ms");
-            match tokio::time::timeout(self.timeout, self.writer.write(batch))
-                .await
-                .map_err(late)?
-            {
-                Ok(()) => count = self.batch_size.min(count * 2),
-                Err(error) if !error.is_data() => return Err(error),
-                Err(error) if batch.len() == 1 => self.context.reject(&batch[0], error).await?,
-                Err(_) => {
-                    count = batch.len() / 2;
-                    continue;
-                }
-            }
-
-            self.retries = 0;
-            *rest = &rest[batch.len()..];
+        let mut unwritten = Offsets::new();
+        for record in rest {
+            unwritten.entry(record.origin()).or_insert(record.offset);
         }
+        self.failure = Some((error, unwritten));
         Ok(())
     }
 
