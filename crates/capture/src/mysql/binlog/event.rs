@@ -37,6 +37,7 @@ pub(crate) mod kind {
     pub(crate) const TAGGED_GTID: u8 = 42;
     pub(crate) const ANNOTATION: u8 = 160;
     pub(crate) const MARIADB_GTID: u8 = 162;
+    pub(crate) const START_ENCRYPTION: u8 = 164;
     pub(crate) const COMPRESSED_QUERY: u8 = 165;
     pub(crate) const COMPRESSED_WRITE_1: u8 = 166;
     pub(crate) const COMPRESSED_DELETE_1: u8 = 168;

@@ -78,7 +78,8 @@ pub(super) struct Log {
     pub(super) connection: Connection,
     /// The end of the last event.
     pub(super) place: FilePosition,
-    /// The position and fingerprint of the last event of the file. Both are 0 until one is read.
+    /// The start and fingerprint of the latest event that was read with `is_in_file`. Both are 0 until there is one.
+    /// A restart checks that this event is still at its position.
     pub(super) last: (u64, i64),
     has_checksums: bool,
     /// The rest of a compressed transaction, and its start.
@@ -191,6 +192,9 @@ impl Log {
         let mut event = Event::new(bytes)?;
         event.start = self.place.pos;
 
+        // The server makes up or alters the other events while it sends them.
+        let is_as_stored = flags & ARTIFICIAL == 0
+            && ![kind::HEARTBEAT, kind::HEARTBEAT_2, kind::FORMAT].contains(&kind);
         if kind == kind::ROTATE {
             let mut body = Cursor(&event.body);
             self.place = FilePosition {
@@ -198,23 +202,15 @@ impl Log {
                 file: text(body.0),
             };
         } else if end > 0 {
-            // Headers count in 32 bits, and one large transaction can take a file beyond that. An end that is more
-            // than 2 GiB behind the position has wrapped around.
-            let has_wrapped = end + (1 << 31) < self.place.pos & 0xffff_ffff;
-            let end = ((self.place.pos >> 32) + u64::from(has_wrapped)) << 32 | end;
+            let end = widened_end(kind, end, self.place.pos);
             // The server may repeat the head of a file, which must not move the position back.
             self.place.pos = self.place.pos.max(end);
             event.start = end.saturating_sub(length);
-            // A restart checks that the event `last` is still at its position. So events that the server makes up or
-            // alters while it sends them do not count.
-            event.is_in_file = flags & ARTIFICIAL == 0
-                && ![kind::HEARTBEAT, kind::HEARTBEAT_2, kind::FORMAT].contains(&kind);
+            event.is_in_file = is_as_stored;
             if event.is_in_file {
                 self.last = (event.start, event.fingerprint());
             }
-        } else if flags & ARTIFICIAL == 0
-            && ![kind::FORMAT, kind::HEARTBEAT, kind::HEARTBEAT_2].contains(&kind)
-        {
+        } else if is_as_stored {
             // MariaDB 11.4 gives no positions within a transaction.
             self.place.pos += length;
         }
@@ -245,6 +241,19 @@ impl Log {
             ..Event::new(bytes.into())?
         }))
     }
+}
+
+/// Returns the position in its file at which an event ends that is read at `pos`. The `end` in its header has only
+/// 32 bits, and one large transaction can take a file beyond that.
+fn widened_end(kind: u8, end: u64, pos: u64) -> u64 {
+    // These occur only at the head of a file, however far the reader is.
+    if [kind::FORMAT, kind::PREVIOUS_GTIDS, kind::START_ENCRYPTION].contains(&kind) {
+        return end;
+    }
+
+    // An end that is more than 2 GiB behind the position has wrapped around.
+    let has_wrapped = end + (1 << 31) < pos & 0xffff_ffff;
+    ((pos >> 32) + u64::from(has_wrapped)) << 32 | end
 }
 
 /// Returns the command that asks for the binlog, and its arguments.
@@ -292,4 +301,17 @@ fn request(
         ]
         .concat(),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{kind, widened_end};
+
+    #[test]
+    fn a_repeated_head_of_a_large_file_has_not_wrapped() {
+        const GIB: u64 = 1 << 30;
+        assert_eq!(widened_end(kind::FORMAT, 126, 3 * GIB), 126);
+        assert_eq!(widened_end(kind::START_ENCRYPTION, 296, 5 * GIB), 296);
+        assert_eq!(widened_end(kind::WRITE, 126, 4 * GIB - 9), 4 * GIB + 126);
+    }
 }
