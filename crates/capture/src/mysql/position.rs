@@ -42,8 +42,30 @@ pub(super) struct Position {
     pub(super) time_s: i64,
 }
 
+/// The members of an offset that are texts.
+const TEXTS: &[&str] = &[
+    "file",
+    "gtids",
+    "server",
+    "last_file",
+    "partial",
+    "snapshot_row",
+    "snapshot_end",
+    "stopped",
+];
+/// The members that are whole numbers, which may be written as texts.
+const NUMBERS: &[&str] = &[
+    "pos",
+    "event",
+    "row",
+    "last_pos",
+    "last_hash",
+    "catalog",
+    "ts_sec",
+];
+
 impl Position {
-    /// `None` if a member is missing or malformed.
+    /// `None` if `file` or `pos` is missing, or a text or a number is malformed. A null counts as missing.
     pub(super) fn from_offset(offset: &Map) -> Option<Self> {
         let text = |name| offset.get(name).and_then(Value::as_str);
         let number = |name| {
@@ -60,10 +82,24 @@ impl Position {
                     .unwrap_or(!member.is_null() && member.as_str() != Some("false"))
             })
         };
+
+        // A default in the place of a malformed member would repeat rows, or skip the check of the server's history.
+        let is_set = |name: &str| offset.get(name).is_some_and(|member| !member.is_null());
+        if TEXTS
+            .iter()
+            .any(|&name| is_set(name) && text(name).is_none())
+            || NUMBERS
+                .iter()
+                .any(|&name| is_set(name) && number(name).is_none())
+        {
+            return None;
+        }
+
+        let last_pos = count("last_pos")?;
         let anchor = || {
             let place = FilePosition {
                 file: text("last_file")?.to_owned(),
-                pos: count("last_pos")?,
+                pos: last_pos,
             };
             Some((place, number("last_hash")?))
         };

@@ -478,6 +478,23 @@ fn the_stored_form_stays_and_debeziums_is_read() {
 }
 
 #[test]
+fn a_malformed_member_of_an_offset_gets_no_default() {
+    let is_read = |name: &str, value: &str| {
+        let text = format!(r#"{{"file":"b.000001","pos":7,"{name}":{value}}}"#);
+        Position::from_offset(&offset(&text)).is_some()
+    };
+    for name in ["event", "row", "catalog", "last_pos", "last_hash"] {
+        let found = ["3", r#""3""#, "null", r#""x""#, "true"].map(|value| is_read(name, value));
+        assert_eq!(found, [true, true, true, false, false], "{name}");
+    }
+    for name in ["gtids", "partial", "server", "stopped"] {
+        assert!(is_read(name, "null"), "{name}");
+        assert!(!is_read(name, "3"), "{name}");
+    }
+    assert!(!is_read("last_pos", "-1"));
+}
+
+#[test]
 fn only_transactions_with_delivered_rows_count_as_begun() {
     let tagged = format!("{UUID}:tag:4");
     let partial = [

@@ -281,6 +281,13 @@ impl Identity {
     pub(super) fn from_offset(offset: &Map) -> Option<Self> {
         let text = |name| offset.get(name).and_then(Value::as_str);
         let number = |name| offset.get(name).and_then(Value::as_i64);
+        for name in ["stopped", "memberships"] {
+            let is_set = offset.get(name).is_some_and(|member| !member.is_null());
+            if is_set && text(name).is_none() {
+                return None;
+            }
+        }
+
         let tables: Vec<(String, String, u32)> = serde_json::from_str(text("tables")?).ok()?;
         let stopped: Vec<(Name, String)> =
             serde_json::from_str(text("stopped").unwrap_or("[]")).ok()?;
@@ -382,6 +389,15 @@ mod tests {
             outcome.as_ref().is_err_and(|error| error.contains(words)),
             "{outcome:?}"
         );
+    }
+
+    #[test]
+    fn a_list_that_is_no_text_is_malformed() {
+        for name in ["stopped", "memberships"] {
+            let mut offset = stored().to_offset();
+            offset.insert(name, 3_i64);
+            assert_eq!(Identity::from_offset(&offset), None, "{name}");
+        }
     }
 
     #[test]
