@@ -201,16 +201,24 @@ impl Stream<'_> {
         names
     }
 
-    /// Tools for migrations swap in a copy with the same rows, so the table is read again only if the first snapshot
-    /// may have missed some: it does not see the rows that were copied after it began.
+    /// Opens the gaps of a captured table whose name a statement gives to another table. A tool's copy has the same
+    /// rows, so it opens one only for what its ALTER TABLE has changed. Any other table always opens one.
+    ///
+    /// The table is also read again if the first snapshot may have missed rows: it does not see those that were copied
+    /// after it began.
     fn on_renamed_to(&mut self, statement: &Statement, name: &Name) -> Result<(), Error> {
+        // The catalog also follows the copies of the signal table, which need not be captured.
+        if !self.capture.includes(name)? {
+            return Ok(());
+        }
+
         let common = &self.capture.common;
         // `snapshot_end` is the end that the binlog had after the first snapshot.
         let is_in_snapshot = self
             .position
             .snapshot_end
             .is_some_and(|end| self.log.place.rank() <= end);
-        if is_in_snapshot && self.capture.includes(name)? && common.is_in_first_snapshot(name)? {
+        if is_in_snapshot && common.is_in_first_snapshot(name)? {
             // Queues an incremental snapshot of all its rows.
             let no_filter = None;
             self.chunks.backlog.add(name.clone(), no_filter);
