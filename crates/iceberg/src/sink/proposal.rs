@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use klamm_connect_api::{Error, SinkRecord};
 
 use super::settings::Settings;
+use crate::format::schema::{Field, Type};
 use crate::limits::SAMPLE_RECORDS;
 use crate::records::Change;
 use crate::records::evolve::{self, Wanted};
@@ -101,14 +102,13 @@ impl Proposal<'_> {
         self.for_later(|other| evolve::unite(&mut all.found, other.columns().unwrap_or_default()));
 
         // The columns to keep are the first record's, and the top-level ones that `partition.by` needs.
-        let mut names: HashSet<String> = own.found.iter().map(|field| field.name.clone()).collect();
-        names.extend(
-            self.settings
-                .partitioning
-                .iter()
-                .filter_map(|(name, _)| name.split('.').next())
-                .map(str::to_owned),
-        );
+        let mut kept = own.found.clone();
+        let partitioned: HashSet<&str> = self
+            .settings
+            .partitioning
+            .iter()
+            .filter_map(|(name, _)| name.split('.').next())
+            .collect();
         if self.settings.evolves
             && let Ok(widest) = all.applied_to(self.shape)
         {
@@ -117,18 +117,20 @@ impl Proposal<'_> {
             self.for_later(|other| {
                 if other.has_value() && other.write(&widest, allows_rescue, &mut Vec::new()).is_ok()
                 {
-                    names.extend(
-                        other
-                            .columns()
-                            .unwrap_or_default()
-                            .into_iter()
-                            .map(|field| field.name),
-                    );
+                    evolve::unite(&mut kept, other.columns().unwrap_or_default());
                 }
+            });
+            all.found.retain_mut(|field| {
+                partitioned.contains(field.name.as_str()) || narrow_field(field, &kept)
+            });
+        } else {
+            // The nested fields of all records stay, since a table that does not evolve cannot gain them later.
+            all.found.retain(|field| {
+                partitioned.contains(field.name.as_str())
+                    || kept.iter().any(|known| known.name == field.name)
             });
         }
 
-        all.found.retain(|field| names.contains(&field.name));
         // The sampled columns count only if the first record fits them, and they still change the table.
         match self.tried(all) {
             Ok((all, changed)) if changed != *self.shape => all,
@@ -144,5 +146,24 @@ impl Proposal<'_> {
                 visit(&other);
             }
         }
+    }
+}
+
+/// Removes the nested fields that the field of the same name in `kept` lacks. Returns false if there is no such field.
+fn narrow_field(field: &mut Field, kept: &[Field]) -> bool {
+    let Some(known) = kept.iter().find(|known| known.name == field.name) else {
+        return false;
+    };
+    narrow_type(&mut field.of, &known.of);
+    true
+}
+
+fn narrow_type(of: &mut Type, kept: &Type) {
+    match (of, kept) {
+        (Type::Struct(fields), Type::Struct(kept)) => {
+            fields.retain_mut(|field| narrow_field(field, kept))
+        }
+        (Type::List(element), Type::List(kept)) => narrow_type(&mut element.of, &kept.of),
+        _ => {}
     }
 }

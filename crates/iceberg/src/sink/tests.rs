@@ -93,6 +93,30 @@ fn the_rescue_column_is_advised_only_where_it_is_missing_and_would_take_the_valu
 }
 
 #[test]
+fn a_later_record_that_does_not_fit_adds_no_nested_field() {
+    let given = [
+        ("iceberg.catalog.warehouse", "/unused"),
+        ("mode", "upsert"),
+        ("value.envelope", "none"),
+    ];
+    let given = given.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let settings = Arc::new(Settings::parse(&config::Settings::from(given)).unwrap());
+    let records = [
+        r#"{"n": 1, "a": {"list": [{"b": 1}]}}"#,
+        r#"{"n": "x", "a": {"stray": 1, "list": [{"stray": 1}]}}"#,
+        r#"{"n": 3, "a": {"list": [{"welcome": 1}]}}"#,
+    ]
+    .map(|value| record(r#"{"id": 1}"#, value));
+
+    let Added::Needs(wanted) = Rows::new(settings, "t", None).add(&records).unwrap() else {
+        panic!("the first record asks for no table");
+    };
+    let found = format!("{:?}", wanted.found);
+    assert!(found.contains("welcome"), "{found}");
+    assert!(!found.contains("stray"), "{found}");
+}
+
+#[test]
 fn an_unknown_setting_is_reported() {
     let settings = config::Settings::from([("colour".to_owned(), "blue".to_owned())]);
     assert_eq!(super::plugin().review(&settings).len(), 1);
