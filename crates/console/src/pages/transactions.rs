@@ -1,6 +1,6 @@
 //! Transactional ids, the open transactions first.
 
-use klamm_client::TransactionFilter;
+use klamm_client::{AdminError, Outcomes, TransactionFilter};
 use maud::html;
 
 use super::{browser, done};
@@ -10,7 +10,7 @@ use crate::view::listing::Listing;
 use crate::view::table::Column::{Long, Number, Short};
 use crate::view::table::{Paged, cells};
 use crate::view::time::{ago, duration};
-use crate::view::{Page, broker_link, empty, facts, form, link, live, section, state};
+use crate::view::{Page, alert, broker_link, empty, facts, form, link, live, section, state};
 use crate::visit::Visit;
 
 const OPEN: &str = "Ongoing";
@@ -48,13 +48,9 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
 pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
     let transaction = visit.cluster.admin.describe_transaction(id).await?;
     let page = Paged::new(visit, &transaction.partitions);
-    // The first offsets need READ on the topics, which the rest of the page does not.
-    let producers = visit
-        .cluster
-        .admin
-        .describe_producers(page.items)
-        .await
-        .unwrap_or_default();
+    let described = visit.cluster.admin.describe_producers(page.items).await;
+    let (producers, problem) = with_problem(described);
+    let notice = html! { @if let Some(problem) = &problem { (alert(problem)) } };
 
     let nothing = empty(
         "No open transaction",
@@ -89,19 +85,41 @@ pub(super) async fn show(visit: &Visit, id: &str) -> Result<Page> {
         ("Coordinator", &broker_link(transaction.coordinator)),
     ]);
 
-    // `abort` compares this time, so that it does not hit a later transaction of the same producer. The -1 of an
-    // unknown start matches none.
-    let began = form::hidden("began", &transaction.start_ms.unwrap_or(-1).to_string());
+    // `abort` compares this time, so that it does not hit a later transaction of the same producer. Without a time
+    // it could not tell them apart.
+    let began = transaction
+        .start_ms
+        .filter(|_| transaction.state == OPEN)
+        .map(|start_ms| form::hidden("began", &start_ms.to_string()));
     let question = "This fences the producer, which then has to be restarted, and aborts its open transaction.";
-    let actions = html! { @if transaction.state == OPEN { (form::confirm("abort", "Abort", question, began)) } };
+    let actions = html! { @if let Some(began) = began { (form::confirm("abort", "Abort", question, began)) } };
     Ok(Page::new(
         id,
         live(
             "transaction",
-            html! { (facts) (section("Partitions", table)) },
+            html! { (facts) (notice) (section("Partitions", table)) },
         ),
     )
     .actions(actions))
+}
+
+/// Returns the outcomes, and the first failure to show. A missing right is none: the first offsets need READ on the
+/// topics, which the rest of the page does not.
+fn with_problem<K, T>(
+    described: Result<Outcomes<K, T>, AdminError>,
+) -> (Outcomes<K, T>, Option<Problem>) {
+    let is_shown = |problem: &Problem| problem.denied.is_none();
+    match described {
+        Ok(outcomes) => {
+            let problem = outcomes
+                .iter()
+                .filter_map(|(_, outcome)| outcome.as_ref().err().cloned())
+                .map(Problem::from)
+                .find(is_shown);
+            (outcomes, problem)
+        }
+        Err(error) => (Vec::new(), Some(Problem::from(error)).filter(is_shown)),
+    }
 }
 
 pub(super) async fn abort(visit: &Visit, id: &str) -> Result<String> {
@@ -113,4 +131,25 @@ pub(super) async fn abort(visit: &Visit, id: &str) -> Result<String> {
     }
     visit.cluster.admin.fence_producer(id).await?;
     Ok(done(&["transactions", id], "aborted"))
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_client::{ErrorCode, Refusal};
+
+    use super::with_problem;
+
+    #[test]
+    fn only_a_missing_right_is_passed_over() {
+        let is_shown = |code| {
+            let refusal = Refusal {
+                code,
+                message: None,
+            };
+            let (_, problem) = with_problem::<i32, ()>(Ok(vec![(0, Err(refusal))]));
+            problem.is_some()
+        };
+        assert!(is_shown(ErrorCode::KAFKA_STORAGE_ERROR));
+        assert!(!is_shown(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+    }
 }
