@@ -7,6 +7,10 @@
 //!  end below the high watermark ─▶ Short ─┴──────────────────▶ Lost ────────▶ Accepted
 //! ```
 //!
+//! A copy is one replica's log, and a flaw is such a range of its offsets. A hole is a flaw between two segments that
+//! another replica may fill: `Missing`, `Gap` or `Unexplained`. A loss is `Lost` or `Accepted`. A log is suspect while
+//! it has a flaw that is no loss.
+//!
 //! Invariants:
 //! - No read passes over offsets that await a repair.
 //! - Missing offsets lie between two segments, and end at the later one's base offset.
@@ -353,7 +357,7 @@ impl Log {
         }
     }
 
-    /// Notes that this copy has had the committed records below `end_offset`, and has to fetch some of them again.
+    /// Stores that this copy has had the committed records below `end_offset`, and has to fetch some of them again.
     pub fn note_short(&self, end_offset: i64, cause: &str) -> Result<(), StorageError> {
         let flaw = Flaw::new(FlawKind::Short, self.log_end_offset()..end_offset, cause);
         if flaw.offsets.is_empty() {
@@ -439,7 +443,7 @@ impl Log {
     }
 
     /// Turns the holes within `offsets` into losses, from their start on, and returns those.
-    pub(super) fn note_lost(&self, offsets: Range<i64>) -> Result<Vec<Flaw>, StorageError> {
+    pub(super) fn store_as_lost(&self, offsets: Range<i64>) -> Result<Vec<Flaw>, StorageError> {
         let mut losses = Vec::new();
         self.change_flaws(&self.lock(), |flaws| {
             let holes = flaws.0.iter_mut().filter(|flaw| flaw.kind.is_hole());
@@ -466,7 +470,7 @@ impl Log {
         Ok(losses)
     }
 
-    /// Notes that a person knows of all losses.
+    /// Stores that a person knows of all losses.
     pub fn accept_losses(&self) -> Result<(), StorageError> {
         self.change_flaws(&self.lock(), |flaws| {
             for flaw in flaws
@@ -534,7 +538,7 @@ impl Log {
         written
     }
 
-    /// Has the flaws that the opening has found stored at the next chance.
+    /// Has the next `save_flaws` or `change_flaws` write the file, even if it changes nothing.
     pub(super) fn note_unsaved_flaws(&self) {
         self.flaws.is_unsaved.store(true, Ordering::Release);
     }

@@ -158,7 +158,7 @@ impl Log {
             self.active().finish(&mut state.appender)?;
         }
         // This stores a checksum of the last segment's transaction index, so that the next start notices its damage.
-        self.list_active(state)?;
+        self.store_active_entry(state)?;
         // A stop with many logs closes them without `sync`. A tiny log without producers then gets no snapshot, since
         // its batches are read as quickly.
         if sync || state.producers.len() > 0 || self.size() > SCAN_BYTES as u64 {

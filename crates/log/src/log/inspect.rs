@@ -3,6 +3,8 @@
 //! A flaw is a range of offsets that a log lacks or doubts. A segment is doubted after a read in it has failed, and a
 //! hole is a range between two segments that another replica may fill. The inventory is a file that lists the log's
 //! segments, each with a seal: the checksum of its transaction index. `cuts` counts the log's truncations.
+//!
+//! A survey divides a segment into runs of intact batches, and `salvage` writes those into new files.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,8 +25,8 @@ pub struct Inspected {
 }
 
 impl Log {
-    /// Judges the first doubted segment. `None` if there is none, or the log has changed meanwhile. It reads the
-    /// segment, and copies it if it is damaged.
+    /// Judges the first doubted segment. `None` if there is none, or the log has changed meanwhile. An active segment
+    /// is rolled first. A damaged one is replaced by its intact batches, and an intact one gets new indexes.
     ///
     /// # Errors
     /// If the disk refuses, as a full one does. The doubt stays then.
@@ -77,6 +79,7 @@ impl Log {
             let aborted = aborted.as_deref().unwrap_or_default();
             let replacements =
                 segment.salvage(&self.home, &survey, aborted, &self.config(), now_ms)?;
+            // This needs the damaged file under its own name, which the replacement takes.
             self.keep_damaged(&segment, &survey, end_offset);
             self.replace_segments(
                 std::slice::from_ref(&segment),

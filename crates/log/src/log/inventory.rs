@@ -5,7 +5,9 @@
 //! an entry goes first. Apache Kafka and earlier releases do not keep that rule, so the file counts only while
 //! [`LogOpening::is_own`](super::LogOpening::is_own).
 //!
-//! A flaw is a range of offsets that a log lacks or doubts. Flaws are stored in a file of their own.
+//! A flaw is a range of offsets that a log lacks or doubts. Flaws are stored in a file of their own. A seal is
+//! the count and checksum of the entries of a transaction index. To list or unlist a segment is to rewrite the file
+//! with or without its entry. A log has left when its folder has gone to the trash.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -26,6 +28,8 @@ const FIELD_COUNT: usize = 8;
 /// A durable segment. The last one of a log may have grown since.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Listed {
+    /// The end is final only with `is_closed`. Otherwise it is the end at a clean stop, or the start plus one in a
+    /// [bare](Self::bare) entry.
     pub(super) offsets: Range<i64>,
     pub(super) size: u64,
     pub(super) largest: TimestampOffset,
@@ -123,7 +127,7 @@ impl Listed {
 }
 
 /// Returns the entries of a folder's file. A file that cannot be used is removed, since it is only evidence.
-pub(super) fn read(home: &Home, is_own: bool) -> Result<Vec<Listed>, StorageError> {
+pub(super) fn read_or_remove(home: &Home, is_own: bool) -> Result<Vec<Listed>, StorageError> {
     match summed::read(home.disk(), &home.join(INVENTORY_FILE), Listed::parse) {
         Ok(None) => Ok(Vec::new()),
         Ok(Some(listed)) if is_own => Ok(listed),
@@ -183,7 +187,7 @@ impl Log {
 
     /// Lists the closed segments that are durable, unless the file has them all.
     pub fn save_inventory(&self) -> Result<(), StorageError> {
-        self.list_closed()?;
+        self.store_closed_entries()?;
         self.sync_inventory()
     }
 
@@ -206,7 +210,7 @@ impl Log {
         synced
     }
 
-    fn list_closed(&self) -> Result<(), StorageError> {
+    fn store_closed_entries(&self) -> Result<(), StorageError> {
         let segments = self.segments.load_full();
         let durable_count =
             segments[1..].partition_point(|next| next.base_offset() <= self.recovery_point());
@@ -256,6 +260,7 @@ impl Log {
             .filter(|entry| later.contains(&entry.offsets.start));
         listed.extend(compacted.map(Listed::bare));
 
+        // The flaws are stored first, since a listed segment is not checked for missing offsets again.
         if !unexplained.is_empty() {
             self.change_flaws(&state, |flaws| {
                 for flaw in unexplained {
@@ -268,7 +273,7 @@ impl Log {
 
     /// Lists all segments below `end_offset` durably, before the log counts as compacted up to there. From then on, a
     /// missing one would look like the work of compaction.
-    pub(super) fn list_compacted(&self, end_offset: i64) -> Result<(), StorageError> {
+    pub(super) fn store_compacted_entries(&self, end_offset: i64) -> Result<(), StorageError> {
         let mut state = self.lock();
         let mut listed = state.inventory.clone();
         for segment in self.segments.load().iter() {
@@ -290,6 +295,7 @@ impl Log {
     }
 
     /// Returns the offsets between two segments, if the log was opened with them and nothing accounts for them.
+    /// `segment` then ends before them in memory.
     fn unexplained_between(
         &self,
         segment: &Segment,
@@ -313,7 +319,7 @@ impl Log {
     }
 
     /// Also lists the last segment of a log that stops, if it has aborted transactions.
-    pub(super) fn list_active(&self, state: &mut LockedState) -> Result<(), StorageError> {
+    pub(super) fn store_active_entry(&self, state: &mut LockedState) -> Result<(), StorageError> {
         // The files of an idle log are not read for this. A recovery may have built its index, though.
         let active = self.active();
         let is_idle = !state.is_changed && state.producers.len() == 0;
@@ -359,13 +365,13 @@ impl Log {
         Ok(true)
     }
 
-    /// Does that for all segments, and removes the mark of their start.
+    /// Unlists all segments, and removes the file that marks where the first one begins.
     pub(super) fn unlist_all(&self, state: &mut LockedState) -> Result<(), StorageError> {
         self.unlist(state, i64::MIN..i64::MAX)?;
         start_mark::remove(&self.home, self.segments.load()[0].base_offset())
     }
 
-    /// Does that for segments that are about to be rewritten into one that begins where the first does.
+    /// Unlists segments that are about to be rewritten into one. The first keeps a bare entry, since its start stays.
     pub(super) fn unlist_for_rewrite(
         &self,
         state: &mut LockedState,

@@ -34,8 +34,12 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// Lists the folder; finishes deletions and replacements of segments that a stop interrupted.
-    pub(super) fn read(home: &Home, report: &mut RecoveryReport) -> Result<Self, StorageError> {
+    /// Lists the folder; finishes deletions and replacements of segments that a stop interrupted, and removes the
+    /// indexes that have no log file.
+    pub(super) fn tidy_and_read(
+        home: &Home,
+        report: &mut RecoveryReport,
+    ) -> Result<Self, StorageError> {
         let mut names = list(home)?;
         if names
             .iter()

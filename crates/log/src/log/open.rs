@@ -135,8 +135,8 @@ impl Log {
     ) -> Result<(Self, RecoveryReport), StorageError> {
         let home = Home::new(disk, files, opening.dir.clone());
         let mut report = RecoveryReport::default();
-        let mut listing = Listing::read(&home, &mut report)?;
-        let mut evidence = Evidence::read(&home, &listing, &mut opening, &mut report)?;
+        let mut listing = Listing::tidy_and_read(&home, &mut report)?;
+        let mut evidence = Evidence::recover(&home, &listing, &mut opening, &mut report)?;
 
         // A rescue rewrites or reindexes the damaged segment at which the recovery has failed, and returns any other
         // error. Each segment gets only one rescue, so this ends.
@@ -145,7 +145,7 @@ impl Log {
                 Ok(opened) => break opened,
                 Err(error) => evidence.rescue(&home, &mut opening, error, &mut report)?,
             }
-            listing = Listing::read(&home, &mut report)?;
+            listing = Listing::tidy_and_read(&home, &mut report)?;
         };
 
         // The topic id is synced before a log's first record. It may be unsynced only in an empty
@@ -158,7 +158,7 @@ impl Log {
             opened.snapshots.unsynced_from(opening.recovery_point);
         }
 
-        let have_flaws_changed = evidence.conclude(&home, &opening, &mut opened)?;
+        let have_flaws_changed = evidence.store_and_hand_over(&home, &opening, &mut opened)?;
         mark_start(&home, &listing, &opened.segments)?;
         // If the stored offset is damaged or outdated, all that is compacted counts as purged. Otherwise this is 0.
         let purged_offset = evidence.assumed_purged_offset;
@@ -295,7 +295,7 @@ fn recover(
     report: &mut RecoveryReport,
 ) -> Result<Opened, StorageError> {
     let mut epochs = load_epochs(home, listing, report)?;
-    let segments = evidence.compare(home, listing, opening);
+    let segments = evidence.restore_segments(home, listing, opening);
     let mut recovery = Recovery {
         home,
         opening,

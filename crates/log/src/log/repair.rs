@@ -8,7 +8,8 @@
 //! log's purged offset, compaction has removed tombstones or markers.
 //!
 //! The `rewriting` lock keeps compaction and other repairs out. A log has left when its folder has gone to the trash.
-//! `cuts` counts its truncations. Reads that overlap with the life of a withdrawal start again.
+//! `cuts` counts its truncations. A withdrawal is a guard that is held while segments or indexes change: reads that
+//! overlap with its life start again. A doubt is a flaw of a segment that may be damaged, and awaits its inspection.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -244,7 +245,7 @@ impl Log {
             return Ok(Filled::Outdated);
         }
         // Without batches, compaction has removed all these records from the other replica, and only the flaw changes.
-        if !batches.is_empty() && !self.insert(hole, &batches, now_ms)? {
+        if !batches.is_empty() && !self.write_segment(hole, &batches, now_ms)? {
             return Ok(Filled::Outdated);
         }
 
@@ -256,7 +257,7 @@ impl Log {
         {
             let _withdrawal = self.begin_withdrawal();
             self.merge_epochs(&batches, filled.clone());
-            // The segment before the hole gives up the aborts that `insert` has copied into the new one.
+            // The segment before the hole gives up the aborts that `write_segment` has copied into the new one.
             self.drop_later_aborts(&mut state, filled.start)?;
             if hole.kind == FlawKind::Gap {
                 self.rebuild_producers(&mut state, filled.start, now_ms)?;
@@ -297,7 +298,7 @@ impl Log {
         // The holes are read under this lock, or the empty batch could replace the segment of a repair.
         let _rewriting = self.rewriting.lock();
         if self.has_left() {
-            return self.note_lost(offsets);
+            return self.store_as_lost(offsets);
         }
 
         let is_at_end = |hole: &Hole| {
@@ -314,14 +315,14 @@ impl Log {
                 .build();
             let entry = BatchEntry::parse(/* position */ 0, &bytes)
                 .expect("the builder makes a valid batch");
-            if self.insert(&hole, &[(entry, &bytes)], now_ms)? {
+            if self.write_segment(&hole, &[(entry, &bytes)], now_ms)? {
                 // The new segment has taken over the aborts whose markers are lost.
                 let mut state = self.lock();
                 let _withdrawal = self.begin_withdrawal();
                 self.drop_later_aborts(&mut state, hole.base_offset)?;
             }
         }
-        self.note_lost(offsets)
+        self.store_as_lost(offsets)
     }
 
     fn has_other_history(&self, offer: &Offer) -> bool {
@@ -413,7 +414,7 @@ impl Log {
     }
 
     /// Makes the batches a segment of the log. Returns false if the log has changed.
-    fn insert(
+    fn write_segment(
         &self,
         hole: &Hole,
         batches: &[Offered<'_>],

@@ -9,9 +9,19 @@
 //! entry only says that a segment begins there. Below the purged offset, compaction has removed tombstones or markers.
 //! Without `is_own`, another broker has used the folder, and the last two files may be outdated.
 //!
-//! A hole is a flaw between two segments, and ends at the later one's base offset. It is a `Gap` if the producer state
-//! was built without its records. A `Short` flaw lies behind the log's end. A survey divides a segment into runs of
-//! intact batches. The metadata log is the one that is opened with `is_contiguous`.
+//! An entry's `offsets.end` is final only if it is closed. The open entry of an active segment has the end at the last
+//! clean stop, and a bare one has its start plus one.
+//!
+//! The start mark is an empty file whose name says where the first local segment begins. Retention moves it, and so
+//! does eviction, which deletes the local segments that tiered storage has copied.
+//!
+//! A hole is a flaw between two segments, and ends at the later one's base offset. It is `Missing` if its records are
+//! gone, a `Gap` if the producer state was also built without them, and `Unexplained` if it may never have had any. A
+//! `Short` flaw lies behind the log's end, and a `Doubted` one covers a segment that may be damaged. A log with any of
+//! these is suspect.
+//!
+//! A survey divides a segment into runs of intact batches. The metadata log is the one that is opened with
+//! `is_contiguous`.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -50,8 +60,9 @@ pub(super) struct Evidence {
 }
 
 impl Evidence {
-    /// Reads Klamm's own files. Lowers the recovery point to a gap whose repair a stop has interrupted.
-    pub(super) fn read(
+    /// Reads Klamm's own files, and removes an inventory that cannot be trusted. Lowers the recovery point to a gap
+    /// whose repair a stop has interrupted.
+    pub(super) fn recover(
         home: &Home,
         listing: &Listing,
         opening: &mut LogOpening,
@@ -80,7 +91,7 @@ impl Evidence {
             // The inventory is dropped if the flaws are lost. Its segments are then checked for missing offsets when
             // they are listed again.
             evidence.inventory =
-                inventory::read(home, opening.is_own && evidence.stored_flaws.is_some())?;
+                inventory::read_or_remove(home, opening.is_own && evidence.stored_flaws.is_some())?;
             purged_offset = purged::read(home)?;
         }
 
@@ -96,8 +107,10 @@ impl Evidence {
         Ok(evidence)
     }
 
-    /// Returns the folder's segments, and notes those of the inventory that it lacks.
-    pub(super) fn compare(
+    /// Returns the segments for the recovery, and notes a flaw wherever the folder has less than the evidence says.
+    ///
+    /// If the first segment is lost, this writes the file of flaws and creates an empty segment in its place.
+    pub(super) fn restore_segments(
         &mut self,
         home: &Arc<Home>,
         listing: &Listing,
@@ -113,7 +126,29 @@ impl Evidence {
             }
         }
 
-        // A listed segment without a file is lost, unless it lies below the log start or had no records.
+        // The search for unexplained offsets comes last, since it takes only those that have no flaw yet.
+        self.note_lost_segments(listing, opening);
+        self.drop_deleted_holes(listing, opening);
+        self.note_lost_start(listing, opening);
+        self.widen_holes(&segments);
+        self.note_unexplained(&segments, opening);
+
+        // This must follow the widening, or it would drop a hole whose next segment is lost too. A hole that still ends
+        // at no segment was truncated since, or was stored for a rewrite or a roll that a crash has prevented.
+        self.flaws
+            .0
+            .retain(|flaw| !flaw.kind.is_hole() || listing.logs.contains_key(&flaw.offsets.end));
+        for segment in &segments {
+            self.seal(segment);
+        }
+
+        // The holes must be final here, since this may store them.
+        self.end_or_create_segments_before_holes(home, &mut segments);
+        segments
+    }
+
+    /// A listed segment without a file is lost, unless it lies below the log start or had no records.
+    fn note_lost_segments(&mut self, listing: &Listing, opening: &LogOpening) {
         for entry in &self.inventory {
             let start = entry.offsets.start;
             let is_deleted = entry.offsets.end <= opening.log_start_offset;
@@ -128,22 +163,6 @@ impl Evidence {
             };
             self.flaws.add(flaw);
         }
-
-        self.drop_deleted_holes(listing, opening);
-        self.compare_start(listing, opening);
-
-        self.widen_holes(&segments);
-        self.compare_uncompacted(&segments, opening);
-
-        // A hole that still ends at no segment was truncated since, or never came to be.
-        self.flaws
-            .0
-            .retain(|flaw| !flaw.kind.is_hole() || listing.logs.contains_key(&flaw.offsets.end));
-        for segment in &segments {
-            self.seal(segment);
-        }
-        self.make_room_for_holes(home, &mut segments);
-        segments
     }
 
     /// Widens each hole whose following segment is gone. A suspect log lists no new segments, so the inventory does
@@ -172,7 +191,7 @@ impl Evidence {
 
     /// Notes the gaps of a compacted log that the inventory cannot judge and its own compaction has not made. A follower
     /// may have copied such a gap, so only the other replicas can tell whether it had records.
-    fn compare_uncompacted(&mut self, segments: &Segments, opening: &LogOpening) {
+    fn note_unexplained(&mut self, segments: &Segments, opening: &LogOpening) {
         if !opening.config.compact || !opening.is_own || opening.is_contiguous {
             return;
         }
@@ -214,8 +233,8 @@ impl Evidence {
         }
     }
 
-    /// Notes the offsets between the mark of the log's start and its first segment.
-    fn compare_start(&mut self, listing: &Listing, opening: &LogOpening) {
+    /// Notes the offsets between the start mark and the first segment.
+    fn note_lost_start(&mut self, listing: &Listing, opening: &LogOpening) {
         let (Some(start), Some(first)) = (listing.start_marks.last(), listing.logs.keys().next())
         else {
             return;
@@ -253,14 +272,15 @@ impl Evidence {
     }
 
     /// Ends each segment where the hole behind it begins. An empty segment keeps the log's start before a first hole.
-    fn make_room_for_holes(&self, home: &Arc<Home>, segments: &mut Segments) {
+    fn end_or_create_segments_before_holes(&self, home: &Arc<Home>, segments: &mut Segments) {
         for hole in self.flaws.of_kind(FlawKind::is_hole) {
             let start = hole.offsets.start;
             match segments.partition_point(|segment| segment.base_offset() <= start) {
                 0 => {
                     let empty = Segment::empty(home, start);
-                    // The file hides that the first segment is gone, so the hole is stored first. Without room for
-                    // them, the next start finds the hole again.
+                    // The file hides that the first segment is gone, so the hole is stored first. If either write
+                    // fails, the next start finds the hole again. `Log::open` stores new flaws once more, and fails
+                    // at any error but a full disk.
                     if self.flaws.write(home).is_ok() {
                         let _ = empty.file().handle_or_create();
                     }
@@ -307,7 +327,7 @@ impl Evidence {
             && !is_confirmed
     }
 
-    /// Rescues the segment at which a recovery has failed.
+    /// Rewrites the segment at which a recovery has failed without its damage, and stores the holes that this leaves.
     ///
     /// # Errors
     /// `error` itself, unless it is about a segment that has not had its rescue.
@@ -324,7 +344,7 @@ impl Evidence {
         else {
             return Err(error);
         };
-        let segments = Listing::read(home, report)?.segments(home);
+        let segments = Listing::tidy_and_read(home, report)?.segments(home);
         let Some(number) = segments
             .iter()
             .position(|segment| segment.base_offset() == base_offset)
@@ -343,7 +363,7 @@ impl Evidence {
         for (offsets, cause) in survey.holes(end_offset) {
             self.flaws.add(Flaw::new(FlawKind::Gap, offsets, cause));
         }
-        // Damage at the end of the last segment leaves no hole. `conclude` names it if committed records are missing.
+        // Damage at the end of the last segment leaves no hole. It is the cause of a `Short` flaw, if there is one.
         if end_offset.is_none() {
             self.cause_of_end = survey.runs.last().and_then(|run| run.damage.clone());
         }
@@ -416,8 +436,9 @@ impl Evidence {
         Ok(survey)
     }
 
-    /// Gives the recovered log its flaws and its inventory. Returns whether the flaws differ from their file.
-    pub(super) fn conclude(
+    /// Gives the recovered log its flaws and its inventory. If the recovery has outdated entries, it first rewrites
+    /// both files. Returns whether the flaws differ from those that the opening has read.
+    pub(super) fn store_and_hand_over(
         &mut self,
         home: &Home,
         opening: &LogOpening,

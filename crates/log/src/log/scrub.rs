@@ -1,4 +1,7 @@
 //! Reads a log step by step, to find damage while other replicas can still repair it.
+//!
+//! A scrub is one such pass. `cuts` counts the log's truncations, and `withdrawals` rises with each change of segments
+//! or indexes that makes running reads start again.
 
 use std::sync::atomic::Ordering;
 
@@ -47,6 +50,9 @@ pub struct Scrubbed {
 
 impl Log {
     /// Checks about `bytes_max` bytes of one segment. It leaves the page cache as it found it.
+    ///
+    /// Damage in a segment is only reported. The first step of a pass also writes: it restores or removes damaged
+    /// producer snapshots, and restores the checkpoint of leader epochs.
     pub fn scrub(&self, at: ScrubPosition, bytes_max: u64) -> Scrubbed {
         let segments = self.segments.load_full();
         // This is the segment that holds the offset, or the first one if retention has passed it.
@@ -58,7 +64,7 @@ impl Log {
         });
 
         // The small files are checked once in each pass. The first call is for a tiered log, which keeps its first
-        // producer snapshot twice, and restores either file from the other.
+        // producer snapshot twice, and restores either file from the other before a damaged one is removed.
         if number == 0 && at.progress.is_none() {
             self.reconcile_first_snapshot();
             self.remove_damaged_snapshots();

@@ -1,8 +1,8 @@
 //! An empty file whose name says where a log's first local segment begins.
 //!
-//! Without it, a log whose oldest segment was removed would just begin later, and its followers with it. The inventory
-//! is not enough: people remove old segments when a disk is full, and then that file cannot be written. A name needs no
-//! room, and is durable before the later changes of its folder.
+//! Without it, a log whose oldest segment was removed would just begin later, and its followers with it. The inventory,
+//! a file that lists the segments, is not enough: people remove old segments when a disk is full, and then that file
+//! cannot be written. A name needs no room, and is durable before the later changes of its folder.
 //!
 //! Invariant: the mark moves before the first segment goes. Like the inventory, it counts only while
 //! [`LogOpening::is_own`](super::LogOpening::is_own).

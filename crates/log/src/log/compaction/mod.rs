@@ -228,7 +228,7 @@ impl Log {
         // The last bytes count too, or many small logs would escape the throttle.
         round.pace()?;
         // The list of the segments is stored first. Without it, a lost one would look like the work of compaction.
-        self.list_compacted(end_offset)?;
+        self.store_compacted_entries(end_offset)?;
 
         let _state = self.lock();
         if self.cuts.load(Ordering::Acquire) != cleanable.cuts {
