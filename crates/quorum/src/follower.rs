@@ -301,6 +301,8 @@ impl Quorum {
                 high_watermark,
             });
         }
+        // A divergence always lies below the end that the fetch has named. So this holds only if the log has become
+        // shorter since, or the answer is wrong.
         if end_offset >= self.log.end_offset {
             return;
         }

@@ -26,7 +26,7 @@ const FIRST_VERSION_WITH_FETCHED_EPOCHS: i16 = 12;
 /// Since version 11 a fetch names the consumer's rack.
 const FIRST_VERSION_WITH_RACKS: i16 = 11;
 
-/// An answer, sorted by partition.
+/// A response, divided into the answers for its partitions, in the broker's order.
 pub(super) struct FetchAnswer {
     pub(super) frame: Arc<Vec<u8>>,
     pub(super) code: ErrorCode,
@@ -198,7 +198,8 @@ pub(super) fn read(
                 partition: partition.partition_index,
             };
             if let Some(offset) = asked.get(&key) {
-                // A successful answer does not name the leader's epoch, so the cached one stands in for it.
+                // A successful answer does not name the leader's epoch, so the cached one stands in for it. If
+                // that is a successor's by now, the successor has to confirm the partition's end before it is told.
                 let epoch = metadata
                     .partition(&name, key.partition)
                     .map_or(-1, |known| known.leader_epoch);

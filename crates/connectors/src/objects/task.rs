@@ -188,6 +188,9 @@ impl<L: Layout> Task<L> {
     }
 
     /// Encodes a partition's buffered records as files, and publishes them.
+    ///
+    /// No error here may be retriable, since the buffer is gone and a repeated `put` brings only its own records. The
+    /// task fails instead, and the next one reads from the journal's offset.
     async fn write(&mut self, partition: &TopicPartition) -> Result<(), Error> {
         let (Some(buffer), Some(journal)) = (
             self.buffers.remove(partition),
