@@ -13,9 +13,11 @@ from harness.launcher import KLAMM, Process, address, properties, run, scratch
 from harness.waiting import until
 
 GROUP_LINES_MIN = 21
-# These two only say that loading takes long: the monitor of slow events, and the controller's own registration,
-# which is refused until it is active.
-HARMLESS = re.compile("EventPerformanceMonitor|apiKey=CONTROLLER_REGISTRATION")
+# These only say that loading takes long: the monitor of slow events, and the controller's own registration,
+# which is refused or times out until it is active.
+HARMLESS = re.compile(
+    "EventPerformanceMonitor|apiKey=CONTROLLER_REGISTRATION|ControllerRegistrationManager.* timed out before sending"
+)
 
 
 def main() -> None:
@@ -39,7 +41,9 @@ def main() -> None:
     def list_groups() -> list[str]:
         assert kafka.poll() is None, f"Kafka has ended:\n{kafka.log()[-4000:]}"
         run(KLAMM, "transaction", "list", "-b", broker)
-        return run(KLAMM, "group", "list", "-b", broker).splitlines()
+        lines = run(KLAMM, "group", "list", "-b", broker).splitlines()
+        # Kafka answers with an empty list until it leads the partition of the groups.
+        return lines if len(lines) > 1 else []
 
     groups = until(list_groups, seconds=180, what="Kafka to load the folder")
     lines = (line for line in kafka.log().splitlines() if not HARMLESS.search(line))
