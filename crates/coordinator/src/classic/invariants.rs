@@ -37,7 +37,9 @@ impl ClassicGroup {
 
     /// Returns about how many entries [`Self::check_invariants`] visits.
     pub(crate) fn entry_count(&self) -> usize {
-        self.pending_members.len() + self.offers.values().sum::<usize>()
+        // Each offer is counted in a map by its name, and that search visits entries too.
+        let searched = self.offers.len().max(2).ilog2() as usize;
+        self.pending_members.len() + self.offers.values().sum::<usize>() * searched
     }
 
     fn check_members(&self) {
