@@ -1,5 +1,7 @@
 //! The protocols and timeouts with which a member joins a classic group.
 
+use std::collections::BTreeSet;
+
 use klamm_protocol::messages::JoinGroupRequest;
 
 /// An assignment protocol that a member offers, and the bytes that go with it.
@@ -27,9 +29,10 @@ impl Subscription {
             request.rebalance_timeout_ms
         };
 
+        let mut names: BTreeSet<&str> = BTreeSet::new();
         let mut protocols: Vec<Protocol> = Vec::with_capacity(request.protocols.len());
         for protocol in &request.protocols {
-            if !protocols.iter().any(|known| *known.name == *protocol.name) {
+            if names.insert(&protocol.name) {
                 protocols.push(Protocol {
                     name: protocol.name.as_ref().into(),
                     metadata: protocol.metadata.as_ref().into(),
