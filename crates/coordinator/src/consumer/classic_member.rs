@@ -352,17 +352,10 @@ fn subscription_of(
 ) -> Subscription {
     let request = join.request;
     let protocols = request.protocols.iter();
-    let classic = ClassicMember {
-        session_timeout_ms: request.session_timeout_ms,
-        protocols: protocols
-            .map(|protocol| {
-                (
-                    protocol.name.as_ref().into(),
-                    protocol.metadata.as_ref().into(),
-                )
-            })
-            .collect(),
-    };
+    let classic = ClassicMember::new(
+        request.session_timeout_ms,
+        protocols.map(|protocol| (&*protocol.name, &*protocol.metadata)),
+    );
 
     let rack_id = offered.rack_id.as_deref().filter(|rack| !rack.is_empty());
     // Version 0 has no rebalance timeout, and uses the session timeout for both.

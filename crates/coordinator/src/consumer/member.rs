@@ -72,8 +72,26 @@ pub(crate) struct Subscription {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClassicMember {
     pub(crate) session_timeout_ms: i32,
-    /// Name and subscription bytes of each assignor it offers, the preferred first.
+    /// Name and subscription bytes of each assignor it offers, the preferred first and each name once.
     pub(crate) protocols: Vec<(Box<str>, Box<[u8]>)>,
+}
+
+impl ClassicMember {
+    /// Keeps the first protocol of each name, because the group counts the members that offer a name.
+    pub(super) fn new<'p>(
+        session_timeout_ms: i32,
+        offered: impl Iterator<Item = (&'p str, &'p [u8])>,
+    ) -> Self {
+        let mut names = BTreeSet::new();
+        let protocols = offered
+            .filter(|(name, _)| names.insert(*name))
+            .map(|(name, metadata)| (name.into(), metadata.into()))
+            .collect();
+        Self {
+            session_timeout_ms,
+            protocols,
+        }
+    }
 }
 
 /// A member.

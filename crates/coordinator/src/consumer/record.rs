@@ -238,17 +238,10 @@ fn epoched_topics(partitions: &EpochedPartitions) -> Vec<TopicPartitions> {
 pub(super) fn read_subscription(value: &ConsumerGroupMemberMetadataValue<'_>) -> Subscription {
     let classic = value.classic_member_metadata.as_ref().map(|classic| {
         let protocols = classic.supported_protocols.iter();
-        Arc::new(ClassicMember {
-            session_timeout_ms: classic.session_timeout_ms,
-            protocols: protocols
-                .map(|protocol| {
-                    (
-                        protocol.name.as_ref().into(),
-                        protocol.metadata.as_ref().into(),
-                    )
-                })
-                .collect(),
-        })
+        Arc::new(ClassicMember::new(
+            classic.session_timeout_ms,
+            protocols.map(|protocol| (&*protocol.name, &*protocol.metadata)),
+        ))
     });
 
     Subscription {
@@ -311,4 +304,35 @@ fn read_epoched(topics: &[TopicPartitions], member_epoch: i32) -> EpochedPartiti
     let all = topics.iter().map(read);
     all.filter(|(_, partitions): &(Uuid, BTreeMap<i32, i32>)| !partitions.is_empty())
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consumer::subscriptions::Subscriptions;
+
+    fn offering(names: &[&'static str]) -> Subscription {
+        let protocols = names.iter().map(|name| ClassicProtocol {
+            name: (*name).into(),
+            ..ClassicProtocol::default()
+        });
+        read_subscription(&ConsumerGroupMemberMetadataValue {
+            classic_member_metadata: Some(ClassicMemberMetadata {
+                session_timeout_ms: 10_000,
+                supported_protocols: protocols.collect(),
+            }),
+            ..ConsumerGroupMemberMetadataValue::default()
+        })
+    }
+
+    #[test]
+    fn a_repeated_protocol_of_a_classic_member_counts_once() {
+        let mut subscriptions = Subscriptions::default();
+        subscriptions.add(&offering(&["range", "sticky", "range"]));
+        assert!(subscriptions.is_offered_by_classic_members("range"));
+
+        subscriptions.add(&offering(&["sticky"]));
+        assert!(!subscriptions.is_offered_by_classic_members("range"));
+        assert!(subscriptions.is_offered_by_classic_members("sticky"));
+    }
 }
