@@ -59,9 +59,11 @@ impl StatePartitions {
 
     /// Forgets these topics, whose states need no deletion any more.
     pub(super) fn forget(&mut self, topics: &[Uuid]) {
-        self.initializing.retain(|id, _| !topics.contains(id));
-        self.initialized.retain(|id, _| !topics.contains(id));
-        self.deleting.retain(|id, _| !topics.contains(id));
+        for id in topics {
+            self.initializing.remove(id);
+            self.initialized.remove(id);
+            self.deleting.remove(id);
+        }
     }
 }
 

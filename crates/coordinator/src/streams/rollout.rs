@@ -135,27 +135,31 @@ impl Draft<'_> {
 
 /// Returns whether each subtopology of `part` is in `whole` with all its topics.
 fn contains(whole: &Topology, part: &Topology) -> bool {
+    let candidates = topology::by_id(whole);
     part.subtopologies.iter().all(|small| {
-        let mut candidates = whole.subtopologies.iter();
-        candidates.any(|large| {
-            large.subtopology_id == small.subtopology_id && has_topics_of(large, small)
-        })
+        candidates
+            .get(&*small.subtopology_id)
+            .is_some_and(|large| has_topics_of(large, small))
     })
 }
 
 fn has_topics_of(large: &Subtopology<'static>, small: &Subtopology<'static>) -> bool {
     let has_all = |all: &[TopicInfo<'static>], some: &[TopicInfo<'static>]| {
+        let all: BTreeSet<_> = all.iter().map(TopicIdentity::of).collect();
         some.iter()
-            .all(|wanted| all.iter().any(|topic| is_same_topic(topic, wanted)))
+            .all(|wanted| all.contains(&TopicIdentity::of(wanted)))
     };
+    let sources: BTreeSet<_> = large.source_topics.iter().collect();
+    let sinks: BTreeSet<_> = large.repartition_sink_topics.iter().collect();
+
     small
         .source_topics
         .iter()
-        .all(|topic| large.source_topics.contains(topic))
+        .all(|topic| sources.contains(topic))
         && small
             .repartition_sink_topics
             .iter()
-            .all(|topic| large.repartition_sink_topics.contains(topic))
+            .all(|topic| sinks.contains(topic))
         && has_all(
             &large.repartition_source_topics,
             &small.repartition_source_topics,
@@ -163,15 +167,27 @@ fn has_topics_of(large: &Subtopology<'static>, small: &Subtopology<'static>) -> 
         && has_all(&large.state_changelog_topics, &small.state_changelog_topics)
 }
 
-/// Another cleanup policy means another kind of store, which could not read the changelog.
-fn is_same_topic(left: &TopicInfo<'static>, right: &TopicInfo<'static>) -> bool {
-    let [left_policy, right_policy] = [left, right].map(|topic| {
-        topic
+/// The properties of an internal topic that a new version has to keep.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct TopicIdentity<'t> {
+    name: &'t str,
+    partitions: i32,
+    /// Another cleanup policy means another kind of store, which could not read the changelog.
+    cleanup_policy: Option<&'t str>,
+}
+
+impl<'t> TopicIdentity<'t> {
+    fn of(topic: &'t TopicInfo<'static>) -> Self {
+        let policy = topic
             .topic_configs
             .iter()
-            .find(|config| config.key == "cleanup.policy")
-    });
-    left.name == right.name && left.partitions == right.partitions && left_policy == right_policy
+            .find(|config| config.key == "cleanup.policy");
+        Self {
+            name: &topic.name,
+            partitions: topic.partitions,
+            cleanup_policy: policy.map(|config| &*config.value),
+        }
+    }
 }
 
 /// An unnamed store is numbered by its place in the topology. One that is added before another of its kind

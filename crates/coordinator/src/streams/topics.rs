@@ -60,9 +60,11 @@ impl TopicPlan {
     }
 
     pub(crate) fn source(&self, subtopology: &str) -> Option<&Arc<PlannedSource>> {
-        self.sources
-            .iter()
-            .find(|source| *source.id == *subtopology)
+        let index = self
+            .sources
+            .binary_search_by(|source| str::cmp(&source.id, subtopology))
+            .ok()?;
+        self.sources.get(index)
     }
 }
 
@@ -93,6 +95,31 @@ pub(crate) fn plan(topology: &Topology, cluster: &ClusterView) -> Result<TopicPl
     }
 }
 
+/// The repartition topics that a topology reads.
+#[derive(Default)]
+struct RepartitionTopics<'t> {
+    /// By name: whether the topology gives the topic's partition count.
+    is_fixed: BTreeMap<&'t str, bool>,
+    /// The topics with a given partition count, in the topology's order.
+    fixed: Vec<&'t str>,
+}
+
+impl<'t> RepartitionTopics<'t> {
+    fn of(topology: &'t Topology) -> Self {
+        let mut topics = Self::default();
+        for subtopology in &topology.subtopologies {
+            for topic in &subtopology.repartition_source_topics {
+                let is_fixed = topics.is_fixed.entry(&topic.name).or_default();
+                if topic.partitions != 0 {
+                    *is_fixed = true;
+                    topics.fixed.push(&topic.name);
+                }
+            }
+        }
+        topics
+    }
+}
+
 struct Planner<'t> {
     topology: &'t Topology,
     cluster: &'t ClusterView,
@@ -105,10 +132,11 @@ impl<'t> Planner<'t> {
         self.refuse_missing_sources()?;
         self.decided = self.repartition_counts()?;
 
+        let repartition = RepartitionTopics::of(self.topology);
         for subtopology in &self.topology.subtopologies {
             for group in &subtopology.copartition_groups {
                 let topics = copartitioned(subtopology, group)?;
-                self.align(&topics)?;
+                self.align(&topics, &repartition)?;
             }
         }
 
@@ -240,20 +268,16 @@ impl<'t> Planner<'t> {
     }
 
     /// Gives topics that are read together the same number of partitions.
-    fn align(&mut self, topics: &BTreeSet<&'t str>) -> Result<(), Obstacle> {
+    fn align(
+        &mut self,
+        topics: &BTreeSet<&'t str>,
+        repartition: &RepartitionTopics<'_>,
+    ) -> Result<(), Obstacle> {
         if topics.is_empty() {
             return Ok(());
         }
 
-        let all = self
-            .topology
-            .subtopologies
-            .iter()
-            .flat_map(|subtopology| &subtopology.repartition_source_topics);
-        let (fixed, flexible): (Vec<&TopicInfo<'_>>, Vec<&TopicInfo<'_>>) =
-            all.partition(|topic| topic.partitions != 0);
-        let is_internal =
-            |topic: &str| fixed.iter().chain(&flexible).any(|info| info.name == topic);
+        let is_internal = |topic: &str| repartition.is_fixed.contains_key(topic);
         let external = topics.iter().copied().filter(|topic| !is_internal(topic));
         let external: Vec<&str> = external.collect();
 
@@ -261,8 +285,8 @@ impl<'t> Planner<'t> {
         // decide, and else the largest of `topics`.
         let wanted = if !external.is_empty() {
             self.same_count(&external)?
-        } else if !fixed.is_empty() {
-            self.same_count(&fixed.iter().map(|topic| &*topic.name).collect::<Vec<_>>())?
+        } else if !repartition.fixed.is_empty() {
+            self.same_count(&repartition.fixed)?
         } else {
             topics
                 .iter()
@@ -272,7 +296,7 @@ impl<'t> Planner<'t> {
         };
 
         for topic in topics.iter().copied().filter(|topic| is_internal(topic)) {
-            if fixed.iter().any(|info| info.name == topic) && self.count(topic) != Some(wanted) {
+            if repartition.is_fixed[topic] && self.count(topic) != Some(wanted) {
                 let reason = format!(
                     "Repartition topic {topic} must have {wanted} partitions like its sources."
                 );

@@ -2,6 +2,7 @@
 //! write.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use klamm_protocol::messages::StreamsGroupTopologyValue;
 use klamm_protocol::messages::streams_group_heartbeat_request as request;
@@ -84,10 +85,22 @@ fn topic_info(topic: &request::TopicInfo<'_>) -> TopicInfo<'static> {
 
 /// Whether two topologies are the same. The order of their subtopologies has no meaning.
 pub(super) fn is_same(left: &Topology, right: &Topology) -> bool {
-    let is_in_right = |subtopology: &Subtopology<'_>| right.subtopologies.contains(subtopology);
+    let of_right = by_id(right);
+    let is_in_right = |subtopology: &Subtopology<'static>| {
+        of_right.get(&*subtopology.subtopology_id).copied() == Some(subtopology)
+    };
     left.epoch == right.epoch
         && left.subtopologies.len() == right.subtopologies.len()
         && left.subtopologies.iter().all(is_in_right)
+}
+
+/// Returns the subtopologies by their ids, which are unique in a topology.
+pub(super) fn by_id(topology: &Topology) -> BTreeMap<&str, &Subtopology<'static>> {
+    topology
+        .subtopologies
+        .iter()
+        .map(|subtopology| (&*subtopology.subtopology_id, subtopology))
+        .collect()
 }
 
 /// Returns the topics that a subtopology reads: its source topics and its repartition topics.
