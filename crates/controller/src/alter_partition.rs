@@ -1,6 +1,8 @@
 //! AlterPartition: a leader proposes its in-sync replicas, and must have seen the partition as it is
 //! (KIP-497, KIP-704, KIP-903).
 
+use std::collections::BTreeSet;
+
 use klamm_metadata::partition::{LeaderRecoveryState, NO_LEADER_CHANGE, Partition};
 use klamm_metadata::{MetadataRecord, Topic, TopicIdPartition};
 use klamm_protocol::messages::alter_partition_request::PartitionData;
@@ -227,13 +229,9 @@ fn check_isr(
 ) -> Result<(), Refusal> {
     use LeaderRecoveryState::{Recovered, Recovering};
     let invalid = |message: &str| Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
-    let is_twice = |index: usize| {
-        isr[..index]
-            .iter()
-            .any(|earlier| earlier.id == isr[index].id)
-    };
+    let ids: BTreeSet<i32> = isr.iter().map(|replica| replica.id).collect();
 
-    if isr.is_empty() || (0..isr.len()).any(is_twice) {
+    if isr.is_empty() || ids.len() < isr.len() {
         return invalid("the ISR is empty, or names a replica twice");
     }
     if isr

@@ -1,6 +1,8 @@
 //! The life cycle of brokers: registration, heartbeats, fencing, controlled shutdown,
 //! unregistration.
 
+use std::collections::BTreeSet;
+
 use klamm_metadata::cluster::BrokerRegistration;
 use klamm_metadata::partition::NO_LEADER;
 use klamm_metadata::{MetadataRecord, MetadataVersion, Topic, TopicIdPartition, directory_id};
@@ -161,11 +163,12 @@ impl Controller {
             return invalid("the broker names no log directory".to_owned());
         }
 
-        for (index, &directory) in directories.iter().enumerate() {
+        let mut seen = BTreeSet::new();
+        for &directory in directories {
             if directory_id::is_reserved(directory) {
                 return invalid(format!("directory id {directory} is reserved"));
             }
-            if directories[..index].contains(&directory) {
+            if !seen.insert(directory) {
                 return invalid(format!("directory id {directory} is there twice"));
             }
             let owns = |broker: &&std::sync::Arc<BrokerRegistration>| {
@@ -680,8 +683,8 @@ fn cordoning_differs(broker: &BrokerRegistration, cordoned: &[Uuid]) -> bool {
     let Some(current) = &broker.cordoned_directories else {
         return true;
     };
-    let has_all = |of: &[Uuid], all: &[Uuid]| all.iter().all(|id| of.contains(id));
-    !has_all(current, cordoned) || !has_all(cordoned, current)
+    let set_of = |ids: &[Uuid]| ids.iter().copied().collect::<BTreeSet<Uuid>>();
+    set_of(current) != set_of(cordoned)
 }
 
 fn registration_change(
