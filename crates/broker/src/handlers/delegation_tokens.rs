@@ -1,6 +1,8 @@
 //! CreateDelegationToken v1–3, RenewDelegationToken v1–2, ExpireDelegationToken v1–2 and
 //! DescribeDelegationToken v1–3: passwords for a while, made by users for their programs.
 
+use std::collections::BTreeSet;
+
 use klamm_controller::TokenRequest;
 use klamm_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
@@ -217,21 +219,20 @@ pub(crate) fn describe(context: &RequestContext<'_>, mut body: Reader<'_>) -> Ha
         let owners = owners.into_iter();
         owners
             .map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name))
-            .collect::<Vec<_>>()
+            .collect::<BTreeSet<_>>()
     });
     let own = context.peer.session.client().principal.to_string();
     // A token's owner, requester and renewers may always see it. Others need an ACL.
     let is_wanted = |token: &DelegationTokenRecord<'_>| {
-        let is_party = |principal: &String| {
+        let parties = || {
             [&token.owner, &token.requester]
                 .into_iter()
                 .chain(&token.renewers)
-                .any(|party| party == principal)
         };
         // The request's filter matches the requester and the renewers too.
         let is_named = owners
             .as_ref()
-            .is_none_or(|owners| owners.iter().any(is_party));
+            .is_none_or(|owners| parties().any(|party| owners.contains(&**party)));
         let may_see = |operation, resource| {
             context
                 .broker
@@ -239,7 +240,7 @@ pub(crate) fn describe(context: &RequestContext<'_>, mut body: Reader<'_>) -> Ha
                 .may_see(context.peer, operation, resource)
         };
         is_named
-            && (is_party(&own)
+            && (parties().any(|party| *party == own)
                 || may_see(Operation::Describe, Resource::Token(&token.token_id))
                 || may_see(Operation::DescribeTokens, Resource::User(&token.owner)))
     };

@@ -80,8 +80,8 @@ fn ended_topics(
 ) -> Vec<DeleteShareGroupOffsetsResponseTopic<'static>> {
     let topics = end.partitions.keys().map(|topic_id| {
         let error = errors
-            .iter()
-            .find(|((topic, _), _)| topic == topic_id)
+            .range((*topic_id, i32::MIN)..=(*topic_id, i32::MAX))
+            .next()
             .map(|(_, error)| *error);
         let name = image
             .topics

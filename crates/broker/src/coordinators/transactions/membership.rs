@@ -4,6 +4,7 @@
 //! Without it a late record could begin a hanging transaction. New producers leave it to the broker
 //! to add their partitions; for old ones it only checks that they did.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -159,15 +160,20 @@ impl Membership {
             .results_by_transaction
             .iter()
             .flat_map(|transaction| &transaction.topic_results);
+        let mut codes: BTreeMap<(&str, i32), ErrorCode> = BTreeMap::new();
+        for topic in results {
+            for result in &topic.results_by_partition {
+                codes
+                    .entry((&*topic.name, result.partition_index))
+                    .or_insert(result.partition_error_code);
+            }
+        }
+
         let code_of = |(topic, index): &(String, i32)| {
-            let of_topic = results
-                .clone()
-                .filter(|result| result.name == topic.as_str());
-            let mut partitions = of_topic.flat_map(|result| &result.results_by_partition);
-            let found = partitions.find(|result| result.partition_index == *index);
-            found.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |result| {
-                result.partition_error_code
-            })
+            codes
+                .get(&(topic.as_str(), *index))
+                .copied()
+                .unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR)
         };
         self.partitions.iter().map(code_of).collect()
     }
