@@ -50,8 +50,8 @@ class Gate(Case):
         self.sh(f"klamm topic create clicks --replica-assignment 1:2 {relayed}")
 
     def test_a_producer_that_fills_beats_and_is_throttled_by_them_is_released(self):
-        # Its one request in flight carries four records in each beat, and its queue never ends.
-        settings = {"enable.idempotence": True, "batch.size": 450_000, "queue.buffering.max.messages": 100}
+        # It gets eight records into each beat, so they queue for five seconds. The leader suspects it from two on.
+        settings = {"enable.idempotence": True, "batch.size": 450_000, "queue.buffering.max.messages": 200}
         producer = Producer({"bootstrap.servers": self.broker} | settings)
 
         def fill_queue():
