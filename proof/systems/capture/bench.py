@@ -10,7 +10,9 @@ import math
 import os
 import re
 import sys
+import time
 from functools import partial
+from operator import lt
 from pathlib import Path
 
 from harness.cluster import Broker, Worker
@@ -18,6 +20,7 @@ from harness.databases import DATABASES
 from harness.debezium import KafkaWorker, capture, failures, schema_of
 from harness.waiting import until
 
+LOOK_SECONDS = 0.3
 KAFKAS_JVM = ("-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35")
 SERIES = 10_000
 ROWS_OF_A_TRANSACTION = 100
@@ -74,7 +77,11 @@ class Bench:
         return f"{name}.{schema_of(self.kind)}.{table}"
 
     def wait(self, worker: Worker, topic: str, records: int) -> None:
-        until(partial(self.broker.count, topic), lambda count: count >= records, seconds=300)
+        # Ten million rows take many minutes on a busy machine, so only a standstill fails.
+        count = 0
+        while count < records:
+            time.sleep(LOOK_SECONDS)
+            count = until(partial(self.broker.count, topic), partial(lt, count), 300, what=f"more records in {topic}")
         assert self.broker.count(topic) == records and not failures(worker), f"{topic} has too many records, or failed"
 
     def catch_up(self, worker: Worker, name: str, topic: str, records: int) -> float:
