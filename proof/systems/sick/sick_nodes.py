@@ -1,8 +1,7 @@
 """Makes one of three real nodes sick in each way, under the load of Java, librdkafka and franz-go.
 
-All clients have their default settings. None may wait longer than 6 s, or 8 s after a split vote. The node has to come
-back by itself, and the events have to say what happened. Load alone must make no node give way. Needs root, Go and
-Java.
+All clients have their default settings. None may wait longer than 6 s, the node has to come back by itself, and
+the events have to say what happened. Load alone must make no node give way. Needs root, Go and Java.
 
 usage: python3 -m sick.sick_nodes KAFKA_JARS [KIND[:ROLE]]..
 """
@@ -30,8 +29,6 @@ from sick.machines import BOOTSTRAP, IDS, Cluster, Node
 
 SOURCES = Path(__file__).resolve().parents[3] / "proof/peers/src/failover"
 WAIT_SECONDS_MAX = 6.0
-# Candidates that have split the vote wait up to twice controller.quorum.election.timeout.ms for the next round.
-SPLIT_VOTE_SECONDS = 2.0
 RETENTION = "retention.ms=60000"
 SICK_SECONDS = 10
 # franz-go asks for metadata at most once in five seconds, so a fault right after another costs it the rest.
@@ -105,10 +102,6 @@ def place(cluster: Cluster, work: Path, role: str, topics: Sequence[str] = ("t",
     return cluster.nodes[victim]
 
 
-def quorum_epoch(cluster: Cluster) -> int:
-    return int(cluster.json("quorum", "describe")["leader_epoch"])
-
-
 def fall_sick(cluster: Cluster, clients: list[Client], work: Path, kind: str, role: str) -> list[str]:
     (fault, pattern), node = KINDS[kind], place(cluster, work, role)
     witness = node.id % 3 + 1
@@ -116,7 +109,6 @@ def fall_sick(cluster: Cluster, clients: list[Client], work: Path, kind: str, ro
         # Retention frees about as much as the clients write, and a replica that can write returns to the ISR.
         cluster.klamm("config", "set", "--topic", "t", "retention.ms=-1")
     time.sleep(CALM_SECONDS)
-    epoch = quorum_epoch(cluster)
     begin, faults = time.time(), []
     with fault(node):
         time.sleep(SICK_SECONDS)
@@ -137,15 +129,11 @@ def fall_sick(cluster: Cluster, clients: list[Client], work: Path, kind: str, ro
     events = cluster.events_since(begin)
     if kind == "full":
         cluster.klamm("config", "set", "--topic", "t", RETENTION)
-    # An epoch in which nobody was elected is a lost round.
-    elections = sum("is elected in epoch" in event["text"] for event in events)
-    is_vote_split = role == "controller" and quorum_epoch(cluster) - epoch > elections
-    wait_max = WAIT_SECONDS_MAX + (SPLIT_VOTE_SECONDS if is_vote_split else 0)
     if not any(event["node"] == node.id and re.search(pattern, event["text"]) for event in events):
         faults.append(f"no event of the node says '{pattern}'")
     if not any(f"broker {node.id} " in event["text"] and event["kind"] != "condition" for event in events):
         faults.append("no event of the controller names the node")
-    faults += [f"{name} waited {wait:.1f} s" for name, wait in waits.items() if wait > wait_max]
+    faults += [f"{name} waited {wait:.1f} s" for name, wait in waits.items() if wait > WAIT_SECONDS_MAX]
     libraries = dict.fromkeys(name.split()[0] for name in waits)
     longest = (f"{it} {max(wait for name, wait in waits.items() if name.startswith(it)):.1f} s" for it in libraries)
     print(f"{kind:12} {role:11} {', '.join(longest)}; back after {back:.0f} s", flush=True)
