@@ -16,7 +16,8 @@ RUSTFLAGS="--cfg fuzzing $coverage" cargo build --quiet --profile fuzz --locked 
 
 built=${CARGO_TARGET_DIR:-../../target}/$host/fuzz
 mkdir -p "corpus/$target" "artifacts/$target"
-cargo run --quiet --locked --bin seed -- corpus
+# From the root, cargo chooses the features of the usual debug build, and compiles nothing again.
+cargo run --quiet --locked --manifest-path ../../Cargo.toml --bin seed -- corpus
 # No input is longer than 64 KiB, so no single allocation has a reason to pass 4 MiB.
 exec "$built/$target" -max_total_time="$seconds" -max_len=65536 -malloc_limit_mb=4 \
     -rss_limit_mb=512 -timeout=5 -artifact_prefix="artifacts/$target/" "$@" "corpus/$target"
