@@ -295,7 +295,7 @@ fn recover(
     report: &mut RecoveryReport,
 ) -> Result<Opened, StorageError> {
     let mut epochs = load_epochs(home, listing, report)?;
-    let segments = evidence.restore_segments(home, listing, opening);
+    let segments = evidence.restore_segments(home, listing, opening)?;
     let mut recovery = Recovery {
         home,
         opening,

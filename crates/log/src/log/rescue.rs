@@ -115,8 +115,9 @@ impl Evidence {
         home: &Arc<Home>,
         listing: &Listing,
         opening: &LogOpening,
-    ) -> Segments {
+    ) -> Result<Segments, StorageError> {
         let mut segments = listing.segments(home);
+        // The last segment becomes the active one, so the recovery finds its end from its file.
         let closed_count = segments.len().saturating_sub(1);
         for segment in &mut segments[..closed_count] {
             if let Some(entry) = inventory::find(&self.inventory, segment.base_offset())
@@ -126,11 +127,13 @@ impl Evidence {
             }
         }
 
+        // The inventory may still list deleted segments, so holes are dropped after the lost segments are noted.
+        // Two steps may find the same loss: `add` joins overlapping holes into one, with the earlier cause.
         // The search for unexplained offsets comes last, since it takes only those that have no flaw yet.
         self.note_lost_segments(listing, opening);
         self.drop_deleted_holes(listing, opening);
         self.note_lost_start(listing, opening);
-        self.widen_holes(&segments);
+        self.widen_holes(&segments, opening)?;
         self.note_unexplained(&segments, opening);
 
         // This must follow the widening, or it would drop a hole whose next segment is lost too. A hole that still ends
@@ -144,7 +147,7 @@ impl Evidence {
 
         // The holes must be final here, since this may store them.
         self.end_or_create_segments_before_holes(home, &mut segments);
-        segments
+        Ok(segments)
     }
 
     /// A listed segment without a file is lost, unless it lies below the log start or had no records.
@@ -167,7 +170,14 @@ impl Evidence {
 
     /// Widens each hole whose following segment is gone. A suspect log lists no new segments, so the inventory does
     /// not show that.
-    fn widen_holes(&mut self, segments: &Segments) {
+    ///
+    /// # Errors
+    /// If the segment before such a hole cannot be read. The hole stays, for the attempt after a rescue or a restart.
+    fn widen_holes(
+        &mut self,
+        segments: &Segments,
+        opening: &LogOpening,
+    ) -> Result<(), StorageError> {
         let holes: Vec<Flaw> = self.flaws.of_kind(FlawKind::is_hole).cloned().collect();
         for hole in holes {
             let Range { start, end } = hole.offsets;
@@ -177,16 +187,25 @@ impl Evidence {
             };
 
             // Records within the hole show that it is outdated.
-            let is_open = segments[..above].last().is_none_or(|before| {
-                before
-                    .find_next_offset()
-                    .is_ok_and(|next_offset| next_offset <= start)
-            });
+            let is_open = match segments[..above].last() {
+                None => true,
+                Some(before) => match before.find_next_offset() {
+                    Ok(next_offset) => next_offset <= start,
+                    // Damage that no rescue can remove, as on a full disk, is left to the recovery.
+                    Err(error)
+                        if error.is_damage() && !self.may_rescue(before.base_offset(), opening) =>
+                    {
+                        false
+                    }
+                    Err(error) => return Err(error),
+                },
+            };
             if is_open {
                 let offsets = start..next.base_offset();
                 self.flaws.add(Flaw { offsets, ..hole });
             }
         }
+        Ok(())
     }
 
     /// Notes the gaps of a compacted log that the inventory cannot judge and its own compaction has not made. A follower
@@ -490,6 +509,8 @@ impl Evidence {
             let segment = &segments[floor(segments, entry.offsets.start)];
             (segment.base_offset() == entry.offsets.start).then_some(segment)
         };
+        // `compare_closed` gives a closed segment its entry's size. So only the last segment, one with an open entry,
+        // or one that the recovery has resized can be smaller.
         let matches_segment =
             |entry: &Listed| segment_of(entry).is_some_and(|segment| segment.size() >= entry.size);
         if self.rescued.is_empty() && self.inventory.iter().all(matches_segment) {

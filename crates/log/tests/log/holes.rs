@@ -39,6 +39,36 @@ fn ending_in_hole() -> Log {
 }
 
 #[test]
+fn a_failed_read_does_not_erase_a_hole_whose_next_segment_is_lost() {
+    let (disk, log) = filled();
+    for number in 5..7 {
+        append(&log, batch(number, &["a"])).unwrap();
+    }
+    log.save_inventory().unwrap();
+    log.close(true).unwrap();
+    drop(log);
+    let first_missing_offset = || {
+        let opening = LogOpening {
+            was_clean: true,
+            recovery_point: 7,
+            ..after_crash(small())
+        };
+        open_simulated(&disk, opening).0.first_missing_offset()
+    };
+
+    disk.erase(&segment(2)).unwrap();
+    assert_eq!(first_missing_offset(), Some(2));
+
+    disk.erase(&segment(4)).unwrap();
+    disk.inject(Fault::once(
+        Operation::Read,
+        "00000000000000000000.log",
+        io::ErrorKind::Other,
+    ));
+    assert_eq!(first_missing_offset(), Some(2));
+}
+
+#[test]
 fn the_loss_of_another_replica_is_not_taken_for_compaction() {
     let source = ending_in_hole();
     source.give_up_offsets(0..i64::MAX, 0).unwrap();
