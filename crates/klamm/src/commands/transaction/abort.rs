@@ -53,6 +53,7 @@ impl Abort {
 
         if let Some(id) = &self.transactional_id {
             self.caution.confirm(|| {
+                let id = printable(id);
                 format!("The open transaction of {id} is aborted, and its producer is fenced.")
             })?;
             hanging::fence(&admin, id).await?;
@@ -73,7 +74,10 @@ impl Abort {
 
             self.caution.confirm(|| {
                 let producers = listed(open.iter().map(|transaction| transaction.producer_id));
-                format!("The open transactions of these producers on {topic}-{index} are aborted:{producers}")
+                format!(
+                    "A transaction that its coordinator knows is aborted on all of its partitions, and its producer \
+                     is fenced. The open transactions of these producers on {topic}-{index} are aborted:{producers}"
+                )
             })?;
             // `abort` returns the transactional id if a coordinator knew the transaction.
             for transaction in open {
