@@ -183,7 +183,7 @@ async fn describe_partition(
 
     match end_offset(broker, key.topic_id, topic, key.partition).await {
         Ok(end_offset) => {
-            // The records behind the start offset that are finished already are no lag.
+            // Records at or above the start offset whose delivery is complete do not count as lag.
             described.lag = end_offset - start_offset - i64::from(delivery_complete_count)
         }
         Err(error_code) => {

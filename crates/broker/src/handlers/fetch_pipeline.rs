@@ -21,7 +21,7 @@ use crate::replicas::partition::Reader;
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, Responder};
 
-/// Whether a follower asks for the extension, and gets it.
+/// Whether the request is from a follower that asks for pipelining, and this broker allows it.
 pub(super) fn is_meant(
     context: &RequestContext<'_>,
     request: &FetchRequest<'_>,
@@ -76,7 +76,7 @@ pub(super) fn handle(
     })))
 }
 
-/// Returns what the request tells the queue. It takes the partitions out of `session`.
+/// Converts the request into an entry for the queue. It takes the partitions out of `session`.
 fn arrival(
     context: &RequestContext<'_>,
     request: &FetchRequest<'_>,

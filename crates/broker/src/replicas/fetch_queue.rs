@@ -1,12 +1,20 @@
-//! The fetches that a follower has in flight on one connection, and the driver of its pipeline machine.
+//! The fetches that a follower has in flight on one connection, on the leader's side.
+//! The queue drives a [`Pipeline`], the state machine that knows what has been sent.
 //!
-//! What a fetch acknowledges counts when it arrives. It is then answered in its turn, when the one before it has been.
+//! A fetch *names* a partition by listing it with its *position*, the end of the follower's log. The position is
+//! *counted* on arrival: the leader takes it as the follower's progress, for the high watermark and the ISR.
+//!
+//! A fetch's *turn* begins when the one before it is answered. Its *plan* lists the partitions and offsets to read.
 //! Only the fetch whose turn it is reads logs and waits for records, and it does so as any other fetch of a session.
 //!
 //! Locks are taken in this order: the queue's, a partition's, a session's.
 //!
 //! An answer goes on where the one before it has ended, and such a series for a partition is a *run*. The follower's
-//! *window* limits the bytes of records in the answers that it has not taken yet.
+//! *window* limits the bytes of records in the answers that it has not *taken* (processed) yet.
+//!
+//! A *refusal* is an error or a diverging epoch for a partition, and ends its run. The partition is then *held*:
+//! answers leave it out until the follower begins a new run. A partition that the follower fetches *stepwise* is also
+//! held after each answer with records, until these are acknowledged.
 
 use std::fmt;
 use std::sync::Arc;
@@ -38,11 +46,11 @@ struct QueuedFetches {
     last_number: u64,
     /// The fetches up to this number are answered without a wait.
     hurried_through: u64,
-    /// The follower's incarnation and the time, as of the latest fetch.
+    /// The sender of the latest fetch, and when it arrived.
     last_heard: Option<(Reader, Instant)>,
     /// Closes when the latest fetch has been answered.
     last_answered: Option<oneshot::Receiver<()>>,
-    /// The number of the fetch that has been planned and is not answered yet.
+    /// The number of the fetch that has been planned and is not answered yet, and the handle that ends its wait.
     waiting: Option<(u64, WaitEnder)>,
 }
 
@@ -65,7 +73,7 @@ pub(crate) struct Arrival {
 pub(crate) struct NamedPartition {
     pub(crate) key: PartitionKey,
     pub(crate) named: Named,
-    /// The replica here. `None` if the position does not count.
+    /// The local replica. `None` if its lookup failed or the session is outdated. The position is not counted then.
     pub(crate) partition: Option<Arc<Partition>>,
 }
 
@@ -84,7 +92,7 @@ pub(crate) struct Turn {
 
 /// What a fetch asks for once it is its turn.
 pub(crate) struct Begun {
-    /// The follower in its newest incarnation.
+    /// The follower, as the latest fetch identifies it.
     pub(crate) reader: Reader,
     /// How long it may still wait for records.
     pub(crate) wait: Duration,
@@ -101,7 +109,7 @@ pub(crate) fn fetches_max(replicas: &Replicas) -> usize {
 }
 
 impl FetchQueue {
-    /// Counts what a fetch acknowledges, and gives it the last place.
+    /// Counts the positions that a fetch names, and puts it at the end of the queue.
     pub(crate) fn join(self: &Arc<Self>, replicas: &Replicas, arrival: Arrival) -> Turn {
         let mut state = self.state.lock();
         if arrival.is_first {
@@ -211,7 +219,8 @@ impl Turn {
         }
     }
 
-    /// Moves the session's plan to where the earlier answers have ended, and leaves out what is held.
+    /// Moves the session's plan to where the earlier answers have ended, and removes the held partitions from it.
+    /// If the window is full, it removes all.
     pub(crate) fn continue_runs(
         &mut self,
         planned: &mut Vec<(PartitionKey, Wanted)>,
@@ -227,14 +236,14 @@ impl Turn {
 
         let Some(session) = session else { return };
         let ender = session.wait_ender();
-        // The follower learns of the offer from the first answer, and sends no further fetch until then.
+        // The first answer tells the follower how many fetches it may have in flight. It sends no more until then.
         if self.is_first || self.number <= state.hurried_through {
             ender.end_wait();
         }
         state.waiting = Some((self.number, ender));
     }
 
-    /// Counts the planned partitions that no fetch has named lately.
+    /// Counts the unchanged positions of planned partitions again, so that an idle follower stays in the ISR.
     pub(crate) fn count_unnamed<'p>(
         &self,
         replicas: &Replicas,
@@ -249,7 +258,10 @@ impl Turn {
         }
     }
 
-    /// Notes a partition's part of the answer, which was read from `wanted`. Returns how the answer says so.
+    /// Advances or ends a partition's run by `fetched`, the result of a read at the position `wanted`.
+    ///
+    /// `partition` is `None` if the lookup of the local replica failed. Returns the answer's field with the run's
+    /// number and the offsets that were read, by which the follower checks that the records continue its log.
     pub(crate) fn note_partition(
         &self,
         key: &PartitionKey,
@@ -259,6 +271,7 @@ impl Turn {
     ) -> KlammRun {
         let mut state = self.queue.state.lock();
         let mut next_offset = wanted.fetch_offset;
+        // For a follower, only an error or a diverging epoch is urgent. The run ends, or each answer would repeat it.
         if fetched.is_urgent() {
             state.pipeline.note_refusal(key);
         } else if let Some(partition) = partition
@@ -282,7 +295,8 @@ impl Turn {
         }
     }
 
-    /// Notes that the answer leaves, and returns what it says of the pipeline.
+    /// Charges an answer's records to the window. Returns the answer's field that tells the follower how many fetches
+    /// it may have in flight, and how long this one has spent on the leader.
     pub(crate) fn note_answer(&self, replicas: &Replicas, record_bytes: usize) -> KlammOffer {
         self.queue.state.lock().pipeline.note_answer(record_bytes);
         KlammOffer {
@@ -306,14 +320,14 @@ impl Drop for Turn {
     fn drop(&mut self) {
         let mut state = self.queue.state.lock();
         state.waiting.take_if(|(number, _)| *number == self.number);
-        // The changes of a refused fetch are lost, so the follower has to begin a new session.
+        // If the session has rejected the fetch, its changes are lost, and the follower has to begin a new session.
         if !self.is_planned {
             state.pipeline = Pipeline::default();
         }
     }
 }
 
-/// Tells the leader machine of a follower's position, and proposes the change of the ISR that follows from it.
+/// Tells the partition of a follower's position, and proposes the change of the ISR that follows from it.
 fn count(
     replicas: &Replicas,
     partition: &Arc<Partition>,

@@ -1,8 +1,10 @@
 //! A fetcher that keeps several fetches in flight (docs/decisions/043-pipelined-fetches.md).
 //!
-//! Each answer is replaced by a fetch, which acknowledges it. News, such as another partition, get a fetch of their own.
+//! After an answer, the fetcher sends a new fetch, which acknowledges it. *News* is what the leader has yet to hear,
+//! such as an added partition, and gets a fetch of its own. The leader's *offer*, a field of each answer, says how many
+//! fetches may be in flight and how long the leader has kept this one.
 //!
-//! A login, a question to the leader and a move to another worker need an idle connection. The fetcher then *drains* it: it
+//! A login, a query for offsets and a move to another worker need an idle connection. The fetcher then *drains* it: it
 //! sends a fetch without a wait, which ends the waits of all earlier ones, and takes their answers.
 //!
 //! The *window* limits the fetches and the bytes in flight. A *run* is a series of answers for a partition, each of
@@ -31,8 +33,8 @@ use crate::limits::{
 use crate::peers::{PeerConnection, PeerError};
 use crate::replicas::Replicas;
 
-/// The answers that have already arrived are acknowledged together, up to so many parts of the window. With more, the
-/// leader would run out of room meanwhile.
+/// Answers that have already arrived are acknowledged together, until their bytes reach the window divided by this.
+/// With larger groups, the leader would fill the window while it waits for the acknowledgement.
 const ACKNOWLEDGEMENTS_PER_WINDOW: usize = 4;
 
 /// The fetches in flight on one connection.
@@ -40,19 +42,20 @@ pub(super) struct InFlight {
     /// The oldest first.
     fetches: VecDeque<SentFetch>,
     window: Window,
+    /// This fetcher's part of the node's budget for bytes in flight.
     share: Share,
-    /// The window as the latest fetch has told it.
+    /// The size of the window that the latest fetch has sent to the leader.
     window_bytes: usize,
     /// The answers of this session so far.
     taken_answers: i64,
-    /// The bytes of records since the latest fetch, for which the leader has no room back yet.
+    /// The bytes of records received since the latest fetch. The leader still counts them against the window.
     untold_bytes: usize,
-    /// Whether the latest answer had no news.
+    /// Whether the latest answer had no partitions.
     is_idle: bool,
     /// The origin of the window's clock.
     began_at: Instant,
     answered_at: Instant,
-    /// When the connection counts as silent, if a new partition waits for a sign of life.
+    /// When the connection is given up unless an answer arrives. Only an added partition sets it.
     give_up_at: Option<Instant>,
 }
 
@@ -98,7 +101,7 @@ impl InFlight {
         }
     }
 
-    /// Returns what the next fetch says of the pipeline.
+    /// Resizes the window within the budget. Returns the next fetch's field with the window and the count of answers.
     fn tell(&mut self, window_bytes_min: usize) -> KlammPipeline {
         let wanted_bytes = self.window.bytes().saturating_sub(window_bytes_min);
         self.window_bytes = window_bytes_min + self.share.resize(wanted_bytes);
@@ -249,7 +252,7 @@ impl Task {
             return Ok(Drain::Begun);
         }
 
-        // A fetch acknowledges records, so those that owe a flush get it first. The window allows for that time.
+        // A fetch acknowledges records, so any flush that is due comes first. The window allows for that time.
         let began_at = Instant::now();
         if self.prepare_request(now_ms).await {
             let flush_us = began_at.elapsed().as_micros() as u64;
@@ -334,7 +337,7 @@ impl Task {
     }
 }
 
-/// Returns the time that a fetch and its answer have spent on the line.
+/// Returns the time that a fetch and its answer have spent in the network.
 fn round_trip_us(elapsed: Duration, offer: &KlammOffer) -> u64 {
     (elapsed.as_micros() as u64).saturating_sub(offer.held_micros.max(0) as u64)
 }
