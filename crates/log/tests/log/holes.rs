@@ -44,6 +44,8 @@ fn a_failed_read_does_not_erase_a_hole_whose_next_segment_is_lost() {
     for number in 5..7 {
         append(&log, batch(number, &["a"])).unwrap();
     }
+    // The inventory lists only durable segments.
+    log.flush(7).unwrap();
     log.save_inventory().unwrap();
     log.close(true).unwrap();
     drop(log);
