@@ -134,7 +134,7 @@ impl Evidence {
         self.drop_deleted_holes(listing, opening);
         self.note_lost_start(listing, opening);
         self.widen_holes(&segments, opening)?;
-        self.note_unexplained(&segments, opening);
+        self.note_unexplained(&segments, opening)?;
 
         // This must follow the widening, or it would drop a hole whose next segment is lost too. A hole that still ends
         // at no segment was truncated since, or was stored for a rewrite or a roll that a crash has prevented.
@@ -210,9 +210,16 @@ impl Evidence {
 
     /// Notes the gaps of a compacted log that the inventory cannot judge and its own compaction has not made. A follower
     /// may have copied such a gap, so only the other replicas can tell whether it had records.
-    fn note_unexplained(&mut self, segments: &Segments, opening: &LogOpening) {
+    ///
+    /// # Errors
+    /// If a read fails. A later read may succeed and show nothing, so the search is repeated after a rescue or restart.
+    fn note_unexplained(
+        &mut self,
+        segments: &Segments,
+        opening: &LogOpening,
+    ) -> Result<(), StorageError> {
         if !opening.config.compact || !opening.is_own || opening.is_contiguous {
-            return;
+            return Ok(());
         }
 
         let uncompacted_from = opening.compacted_to.max(opening.log_start_offset);
@@ -225,9 +232,11 @@ impl Evidence {
                 continue;
             }
 
-            // The recovery or the first read meets a damaged segment again.
-            let Ok(next_offset) = pair[0].find_next_offset() else {
-                continue;
+            let next_offset = match pair[0].find_next_offset() {
+                Ok(next_offset) => next_offset,
+                // The recovery or the first read meets a damaged, short or missing file again.
+                Err(error) if error.may_be_of_a_cut() => continue,
+                Err(error) => return Err(error),
             };
             let start = next_offset.max(uncompacted_from);
             if start < end && !self.flaws.touches(start..end) {
@@ -236,6 +245,7 @@ impl Evidence {
                     .add(Flaw::new(FlawKind::Unexplained, start..end, cause));
             }
         }
+        Ok(())
     }
 
     /// Drops the holes that eviction or retention has passed since the flaws were stored. Such a hole would move the

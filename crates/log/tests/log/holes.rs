@@ -71,6 +71,27 @@ fn a_failed_read_does_not_erase_a_hole_whose_next_segment_is_lost() {
 }
 
 #[test]
+fn a_failed_read_does_not_hide_a_lost_segment_of_a_compacted_log() {
+    let (disk, _) = filled();
+    disk.erase(&segment(2)).unwrap();
+    disk.inject(Fault::once(
+        Operation::Read,
+        "00000000000000000000.log",
+        io::ErrorKind::Other,
+    ));
+    let compacted = LogConfig {
+        compact: true,
+        ..small()
+    };
+
+    let (log, _) = open_simulated(&disk, after_crash(compacted));
+    let flaws = log.flaws();
+    assert_eq!(flaws.len(), 1);
+    assert_eq!(flaws[0].kind, FlawKind::Unexplained);
+    assert_eq!(flaws[0].offsets, 2..4);
+}
+
+#[test]
 fn the_loss_of_another_replica_is_not_taken_for_compaction() {
     let source = ending_in_hole();
     source.give_up_offsets(0..i64::MAX, 0).unwrap();
