@@ -71,8 +71,35 @@ impl Position {
     }
 }
 
+/// Whether a member of a stored offset has the wrong type. A null counts as missing.
+///
+/// A default in the place of such a member would repeat rows, or skip the check of the server's history.
+pub(super) fn is_malformed(offset: &Map) -> bool {
+    let has_other = |names: &[&str], fits: fn(&Value) -> bool| {
+        let mut members = names.iter().filter_map(|&name| offset.get(name));
+        members.any(|member| !member.is_null() && !fits(member))
+    };
+    let numbers = [
+        "commit_lsn",
+        "lsn",
+        "sequence",
+        "ts_us",
+        "lsn_commit",
+        "lsn_events_processed",
+        "txId",
+    ];
+    let flags = ["snapshot_completed", "last_snapshot_record"];
+
+    has_other(&numbers, |member| member.as_i64().is_some())
+        || has_other(&flags, |member| member.as_bool().is_some())
+        || has_other(&["messageType"], |member| member.as_str().is_some())
+        || has_other(&["snapshot"], |member| {
+            member.as_bool().is_some() || member.as_str().is_some()
+        })
+}
+
 impl Resume {
-    /// `None` for an offset within the first snapshot.
+    /// `None` for an offset within the first snapshot. The caller has refused an offset that [`is_malformed`].
     pub(super) fn from_offset(offset: &Map) -> Option<Self> {
         let number = |name| offset.get(name).and_then(Value::as_i64);
         let Some(commit_lsn) = number("commit_lsn") else {
@@ -180,6 +207,26 @@ mod tests {
             resume(r#"{"snapshot_table":"t","snapshot_key":"[]"}"#),
             None
         );
+    }
+
+    #[test]
+    fn a_member_of_the_wrong_type_makes_an_offset_malformed() {
+        for (name, right, wrong) in [
+            ("commit_lsn", "9", r#""0/9""#),
+            ("sequence", "1", "1.5"),
+            ("ts_us", "7", "true"),
+            ("snapshot", "true", "1"),
+            ("snapshot", r#""INITIAL""#, "1"),
+            ("snapshot_completed", "false", "0"),
+            ("messageType", r#""INSERT""#, "1"),
+        ] {
+            let found = [right, "null", wrong].map(|value| {
+                let text = format!(r#"{{"lsn":5,"{name}":{value}}}"#);
+                let offset = json::from_slice(text.as_bytes()).unwrap();
+                is_malformed(offset.as_map().unwrap())
+            });
+            assert_eq!(found, [false, false, true], "{name}");
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@ use super::connection::{Connection, SHUTTING_DOWN};
 use super::hidden::{self, Hidden};
 use super::identity::Identity;
 use super::pgoutput::{Row, malformed};
-use super::position::{Position, Resume};
+use super::position::{Position, Resume, is_malformed};
 use super::settings::Capture;
 use super::source::Origin;
 use super::table::Table;
@@ -40,6 +40,9 @@ pub(super) async fn take_alone(
         .offset(&capture.common.partition())
         .await?
         .unwrap_or_default();
+    if is_malformed(&offset) {
+        return Err(capture.halt("the stored offset is malformed"));
+    }
     // An offset from which a stream could resume means that the snapshot is complete.
     if Resume::from_offset(&offset).is_some() {
         return Ok(());

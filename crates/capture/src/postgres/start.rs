@@ -11,7 +11,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::connection::Connection;
 use super::hidden::{self, Hidden};
 use super::identity::{self, Identity, Publication, Slot, System};
-use super::position::Resume;
+use super::position::{Resume, is_malformed};
 use super::rewrites::{self, Rewrites};
 use super::settings::{Capture, SnapshotMode};
 use super::{catalog, membership, publication, snapshot, watch};
@@ -50,6 +50,9 @@ pub(super) async fn run(
     // look like that of another client.
     let mut slot = catalog::slot(connection, &capture.slot).await?;
     let mut offset = context.offset(&common.partition()).await?;
+    if offset.as_ref().is_some_and(is_malformed) {
+        return Err(capture.halt("the stored offset is malformed"));
+    }
     let malformed = || capture.halt("the stored identity is malformed");
     let stored = context.offset(&common.partition_of(Identity::PART)).await?;
     let mut stored = stored
