@@ -119,6 +119,7 @@ impl Registration {
             .initial_broker_registration_timeout_ms
             .max(0) as u64;
         let deadline = Instant::now() + Duration::from_millis(patience_ms);
+        let mut previous_reason: Option<String> = None;
 
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -144,7 +145,11 @@ impl Registration {
                 Err(unavailable) => {
                     // If the node knows what keeps it out of the quorum, that says more than the failed request.
                     let obstacle = broker.controller().status().obstacle();
-                    obstacle.unwrap_or_else(|| unavailable.to_string())
+                    // The last request may have had no time for an answer, so the reason before it still holds.
+                    let was_cut_short = left < Duration::from_millis(DUPLICATE_RETRY_MS);
+                    obstacle
+                        .or(previous_reason.filter(|_| was_cut_short))
+                        .unwrap_or_else(|| unavailable.to_string())
                 }
             };
 
@@ -155,6 +160,7 @@ impl Registration {
                     reason,
                 });
             }
+            previous_reason = Some(reason);
             sleep_ms(DUPLICATE_RETRY_MS).await;
         }
     }
