@@ -249,10 +249,11 @@ impl Tier {
 
         let mut replay = self.state.replay.lock();
         // Another call may have started over since the last read.
-        if replay.topic_id == home.topic_id && replay.catalog.position(index) >= end_offset {
-            replay.caught_up.insert(index);
-            replay.replayed.insert(index);
+        if replay.topic_id != home.topic_id || replay.catalog.position(index) < end_offset {
+            return Err(TierError::Outdated);
         }
+        replay.caught_up.insert(index);
+        replay.replayed.insert(index);
         Ok(())
     }
 
@@ -260,6 +261,10 @@ impl Tier {
     async fn start_over(&self, home: &Home) -> Result<i64, TierError> {
         let start = self.offset_of(home, EARLIEST).await?;
         let mut replay = self.state.replay.lock();
+        // Another call has found a new topic meanwhile, and `start` may be an offset of the old one.
+        if replay.topic_id != home.topic_id {
+            return Err(TierError::Outdated);
+        }
         replay.caught_up.remove(&home.index);
         replay.catalog.start_over(home.index, start);
         replay.check_invariants();
