@@ -295,6 +295,7 @@ impl Feed {
     /// them for a rebuild.
     async fn explain(&mut self, record: &SinkRecord, error: &Error, needs: Needs) -> Error {
         let mut message = format!("{error} (table {}", self.target.name);
+        // Only in an upsert's table does the key identify a row, which now lacks this change.
         if let Some(key) = key_text(record)
             && self.settings.shaping.is_upsert
         {
@@ -541,6 +542,7 @@ impl Feed {
     fn go_on(&mut self, columns: Option<Arc<Columns>>, mark: Mark, epoch_ends: &Offsets) {
         self.warn_of_appends(columns.as_deref());
         self.resume = Resume::begin(&self.context, self.assigned(), &mark, epoch_ends);
+        // Only upserts delete rows by tombstones, so only they are harmed if compaction removes one unread.
         self.expiry = self
             .settings
             .shaping

@@ -83,6 +83,7 @@ impl Rows {
         let settings = &*self.settings;
         let record = &records[0];
         let start = self.batch.bytes.len();
+        // An upsert's table remembers whether the topic has Debezium's change events or plain rows.
         let has_events = self
             .columns
             .as_ref()
@@ -118,6 +119,7 @@ impl Rows {
         let schemas = change.schemas();
         let is_same =
             |known: &[Option<data::Schema>; 2]| known.iter().map(Option::as_ref).eq(schemas);
+        // A delete writes only its key, so its schemas are examined only if that does not fit.
         let is_known = change.is_delete() || self.known_schemas.iter().rev().any(is_same);
         let bytes = &mut self.batch.bytes;
         // The first attempt passes `allows_rescue` as false. A new schema is examined even if its row fits, since it
@@ -126,8 +128,13 @@ impl Rows {
         if written.is_err() || !is_known {
             match needs(shape) {
                 Ok(None) => {}
-                // The row fits as it is, so the table need not take columns that it cannot have.
+                // The row fits as it is, but the table cannot follow its schema: the columns cannot be inferred, or
+                // are too many, or the row would not fit the changed table. So the table stays as it is, even if the
+                // schema also widens, renames or drops a column.
                 Err(_) if written.is_ok() => {}
+                // This is the same case with a rescue column in the settings. Instead of the error, `needs` then
+                // returns a fallback that relies on that column, and marks it with `needs_rescue`. The present
+                // columns take the row without a rescue, so the whole fallback is ignored.
                 Ok(Some(wanted)) if written.is_ok() && wanted.needs_rescue => {}
                 other => {
                     bytes.truncate(start);
@@ -161,6 +168,8 @@ impl Rows {
                 .stamp(record.original_partition, record.timestamp_ms)
                 .write(bytes);
         }
+        // A schema that the table could not follow is remembered too, or each of its records would repeat the
+        // attempt. A later row of it that does not fit is still examined above.
         if !is_known {
             self.known_schemas
                 .drain(..self.known_schemas.len().saturating_sub(SCHEMAS_MAX));
