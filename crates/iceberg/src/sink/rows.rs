@@ -171,8 +171,9 @@ impl Rows {
         // A schema that the table could not follow is remembered too, or each of its records would repeat the
         // attempt. A later row of it that does not fit is still examined above.
         if !is_known {
+            // The oldest pair makes room for the new one.
             self.known_schemas
-                .drain(..self.known_schemas.len().saturating_sub(SCHEMAS_MAX));
+                .drain(..self.known_schemas.len().saturating_sub(SCHEMAS_MAX - 1));
             self.known_schemas
                 .push(schemas.map(|schema| schema.cloned()));
         }
