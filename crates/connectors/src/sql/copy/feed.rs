@@ -38,7 +38,7 @@ pub(super) struct Feed {
     examined_at: Instant,
     /// The last record whose definition the table was given.
     aligned: Option<SinkRecord>,
-    /// The last failure, until a record is written.
+    /// The last failure, until a record is written or an examination shows that it is over.
     failure: Option<Failure>,
 }
 
@@ -55,6 +55,8 @@ enum TargetTable {
 struct Failure {
     reason: String,
     pause: Duration,
+    /// Whether it left records to be read again. Otherwise only the examination of the table failed.
+    has_unwritten: bool,
 }
 
 impl Feed {
@@ -117,7 +119,11 @@ impl Feed {
             .failure
             .as_ref()
             .map_or(PAUSE_MIN, |earlier| (2 * earlier.pause).min(PAUSE_MAX));
-        self.failure = Some(Failure { reason, pause });
+        self.failure = Some(Failure {
+            reason,
+            pause,
+            has_unwritten: !records.is_empty(),
+        });
         self.state = TargetTable::Unknown(Some(Instant::now() + pause));
         target.context.pause(std::slice::from_ref(&self.partition));
         Ok(())
@@ -145,6 +151,9 @@ impl Feed {
                 self.aligned = None;
                 // Otherwise `step` would seek to these records instead of the start.
                 *records = &[];
+                // A failed examination is over now. A failure with unwritten records, such as a refused CREATE TABLE,
+                // may repeat when they come again, so it stays in the report and its pause keeps growing.
+                self.failure = self.failure.take().filter(|failure| failure.has_unwritten);
             } else if self.lag(&target.context) == Some(0) && records.is_empty() {
                 // No record is left whose write would clear the failure.
                 self.failure = None;
