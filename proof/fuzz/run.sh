@@ -11,7 +11,7 @@ shift; [ $# -eq 0 ] || shift
 host=$(rustc -vV | sed -n 's/^host: //p')
 coverage="-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
 -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
--Cllvm-args=-sanitizer-coverage-trace-compares -Clink-dead-code"
+-Cllvm-args=-sanitizer-coverage-trace-compares"
 RUSTFLAGS="--cfg fuzzing $coverage" cargo build --quiet --profile fuzz --locked --target "$host" --features libfuzzer --bin "$target"
 
 built=${CARGO_TARGET_DIR:-../../target}/$host/fuzz
