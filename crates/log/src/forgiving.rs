@@ -60,6 +60,7 @@ impl File for Forgiving<'_> {
                 Ok(_) => {}
                 Err(error) if is_shortage(&error) => return Err(error),
                 Err(_) => {
+                    // A survey of the segment reads this flag, to tell these zeros from those that the file has.
                     self.has_forgiven.store(true, Ordering::Relaxed);
                     sector.fill(0);
                 }

@@ -536,6 +536,7 @@ impl LogDirs {
             log: Arc::clone(&log),
             directory: Arc::clone(directory),
         };
+        // `create` refuses a reserved name, so no topic's partition can take this folder.
         self.contents.write().reserved.insert(partition.clone());
         self.contents
             .write()

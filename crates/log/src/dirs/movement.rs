@@ -225,6 +225,8 @@ impl LogDirs {
             &future.directory,
             future.log.rename(&future.directory.path().join(name)),
         )?;
+        // The new name is durable before the caller puts the old folder into the trash. After a crash in between, a
+        // start finds both folders, and `drop_copy` takes one out.
         self.on(&future.directory, future.log.sync_names())?;
 
         let mut contents = self.contents.write();

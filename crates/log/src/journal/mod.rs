@@ -203,6 +203,7 @@ impl Journal {
         let fits = files.position == 0 || files.position + entries.len() as u64 <= self.file_bytes;
         if !fits && state.older == OlderFile::Free {
             files.begin_generation();
+            // `take_retirement` now hands out the flushes that free the older file.
             state.older = OlderFile::Needed(state.durable);
         }
 
@@ -213,6 +214,7 @@ impl Journal {
         let mut state = self.state.lock();
         if appended.is_ok() {
             state.durable = last;
+            // A full journal takes no records until that retirement, and the logs flush their own files meanwhile.
             state.is_full = files.position >= self.file_bytes && state.older != OlderFile::Free;
         } else {
             // The entries go back in front of those that were added meanwhile.

@@ -204,6 +204,7 @@ impl Log {
             journal,
             sequence,
             end_offset,
+            // A truncation changes the era, and `commit_entry` then leaves the durable offset as it is.
             era: state.era,
         })
     }

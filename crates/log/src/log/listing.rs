@@ -97,6 +97,7 @@ impl Listing {
             }
         }
 
+        // The recovery rebuilds the time index together with a missing offset index.
         let lacks_index = |offset: &&i64| !indexes.contains(&(**offset, FileKind::OffsetIndex));
         listing.without_index = listing.logs.keys().filter(lacks_index).copied().collect();
         let with_aborts = indexes

@@ -87,6 +87,7 @@ impl Log {
         state: &mut LockedState,
         offset: i64,
         now_ms: i64,
+        // The new state lacks the records of the remaining holes. As gaps, they make `fill` come here again.
     ) -> Result<(), StorageError> {
         self.mark_gaps(state, i64::MIN..i64::MAX)?;
 

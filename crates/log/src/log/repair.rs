@@ -103,6 +103,7 @@ impl Log {
     /// Returns what this log has of `offsets`, up to about `bytes_max`. The bytes are checked even if they were before.
     /// Waits for the disk.
     pub fn offer(&self, offsets: Range<i64>, bytes_max: usize) -> Result<Offer, ReadError> {
+        // The asking replica compares its own leader epoch at this offset, to refuse batches of another history.
         let witness_offset = offsets.end.min(self.log_end_offset() - 1);
         let mut offer = Offer {
             witness_offset,

@@ -167,6 +167,7 @@ impl Log {
             producers,
             snapshots,
             epochs,
+            // A log with flaws gets no summary.
             flaws: FlawList::default(),
             inventory,
             purged_offset,

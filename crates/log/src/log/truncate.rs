@@ -116,6 +116,7 @@ impl Log {
         // The recovery point is lowered before any file changes, since what is appended above it
         // later is not flushed.
         exclusion.set_recovery_point(self.recovery_point().min(offset));
+        // A journal entry that is still being synced must not raise the durable offset over the cut.
         self.journaled.note_cut(offset);
         state.is_changed = true;
 

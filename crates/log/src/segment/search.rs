@@ -145,6 +145,7 @@ impl Segment {
     ) -> Result<Option<RecordPosition>, StorageError> {
         let size = self.size();
         let entry = self.time_index.lookup(timestamp)?;
+        // The time index has no checksum, so an entry counts only if its batch has that timestamp.
         let confirmed = entry.map(|entry| self.confirmed(entry, size)).transpose()?;
         let hint = confirmed
             .flatten()

@@ -78,7 +78,8 @@ impl Retention<'_> {
         let is_replicated = header.next_offset() <= self.replicated_offset;
         let is_past =
             is_replicated && horizon_ms.is_some_and(|horizon_ms| horizon_ms <= self.now_ms);
-        // The batch may lose its tombstones or its marker below.
+        // The batch may lose its tombstones or its marker below. `Log::replace` stores this offset before the swap, so
+        // that no repair brings back the records that they were for.
         if is_past && (is_obsolete || !is_control) {
             self.purged_offset
                 .set(self.purged_offset.get().max(header.next_offset()));

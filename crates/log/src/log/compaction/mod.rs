@@ -153,6 +153,7 @@ impl Log {
         limits: CleanerLimits<'_>,
         now_ms: i64,
     ) -> Result<Compacted, CompactionError> {
+        // Inspections, repairs and joins write files of the same names.
         let _rewriting = self.rewriting.lock();
         let round = Round::new(self, limits, cleanable.cuts);
         let result = self.compact_round(cleanable, &round, now_ms);
@@ -173,6 +174,7 @@ impl Log {
             }
             Err(CompactionError::Interrupted | CompactionError::Storage(_)) => return result,
         };
+        // `awaits_repair` reads this to put further rounds off for a while, unless the damage is deleted or truncated.
         *self.damage.lock() = damaged_offset.map(|offset| Damage {
             offset,
             cuts: cleanable.cuts,

@@ -38,12 +38,14 @@ impl Log {
         // The directory's journal must not replay old bytes into the new file after a crash.
         self.leave_journal(&exclusion)?;
 
-        // The inventory loses the old segments first, or a start would take their replacement for damage.
+        // The inventory loses the old segments first, or a start would take their replacement for damage. The
+        // `save_inventory` of a later checkpoint lists the new segment, or the old ones again after an error.
         let last_base_offset = group[group.len() - 1].base_offset();
         self.unlist_for_rewrite(
             &mut self.lock(),
             cleaned.base_offset()..last_base_offset + 1,
         )?;
+        // This sync is for the entries that stay: a start drops a torn inventory, and would miss a lost segment.
         self.sync_inventory()?;
 
         cleaned
@@ -52,8 +54,11 @@ impl Log {
             .map_err(|e| self.failed(e))?;
 
         let mut state = self.lock();
+        // After an error in the next two steps, `compact_group` removes the `.swap` files without a sync. A crash
+        // before the folder's next sync may thus still finish the replacement.
         let segments = self.check_unchanged(&state, group, retention.cuts)?;
-        // The inventory may have been saved while the lock was free.
+        // A checkpoint may have listed the old segments again while the lock was free. Replacing that file is a change
+        // of names, so it is durable no later than the renames below. The next `sync_inventory` syncs its content.
         self.unlist_for_rewrite(&mut state, cleaned.base_offset()..last_base_offset + 1)?;
 
         *has_swap_begun = true;
@@ -112,6 +117,7 @@ impl Log {
 
         for segment in group {
             segment.mark_deleted()?;
+            // Readers may still use the files, so they are removed only when the deletion is due, or by the next start.
             state.deletions.push(Deletion {
                 due_ms,
                 segment: Arc::clone(segment),

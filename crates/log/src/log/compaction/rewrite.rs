@@ -47,7 +47,8 @@ impl Log {
         });
 
         if result.is_err() && !has_swap_begun {
-            // Should that fail as well, the next round or start removes them.
+            // Should that fail as well, the next round or start removes `.cleaned` files. A start installs `.swap`
+            // files instead.
             let _ = cleaned.remove_files();
         }
         result
