@@ -168,6 +168,7 @@ async fn run_streams(
     }
 
     let watched = board.clone();
+    // A refused delivery does not end Streams: `on_failure` slows or pauses the deliveries, and the thread tries again.
     config.set_retry_handler(move |error| target::on_failure(&watched, error));
     let watched = board.clone();
     // A task pauses while it could not write its changelogs.
@@ -234,10 +235,12 @@ fn topology(board: &Arc<Board>) -> Result<Topology, TopologyError> {
 
     let for_tasks = board.clone();
     // A task notes the partition on the board before it forwards a record. `None` leaves the choice to the producer.
+    // One note serves all tasks: `num.stream.threads` is fixed at 1, and the partitioner runs within the forward.
     let as_chosen = || {
         let board = board.clone();
         Produced::<Bytes, Bytes>::new().partitioner(Arc::new(move |_, count| {
-            // Streams may not know of new partitions yet.
+            // Streams may not know of new partitions yet. `Removal::send` sees from the cleared note that its
+            // cancellation has missed its partition, and the task sends it again later.
             let mut notes = board.notes();
             notes.chosen_partition = notes.chosen_partition.filter(|chosen| *chosen < count);
             notes.chosen_partition
@@ -255,6 +258,8 @@ fn topology(board: &Arc<Board>) -> Result<Topology, TopologyError> {
             as_chosen(),
             &[TASK],
         )?
+        // The record that is cancelled or replaced may be in another task's store. So a task passes a cancellation on
+        // through that task's partition of the inbox.
         .add_sink_with(INBOX_SINK, config.inbox.name(), as_chosen(), &[TASK])?;
     for store in ledger::stores() {
         topology.add_state_store(store, &[TASK])?;

@@ -130,6 +130,7 @@ impl Processor<Bytes, Bytes> for Task {
             let skipped = start_offset.min(offset) - ledger.totals.read_offset;
             ledger.note_loss(skipped.max(0) as u64, context.wall_clock_time());
         }
+        // `purge` deletes only below this offset, and a start rewinds the group to it if the group is ahead.
         ledger.totals.read_offset = offset + 1;
         ledger.totals.read_ms = ledger.totals.read_ms.max(append_ms);
 
@@ -371,6 +372,7 @@ impl Task {
         }
 
         let mut is_trial = false;
+        // `target::on_failure` is not told which record was refused. It narrows the search from what is noted here.
         if let Some((first, (_, turn))) = first.zip(allowed) {
             board
                 .notes()

@@ -41,6 +41,7 @@ pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
         if may_deliver {
             for (partition, clock) in clocks {
                 let now_ms = board.config.now_ms();
+                // The barrier holds the tick back while other partitions may have unread cancellations for this one.
                 let Some(tick_ms) = tick_time(board, partition, &clock, now_ms) else {
                     continue;
                 };
@@ -65,6 +66,7 @@ pub(crate) async fn run(board: &Board, producer: &Producer) -> Infallible {
             }
         }
 
+        // A task ends the pause when it publishes its clock, and so does the barrier when it advances.
         let _ = timeout(pause, board.wants_tick.notified()).await;
     }
 }
