@@ -78,19 +78,25 @@ impl Store {
         self.client.lock().objects.clone()
     }
 
-    /// Replaces the client, and returns whether it could. Once the store has wanted checksums, all clients send them.
-    fn open_again(&self, wants_checksums: bool) -> bool {
-        let sends_checksums = wants_checksums || self.client.lock().sends_checksums;
-        let options: &[_] = if sends_checksums { &[CHECKSUMS] } else { &[] };
-        let Some(location) = self.reopen.as_ref().and_then(|reopen| reopen(options)) else {
+    /// Replaces the client, and returns whether it could. The new one sends checksums if the old one did.
+    fn open_again(&self) -> bool {
+        // The lock is held throughout, so that this cannot undo another request's change to checksums.
+        let mut client = self.client.lock();
+        let Some(new) = self.new_client(client.sends_checksums) else {
             return false;
         };
+        *client = new;
+        true
+    }
 
-        *self.client.lock() = Client {
+    /// Returns a client with the present credentials; `None` if the location cannot be opened again.
+    fn new_client(&self, sends_checksums: bool) -> Option<Client> {
+        let options: &[_] = if sends_checksums { &[CHECKSUMS] } else { &[] };
+        let location = self.reopen.as_ref().and_then(|reopen| reopen(options))?;
+        Some(Client {
             objects: location.objects().clone(),
             sends_checksums,
-        };
-        true
+        })
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {
@@ -116,11 +122,11 @@ impl Store {
     }
 
     pub(crate) async fn put(&self, key: &str, content: PutPayload) -> Result<(), Error> {
-        let path = path(key)?;
-        let content = self.sealed(key, content).await?;
+        let path = &path(key)?;
+        let content = &self.sealed(key, content).await?;
         let put = self
-            .request(WRITE, key, || async {
-                self.objects().put(&path, content.clone()).await
+            .request_with(WRITE, key, |client: Client| async move {
+                client.objects.put(path, content.clone()).await
             })
             .await?;
         put.map(drop).ok_or_else(|| self.no_bucket())
@@ -128,12 +134,12 @@ impl Store {
 
     /// Writes an object unless it exists. `false` may also mean that an attempt's answer was lost.
     pub(crate) async fn create(&self, key: &str, content: Bytes) -> Result<bool, Error> {
-        let path = path(key)?;
-        let content = self.sealed(key, content.into()).await?;
-        let create = || async {
-            let objects = self.objects();
+        let path = &path(key)?;
+        let content = &self.sealed(key, content.into()).await?;
+        let create = |client: Client| async move {
+            let objects = client.objects;
             match objects
-                .put_opts(&path, content.clone(), PutMode::Create.into())
+                .put_opts(path, content.clone(), PutMode::Create.into())
                 .await
             {
                 Err(object_store::Error::AlreadyExists { .. })
@@ -144,9 +150,9 @@ impl Store {
                 // S3 also answers 409 to a write that has met another one and has stored nothing, and the client takes
                 // that for an object that exists.
                 Err(object_store::Error::AlreadyExists { source, .. }) => {
-                    match objects.head(&path).await {
+                    match objects.head(path).await {
                         Err(object_store::Error::NotFound { .. }) => {
-                            // `request` retries this kind of error.
+                            // `request_with` retries this kind of error.
                             Err(object_store::Error::Generic {
                                 store: "the store",
                                 source,
@@ -158,7 +164,7 @@ impl Store {
                 outcome => outcome.map(|_| true),
             }
         };
-        self.request(WRITE, key, create)
+        self.request_with(WRITE, key, create)
             .await?
             .ok_or_else(|| self.no_bucket())
     }
@@ -436,13 +442,33 @@ impl Store {
         key: &str,
         attempt: impl Fn() -> F,
     ) -> Result<Option<T>, Error> {
+        self.request_with(verb, key, move |_: Client| attempt())
+            .await
+    }
+
+    /// Like [`Self::request`], and passes the client for each attempt. A write must use that client.
+    async fn request_with<T, F: Future<Output = object_store::Result<T>>>(
+        &self,
+        verb: &str,
+        key: &str,
+        attempt: impl Fn(Client) -> F,
+    ) -> Result<Option<T>, Error> {
         let mut first_failure = None;
         let mut pause = RETRY_PAUSE_MIN;
         let mut has_reopened = false;
-        let mut has_added_checksums = false;
+        // A client with checksums. Other requests get it only once the store has accepted its write.
+        let mut on_trial: Option<Client> = None;
         loop {
-            let error = match attempt().await {
-                Ok(answer) => return Ok(Some(answer)),
+            let client = on_trial
+                .clone()
+                .unwrap_or_else(|| self.client.lock().clone());
+            let error = match attempt(client).await {
+                Ok(answer) => {
+                    if let Some(accepted) = on_trial {
+                        *self.client.lock() = accepted;
+                    }
+                    return Ok(Some(answer));
+                }
                 Err(object_store::Error::NotFound { .. }) => return Ok(None),
                 Err(error) => error,
             };
@@ -451,15 +477,16 @@ impl Store {
             let status = klamm_remote::http_status(&error);
             if matches!(status, Some(400 | 401 | 403))
                 && !replace(&mut has_reopened, true)
-                && self.open_again(/* wants_checksums */ false)
+                && self.open_again()
             {
                 continue;
             }
             if status == Some(400)
                 && verb == WRITE
-                && !replace(&mut has_added_checksums, true)
-                && self.open_again(/* wants_checksums */ true)
+                && on_trial.is_none()
+                && let Some(client) = self.new_client(/* sends_checksums */ true)
             {
+                on_trial = Some(client);
                 continue;
             }
 
@@ -521,6 +548,29 @@ mod tests {
     use object_store::memory::InMemory;
 
     use super::*;
+
+    #[tokio::test]
+    async fn checksums_stay_on_only_if_they_have_helped() {
+        for do_help in [false, true] {
+            let location = StoreLocation::open_folder(&std::env::temp_dir()).unwrap();
+            let store =
+                Store::new(location.clone(), None).reopening(move |_| Some(location.clone()));
+            let write = |client: Client| async move {
+                if do_help && client.sends_checksums {
+                    return Ok(());
+                }
+                Err(object_store::Error::Generic {
+                    store: "S3",
+                    source: "Server returned non-2xx status code: 400 Bad Request".into(),
+                })
+            };
+
+            let written = store.request_with(WRITE, "pack", write).await;
+            assert_eq!(written.is_ok(), do_help);
+            assert!(store.open_again());
+            assert_eq!(store.client.lock().sends_checksums, do_help);
+        }
+    }
 
     #[tokio::test]
     async fn an_empty_range_has_no_bytes() {
