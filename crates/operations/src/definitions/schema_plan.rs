@@ -33,7 +33,7 @@ impl Plan {
         }
 
         let mut new = Vec::new();
-        let mut deleted = Vec::new();
+        let mut deleted: Vec<(Option<i32>, &String, i32)> = Vec::new();
         for (name, wanted) in &want.subjects {
             let present = have.subjects.get(name).unwrap_or(&none);
             self.subject_settings(name, &present.settings, &wanted.settings, &mut locks);
@@ -64,28 +64,26 @@ impl Plan {
                     }
                     // The version is missing, or is soft-deleted and wanted back. A missing one that is wanted as
                     // deleted is registered and then deleted.
-                    Ok(_) => {
-                        new.push((name, version));
-                        if let Some(number) = version.version
-                            && version.is_deleted
-                        {
-                            deleted.push((version.id, name, number));
-                        }
-                    }
+                    Ok(_) => new.push((name, version)),
                 }
             }
         }
 
         self.register(have, new);
+        self.delete_new_versions();
+
         // A schema must be deleted before those that it refers to, which have lower ids.
+        deleted.extend(self.prune_subjects(have, want));
         deleted.sort();
-        self.changes.extend(
-            deleted
-                .into_iter()
-                .rev()
-                .map(|(_, name, number)| Change::DeleteSchema(name.clone(), number)),
-        );
-        self.prune_subjects(have, want);
+        for (_, name, number) in deleted.into_iter().rev() {
+            let deletion = Change::DeleteSchema(name.clone(), number);
+            if want.subjects.contains_key(name) {
+                self.changes.push(deletion);
+            } else {
+                self.prune(deletion);
+            }
+        }
+
         // In reverse order, the registry's own mode comes last.
         self.changes.extend(locks.into_iter().rev());
     }
@@ -192,8 +190,28 @@ impl Plan {
         }
     }
 
+    /// Deletes the versions that the plan registers and that are wanted as deleted. They may have no id yet. Only a
+    /// version that is registered later can refer to one, so the last goes first.
+    fn delete_new_versions(&mut self) {
+        let mut deletions = Vec::new();
+        for change in self.changes.iter().rev() {
+            if let Change::RegisterSchema(name, version) = change
+                && version.is_deleted
+                && let Some(number) = version.version
+            {
+                deletions.push(Change::DeleteSchema(name.clone(), number));
+            }
+        }
+        self.changes.extend(deletions);
+    }
+
+    /// Prunes the settings of unwanted subjects, and returns the id, subject and number of each of their live versions.
     /// Only whole subjects are pruned. Producers add versions by themselves.
-    fn prune_subjects(&mut self, have: &Schemas, want: &Schemas) {
+    fn prune_subjects<'s>(
+        &mut self,
+        have: &'s Schemas,
+        want: &Schemas,
+    ) -> Vec<(Option<i32>, &'s String, i32)> {
         let mut live = Vec::new();
         for (name, subject) in have
             .subjects
@@ -213,10 +231,7 @@ impl Plan {
             );
         }
 
-        live.sort();
-        for (_, name, number) in live.into_iter().rev() {
-            self.prune(Change::DeleteSchema(name.clone(), number));
-        }
+        live
     }
 }
 

@@ -251,6 +251,23 @@ async fn a_schema_is_not_checked_before_its_reference_in_the_same_context_exists
 }
 
 #[test]
+fn a_version_is_deleted_after_those_that_refer_to_it() {
+    let have = "schemas: {subjects: {
+        base: {versions: [{version: 1, id: 1, schema: '1'}]},
+        old: {versions: [{version: 1, id: 2, schema: '2', references: [{name: n, subject: base, version: 1}]}]}}}";
+    let want = "schemas: {subjects: {
+        base: {versions: [{version: 1, id: 1, deleted: true, schema: '1'}]},
+        new: {versions: [{version: 1, deleted: true, schema: '3', references: [{name: n, subject: base, version: 1}]}]}}}";
+    let deletions = [
+        "- subject new: version 1",
+        "- subject old: version 1",
+        "- subject base: version 1",
+    ];
+    assert_eq!(plan(have, want, true)[1..], deletions);
+    assert_eq!(plan(have, want, false)[3], "? - subject old: version 1");
+}
+
+#[test]
 fn references_to_registered_versions_form_no_circle() {
     let have = "schemas: {subjects: {
         a: {versions: [{version: 1, id: 1, schema: '1'}]},
