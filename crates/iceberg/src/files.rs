@@ -254,7 +254,7 @@ impl Files {
 
         let mut properties = self.access.properties.clone();
         if let Some(at) = credential {
-            properties.extend(self.access.credentials[at].config.clone());
+            overlay(&mut properties, self.access.credentials[at].config.clone());
         }
         let location = self.open(root, &properties)?;
         locations.push((root.to_owned(), credential, location.clone()));
@@ -290,6 +290,18 @@ impl Files {
         StoreLocation::open(&url, &with_only(&self.remote, &options), &options)
             .map_err(|error| Error::new(format!("cannot open {root}: {}", error.reason())))
     }
+}
+
+/// Adds settings that override the present ones. A session token is valid only with its own access key, so another key
+/// does not inherit it.
+pub(crate) fn overlay(properties: &mut Properties, overrides: Properties) {
+    if let Some(old) = properties.get("s3.access-key-id")
+        && let Some(new) = overrides.get("s3.access-key-id")
+        && old != new
+    {
+        properties.remove("s3.session-token");
+    }
+    properties.extend(overrides);
 }
 
 /// Credentials among the options are not mixed with those of the connector or its machine.
@@ -356,5 +368,24 @@ fn failed(action: &str, url: &str) -> impl Fn(object_store::Error) -> Error {
             "could not {action} {url}: {}",
             klamm_remote::describe(&error)
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Properties, overlay};
+
+    #[test]
+    fn a_session_token_stays_with_its_access_key() {
+        let key = |id: &str| Properties::from([("s3.access-key-id".to_owned(), id.to_owned())]);
+        let mut properties = key("first");
+        properties.insert("s3.session-token".to_owned(), "token".to_owned());
+
+        overlay(&mut properties, Properties::new());
+        overlay(&mut properties, key("first"));
+        assert!(properties.contains_key("s3.session-token"));
+
+        overlay(&mut properties, key("second"));
+        assert_eq!(properties, key("second"));
     }
 }

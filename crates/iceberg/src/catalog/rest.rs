@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::login::Login;
 use super::{Catalog, Dropped, Loaded, TableName};
-use crate::files::{Access, Credential};
+use crate::files::{Access, Credential, overlay};
 use crate::format::metadata::{Metadata, NewTable, Properties, Requirement, Update};
 use crate::limits::{METADATA_BYTES_MAX, REPORTED_ERROR_BYTES, REQUEST_TIMEOUT};
 use crate::waiter::Waiter;
@@ -215,7 +215,7 @@ impl Catalog for Rest {
 
         let table: TableAnswer<'_> = answer.parsed(&format!("load {name}"))?;
         let mut properties = self.configured()?.clone();
-        properties.extend(table.config.unwrap_or_default());
+        overlay(&mut properties, table.config.unwrap_or_default());
         let access = Access {
             properties,
             credentials: table.storage_credentials.unwrap_or_default(),
