@@ -232,7 +232,11 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
         }),
         ApiKey::CreateDelegationToken => {
             of!(CreateDelegationTokenRequest<'_>, |request| {
-                once(request.owner_principal_name.unwrap_or_default())
+                // A token without a named owner belongs to the requester.
+                once(match request.owner_principal_name.as_deref() {
+                    None | Some("") => context.peer.session.client().principal.name.to_string(),
+                    Some(name) => name.to_owned(),
+                })
             })
         }
         ApiKey::RenewDelegationToken | ApiKey::ExpireDelegationToken => once("a token").collect(),
@@ -312,7 +316,7 @@ fn subjects(context: &RequestContext<'_>, body: &mut Reader<'_>) -> Result<Subje
             let request: extensions::AlterShareStateRequest<'_> = context.decode(body)?;
             // As with MirrorCommit, what a mirror repeats every second is no administrative change.
             let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-            // Only a mirror names a mirror epoch.
+            // A mirror names a mirror epoch. The handler refuses any but the current one of a mirrored topic.
             let is_of_person = partitions.any(|partition| partition.mirror_epoch < 0);
             is_of_person
                 .then_some(&request.group_id)
