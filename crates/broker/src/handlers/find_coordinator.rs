@@ -32,7 +32,7 @@ const SHARE: i8 = 2;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: FindCoordinatorRequest<'_> = context.decode(&mut body)?;
-    // A client without rights must not cause the topic to be created.
+    // A client without rights, or without a valid key, must not cause the topic to be created.
     let topic = topic_of(request.key_type).filter(|_| may_find_any(context, &request));
     let missing = topic.filter(|name| context.broker.image().topics.by_name(name).is_none());
     // A leader is lost if this broker's fetch connection to it has just ended. An answer that could name it waits for
@@ -55,12 +55,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     let responder = context.responder();
     let request = request.into_static();
     let Some(missing) = missing else {
+        // The wait changes nothing, so later requests of the connection may be handled meanwhile.
         return Ok(Outcome::Later(Box::pin(async move {
             broker.replicas().wait_for_successors(names_any).await;
             responder.encode(&answer(&broker, &peer, responder.version, &request, None))
         })));
     };
 
+    // Later requests of the connection may need the topic, so they wait for its creation.
     Ok(Outcome::BlocksConnection(Box::pin(async move {
         let failures = broker
             .coordinators()
@@ -88,6 +90,7 @@ fn may_find_any(context: &RequestContext<'_>, request: &FindCoordinatorRequest<'
         .coordinator_keys
         .iter()
         .chain(only)
+        .filter(|key| is_valid(context.version, request.key_type, key))
         .map(|key| right(request.key_type, key));
     rights.any(|(operation, resource)| {
         context
@@ -95,6 +98,12 @@ fn may_find_any(context: &RequestContext<'_>, request: &FindCoordinatorRequest<'
             .security()
             .may_see(context.peer, operation, resource)
     })
+}
+
+/// Whether a key can have a coordinator. Only the keys of share partitions have a format.
+fn is_valid(version: i16, key_type: i8, key: &str) -> bool {
+    key_type != SHARE
+        || (version >= SHARE_SINCE && ShareStateKey::from_coordinator_key(key).is_some())
 }
 
 /// Returns the topic in which coordinators of this kind keep their state.
@@ -118,7 +127,7 @@ fn is_led_by(image: &MetadataImage, topic: Option<&str>, leaders: &BTreeSet<i32>
 }
 
 /// Builds the response. `not_created` says why the coordinators' topic could not be created, and replaces the message
-/// of each error.
+/// of each `COORDINATOR_NOT_AVAILABLE`.
 fn answer(
     broker: &Broker,
     peer: &Peer,
@@ -129,10 +138,12 @@ fn answer(
     let find = |key: &str| {
         let found = coordinator(broker, peer, version, request.key_type, key);
         match &not_created {
-            Some(reason) if found.error_code.is_error() => Coordinator {
-                error_message: Some(reason.clone().into()),
-                ..found
-            },
+            Some(reason) if found.error_code == ErrorCode::COORDINATOR_NOT_AVAILABLE => {
+                Coordinator {
+                    error_message: Some(reason.clone().into()),
+                    ..found
+                }
+            }
             _ => found,
         }
     };

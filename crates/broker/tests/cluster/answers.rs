@@ -178,6 +178,21 @@ fn find_coordinator_says_why_there_is_none() {
     assert!(message.starts_with(expected), "{message}");
 }
 
+#[test]
+fn an_invalid_key_keeps_its_message_if_the_topic_is_not_created() {
+    let cluster = Cluster::started(SPLIT);
+    let request = FindCoordinatorRequest {
+        key_type: 2,
+        coordinator_keys: vec!["g".into(), "g:AAAAAAAAAAAAAAAAAAAAAg:0".into()],
+        ..Default::default()
+    };
+    let response = cluster.ask(2, &request, 6);
+    assert_eq!(
+        response.coordinators[0].error_message.as_deref(),
+        Some("the key is not groupId:topicId:partition")
+    );
+}
+
 /// Kafka's storage tool leaves the levels that were chosen in a file beside the metadata log.
 #[test]
 fn the_features_that_kafka_formatted_a_folder_with_are_those_of_the_cluster() {
