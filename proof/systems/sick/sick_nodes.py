@@ -19,6 +19,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from itertools import pairwise
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
@@ -142,11 +143,13 @@ def fall_sick(cluster: Cluster, clients: list[Client], work: Path, kind: str, ro
     return faults
 
 
-def last_replica(cluster: Cluster) -> list[str]:
+def last_replica(cluster: Cluster, work: Path) -> list[str]:
     """A partition whose only replica is on a nearly full disk goes on."""
+    # A node that has just been sick leads nothing, so no event would show that it gives way.
+    node = place(cluster, work, "leader")
     cluster.klamm("topic", "create", "single", "--partitions", 3, "--replication-factor", 1)
     begin = time.time()
-    with cluster.nodes[1].filled(30):
+    with node.filled(30):
         until(
             lambda: any("gives way" in it["text"] for it in cluster.events_since(begin)),
             seconds=120,
@@ -212,13 +215,14 @@ def prove(work: Path, commands: dict[str, list[object]], wanted: list[str]) -> l
     with ExitStack() as stack:
         cluster = Cluster(stack, work)
         clients = start_clients(stack, cluster, work, commands)
+        others = {"last-replica": partial(last_replica, cluster, work), "load": partial(load_alone, cluster)}
         for name in wanted:
             kind, _, role = name.partition(":")
             if kind in KINDS:
                 for each in [role] if role else ROLES:
                     faults += [f"{kind}:{each}: {it}" for it in fall_sick(cluster, clients, work, kind, each)]
             else:
-                faults += [f"{kind}: {it}" for it in {"last-replica": last_replica, "load": load_alone}[kind](cluster)]
+                faults += [f"{kind}: {it}" for it in others[kind]()]
         faults += [f"node {node.id} has ended" for node in cluster.nodes.values() if node.process.poll() is not None]
     return faults
 
