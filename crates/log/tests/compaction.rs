@@ -687,6 +687,83 @@ fn an_error_at_any_moment_is_reported_and_loses_nothing() {
     }
 }
 
+/// Has `act` called once the new segment's files durably end with `.swap`, while the log's lock is free.
+fn before_swap(interposed: &InterposedDisk, disk: &SimulatedDisk, act: Box<dyn FnOnce() + Send>) {
+    let again = interposed.clone();
+    let disk = disk.clone();
+    interposed.during(Moment::FolderSync, DIR, move || {
+        if disk_files(&disk, ".swap").is_empty() {
+            before_swap(&again, &disk, act);
+        } else {
+            act();
+        }
+    });
+}
+
+/// Lets `meanwhile` happen just before a swap, and kills the process at each later operation in turn.
+fn assert_no_harm_by_a_kill_after(meanwhile: fn(&Log)) {
+    for operations in 0..20 {
+        let disk = simulated(1);
+        sync_folders(&disk);
+        let interposed = InterposedDisk::new(&disk);
+        let opening = LogOpening {
+            config: Arc::new(config()),
+            ..opening(DIR)
+        };
+        let opened = Log::open(
+            Arc::new(interposed.clone()),
+            OpenFiles::new(100),
+            opening.clone(),
+        );
+        let log = Arc::new(opened.unwrap().0);
+        for key in ["a", "a", "b", "c", "d"] {
+            put(&log, &[(key, Some("1"))]);
+        }
+        roll(&log);
+        let recovery_point = log.flush(log.log_end_offset()).unwrap().recovery_point;
+        let model = state(&log);
+
+        let same_log = log.clone();
+        let same_disk = disk.clone();
+        let act = move || {
+            meanwhile(&same_log);
+            same_disk.crash_after(operations);
+        };
+        before_swap(&interposed, &disk, Box::new(act));
+        let _ = log.compact(&log.cleanable(0).unwrap(), MAP_BYTES, 0);
+        assert!(interposed.is_done());
+
+        drop(log);
+        disk.restart(Crash::Process);
+        let after = LogOpening {
+            is_own: true,
+            was_clean: false,
+            is_contiguous: false,
+            recovery_point,
+            ..opening
+        };
+        let (log, _) = open_simulated(&disk, after);
+        assert!(!log.is_suspect(), "{operations}: {:?}", log.flaws());
+        assert_verified(&disk, &log);
+        assert_eq!(state(&log), model, "{operations}");
+    }
+}
+
+#[test]
+fn a_checkpoint_during_a_swap_does_not_make_it_look_like_damage() {
+    assert_no_harm_by_a_kill_after(|log| log.save_inventory().unwrap());
+}
+
+#[test]
+fn a_refused_swap_leaves_no_new_index_beside_the_old_log_file() {
+    assert_no_harm_by_a_kill_after(|log| {
+        log.set_config(Arc::new(LogConfig {
+            compact: false,
+            ..config()
+        }));
+    });
+}
+
 /// The log file takes its place first, its indexes follow; a stop in between leaves them with the name they
 /// had.
 #[test]

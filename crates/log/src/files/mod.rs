@@ -437,7 +437,8 @@ impl SegmentFile {
     pub(crate) fn change_stage(&self, stage: Stage) -> Result<(), StorageError> {
         let _renaming = self.home.renaming.lock();
         let from = self.path();
-        if self.stage.swap(stage as u8, Ordering::AcqRel) == stage as u8 {
+        let earlier = self.stage.swap(stage as u8, Ordering::AcqRel);
+        if earlier == stage as u8 {
             return Ok(());
         }
 
@@ -452,6 +453,11 @@ impl SegmentFile {
             .on("rename", &from, |disk| disk.rename(&from, &to))
         {
             Err(e) if e.is_not_found() => Ok(()),
+            // The file has kept its name, so a swap that is withdrawn has nothing to undo for it.
+            Err(e) if stage == Stage::Swap => {
+                self.stage.store(earlier, Ordering::Release);
+                Err(e)
+            }
             other => other,
         }
     }

@@ -238,9 +238,10 @@ impl Log {
         }
 
         let mut state = self.lock();
-        // If the segments have changed meanwhile, the next call lists them. A failed log may have segments that the
-        // next start replaces.
-        if state.is_closed || self.is_failed() || !Arc::ptr_eq(&segments, &self.segments.load()) {
+        // If the segments have changed meanwhile, or are about to, the next call lists them. A failed log may have
+        // segments that the next start replaces.
+        let is_outdated = state.is_replacing || !Arc::ptr_eq(&segments, &self.segments.load());
+        if state.is_closed || self.is_failed() || is_outdated {
             return Ok(());
         }
 

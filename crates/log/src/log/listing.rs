@@ -152,6 +152,7 @@ fn finish_swaps(
         .filter(|(_, (_, _, suffix))| *suffix == CLEANED_SUFFIX);
     // Swap files at or above an unfinished segment belong to a replacement that was not complete.
     let unfinished_from = cleaned
+        .clone()
         .map(|(_, (offset, _, _))| *offset)
         .min()
         .unwrap_or(i64::MAX);
@@ -159,13 +160,18 @@ fn finish_swaps(
     // The finished log files replace the segments from their lowest base offset up to their highest end offset.
     let mut replaced: Option<(i64, i64)> = None;
     for (name, (offset, kind, suffix)) in &parsed {
-        if *suffix == CLEANED_SUFFIX || *suffix == SWAP_SUFFIX && *offset >= unfinished_from {
+        if *suffix == SWAP_SUFFIX && *offset >= unfinished_from {
             home.remove_file(name)?;
         } else if *suffix == SWAP_SUFFIX && *kind == FileKind::Log {
             let next = next_offset_of(home, name, *offset)?;
             let (from, to) = replaced.unwrap_or((*offset, next));
             replaced = Some((from.min(*offset), to.max(next)));
         }
+    }
+
+    // These go last, since they tell the next start that the swap files are unfinished.
+    for (name, _) in cleaned {
+        home.remove_file(name)?;
     }
 
     let Some((from, to)) = replaced else {

@@ -149,6 +149,8 @@ struct LockedState {
     inventory: Vec<Listed>,
     /// Whether that file is the only evidence of some damage, and was written since its last sync.
     is_inventory_unsynced: bool,
+    /// Whether compaction has unlisted segments that it is about to replace.
+    is_replacing: bool,
     /// Whether anything was written since the log was opened.
     is_changed: bool,
     is_closed: bool,

@@ -246,6 +246,7 @@ impl Log {
                 deletions: Vec::new(),
                 inventory,
                 is_inventory_unsynced: false,
+                is_replacing: false,
                 is_changed: false,
                 is_closed: false,
                 // The replica has begun no epoch yet.

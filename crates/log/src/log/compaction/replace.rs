@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use super::CompactionError;
 use super::filter::Retention;
+use crate::StorageError;
 use crate::files::Stage;
 use crate::log::retention::Deletion;
 use crate::log::{LockedState, Log, Segments};
@@ -20,14 +21,14 @@ impl Log {
     /// only its newest changes of names, so the old files are never gone unless the new ones are
     /// there.
     ///
-    /// Sets `has_swap_begun` before it renames the first old file. From then on `cleaned` may be the only copy of the
-    /// records, so its files must stay after an error.
+    /// Sets `is_left_to_start` once only a start may clean up after an error. The files of `cleaned` must then stay,
+    /// since they may be the only copy of the records. After any other error they end with `.cleaned` again.
     pub(super) fn replace(
         &self,
         group: &[Arc<Segment>],
         cleaned: &Arc<Segment>,
         retention: &Retention<'_>,
-        has_swap_begun: &mut bool,
+        is_left_to_start: &mut bool,
     ) -> Result<(), CompactionError> {
         // The log stores up to where tombstones and markers are removed, before any of them is gone.
         self.raise_purged_offset(retention.purged_offset.get())?;
@@ -38,8 +39,42 @@ impl Log {
         // The directory's journal must not replay old bytes into the new file after a crash.
         self.leave_journal(&exclusion)?;
 
-        // The inventory loses the old segments first, or a start would take their replacement for damage. The
-        // `save_inventory` of a later checkpoint lists the new segment, or the old ones again after an error.
+        // A checkpoint must not list the old segments again while a start would replace them. A later one lists the
+        // new segment, or the old ones after an error.
+        self.lock().is_replacing = true;
+        let prepared = self.prepare_swap(group, cleaned);
+
+        // The lock was free during the syncs, so the round may have been ended meanwhile.
+        let mut state = self.lock();
+        let checked = prepared.and_then(|()| self.check_unchanged(&state, group, retention.cuts));
+        let segments = match checked {
+            Ok(segments) => segments,
+            Err(error) => {
+                drop(state);
+                let withdrawn = self.withdraw_swap(cleaned, is_left_to_start);
+                self.lock().is_replacing = false;
+                withdrawn?;
+                return Err(error);
+            }
+        };
+
+        state.is_replacing = false;
+        *is_left_to_start = true;
+        let swapped = self.swap(&mut state, &segments, group, cleaned, retention.now_ms);
+        // Only a start can finish a partial swap, so even a temporary error fails the log.
+        swapped.inspect_err(|_| self.fail())?;
+
+        drop(state);
+        Ok(self.home.sync_names().map_err(|e| self.failed(e))?)
+    }
+
+    /// Durably renames the files of `cleaned` to `.swap`.
+    fn prepare_swap(
+        &self,
+        group: &[Arc<Segment>],
+        cleaned: &Segment,
+    ) -> Result<(), CompactionError> {
+        // The inventory loses the old segments first, or a start would take their replacement for damage.
         let last_base_offset = group[group.len() - 1].base_offset();
         self.unlist_for_rewrite(
             &mut self.lock(),
@@ -51,23 +86,30 @@ impl Log {
         cleaned
             .change_stage(Stage::Swap)
             .and_then(|()| self.home.sync_names())
-            .map_err(|e| self.failed(e))?;
+            .map_err(|e| self.failed(e).into())
+    }
 
-        let mut state = self.lock();
-        // After an error in the next two steps, `compact_group` removes the `.swap` files without a sync. A crash
-        // before the folder's next sync may thus still finish the replacement.
-        let segments = self.check_unchanged(&state, group, retention.cuts)?;
-        // A checkpoint may have listed the old segments again while the lock was free. Replacing that file is a change
-        // of names, so it is durable no later than the renames below. The next `sync_inventory` syncs its content.
-        self.unlist_for_rewrite(&mut state, cleaned.base_offset()..last_base_offset + 1)?;
+    /// Renames the files of `cleaned` back, before a truncation can run. Otherwise a start would install them, and
+    /// bring truncated records back.
+    ///
+    /// One `.cleaned` file makes a start drop them all. Removing them one by one has no such single step: a start would
+    /// put the remaining indexes beside the old log file.
+    fn withdraw_swap(
+        &self,
+        cleaned: &Segment,
+        is_left_to_start: &mut bool,
+    ) -> Result<(), StorageError> {
+        if let Err(error) = cleaned.change_stage(Stage::Cleaned) {
+            *is_left_to_start = true;
+            self.fail();
+            return Err(error);
+        }
 
-        *has_swap_begun = true;
-        let swapped = self.swap(&mut state, &segments, group, cleaned, retention.now_ms);
-        // Only a start can finish a partial swap, so even a temporary error fails the log.
-        swapped.inspect_err(|_| self.fail())?;
-
-        drop(state);
-        Ok(self.home.sync_names().map_err(|e| self.failed(e))?)
+        match self.home.sync_names() {
+            // The folder of a deleted log may be gone by now.
+            Err(error) if !self.has_left() => Err(self.failed(error)),
+            _ => Ok(()),
+        }
     }
 
     /// The segments, if `group` is still among them as it was, and the round has not been ended.
@@ -105,7 +147,7 @@ impl Log {
         group: &[Arc<Segment>],
         cleaned: &Arc<Segment>,
         now_ms: i64,
-    ) -> Result<(), crate::StorageError> {
+    ) -> Result<(), StorageError> {
         let due_ms = now_ms.saturating_add(self.config().file_delete_delay_ms);
         // A file that waits under the same name is replaced by the rename.
         let is_overwritten = |deletion: &Deletion| {

@@ -37,18 +37,17 @@ impl Log {
         cleaned.remove_files()?;
 
         let written = self.rewrite(group, round, retention, transactions, &cleaned);
-        let mut has_swap_begun = false;
+        let mut is_left_to_start = false;
         let result = written.and_then(|is_written| {
             if !is_written {
                 return Ok(first.size());
             }
-            self.replace(group, &cleaned, retention, &mut has_swap_begun)?;
+            self.replace(group, &cleaned, retention, &mut is_left_to_start)?;
             Ok(cleaned.size())
         });
 
-        if result.is_err() && !has_swap_begun {
-            // Should that fail as well, the next round or start removes `.cleaned` files. A start installs `.swap`
-            // files instead.
+        if result.is_err() && !is_left_to_start {
+            // Should that fail as well, the next round or start removes them.
             let _ = cleaned.remove_files();
         }
         result
