@@ -700,8 +700,10 @@ fn before_swap(interposed: &InterposedDisk, disk: &SimulatedDisk, act: Box<dyn F
     });
 }
 
-/// Lets `meanwhile` happen just before a swap, and kills the process at each later operation in turn.
-fn assert_no_harm_by_a_kill_after(meanwhile: fn(&Log)) {
+/// Lets `meanwhile` happen just before a swap, and kills the process at each later operation in turn. Returns the
+/// repairs of all the starts.
+fn assert_no_harm_by_a_kill_after(meanwhile: fn(&Log)) -> String {
+    let mut repairs = Vec::new();
     for operations in 0..20 {
         let disk = simulated(1);
         sync_folders(&disk);
@@ -742,11 +744,13 @@ fn assert_no_harm_by_a_kill_after(meanwhile: fn(&Log)) {
             recovery_point,
             ..opening
         };
-        let (log, _) = open_simulated(&disk, after);
+        let (log, report) = open_simulated(&disk, after);
         assert!(!log.is_suspect(), "{operations}: {:?}", log.flaws());
         assert_verified(&disk, &log);
         assert_eq!(state(&log), model, "{operations}");
+        repairs.extend(report.repairs);
     }
+    repairs.join("\n")
 }
 
 #[test]
@@ -756,12 +760,13 @@ fn a_checkpoint_during_a_swap_does_not_make_it_look_like_damage() {
 
 #[test]
 fn a_refused_swap_leaves_no_new_index_beside_the_old_log_file() {
-    assert_no_harm_by_a_kill_after(|log| {
+    let repairs = assert_no_harm_by_a_kill_after(|log| {
         log.set_config(Arc::new(LogConfig {
             compact: false,
             ..config()
         }));
     });
+    assert!(!repairs.contains("follows its log file"), "{repairs}");
 }
 
 /// The log file takes its place first, its indexes follow; a stop in between leaves them with the name they
