@@ -184,7 +184,7 @@ def overloaded(cluster: Cluster) -> Iterator[None]:
 
 def load_alone(cluster: Cluster) -> list[str]:
     # The controller learns only from a node's next heartbeat that the fault of the last case is over.
-    time.sleep(2 * CALM_SECONDS)
+    time.sleep(CALM_SECONDS)
     cluster.klamm("topic", "create", "bulk", "--partitions", 3)
     cluster.klamm("config", "set", "--topic", "bulk", "retention.bytes=10000000", "segment.bytes=10000000")
     begin = time.time()
