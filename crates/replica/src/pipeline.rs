@@ -9,7 +9,9 @@
 //! `note_` methods for what the answer holds. Runs change only between two answers, so an answer has the number of the run
 //! in which it was read.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+
+use foldhash::fast::RandomState;
 
 use crate::epoch_end::EpochEnd;
 use crate::fetch_session::{PartitionKey, Wanted};
@@ -43,7 +45,7 @@ pub struct SessionChanges {
 pub struct Pipeline {
     /// The newest word on each partition since the last turn; `None` if it was forgotten.
     changes: BTreeMap<PartitionKey, Option<Named>>,
-    runs: BTreeMap<PartitionKey, Run>,
+    runs_by_key: HashMap<PartitionKey, Run, RandomState>,
     /// The number of answers so far.
     answers: i64,
     /// The answers with records that the follower has not taken yet, the oldest first.
@@ -95,7 +97,7 @@ impl Pipeline {
     /// next one can serve the partition.
     pub fn name(&mut self, key: PartitionKey, named: Named) -> bool {
         let is_served = self
-            .runs
+            .runs_by_key
             .get(&key)
             .is_some_and(|run| run.number == named.run && !run.is_held());
         self.changes.insert(key, Some(named));
@@ -104,7 +106,7 @@ impl Pipeline {
 
     /// Returns the end of the records that are still under way to a follower at this position, if there are any.
     pub fn sent_end_offset(&self, key: &PartitionKey, named: &Named) -> Option<i64> {
-        match self.runs.get(key)?.state_after(named) {
+        match self.runs_by_key.get(key)?.state_after(named) {
             RunState::Ahead(sent) => Some(sent.end_offset),
             RunState::Acknowledged | RunState::Ended => None,
         }
@@ -121,12 +123,12 @@ impl Pipeline {
         let mut changes = SessionChanges::default();
         for (key, named) in std::mem::take(&mut self.changes) {
             let Some(named) = named else {
-                self.runs.remove(&key);
+                self.runs_by_key.remove(&key);
                 changes.forgotten.push(key);
                 continue;
             };
 
-            let known = self.runs.get(&key).copied();
+            let known = self.runs_by_key.get(&key).copied();
             if known.is_some_and(|run| run.number != named.run) {
                 changes.forgotten.push(key.clone());
             }
@@ -137,7 +139,7 @@ impl Pipeline {
                 is_counted: true,
                 state: known.map_or(RunState::Acknowledged, |run| run.state_after(&named)),
             };
-            self.runs.insert(key.clone(), run);
+            self.runs_by_key.insert(key.clone(), run);
             changes.partitions.push((key, named.wanted));
         }
         changes
@@ -146,7 +148,7 @@ impl Pipeline {
     /// Returns the position from which the next answer reads a partition that the follower has at `wanted`; `None` if the
     /// answer leaves it out.
     pub fn next_read(&self, key: &PartitionKey, wanted: Wanted) -> Option<Wanted> {
-        let run = self.runs.get(key)?;
+        let run = self.runs_by_key.get(key)?;
         if self.is_full() || run.is_held() {
             return None;
         }
@@ -170,7 +172,7 @@ impl Pipeline {
             return false;
         }
 
-        self.runs.get_mut(key).is_some_and(|run| {
+        self.runs_by_key.get_mut(key).is_some_and(|run| {
             let was_counted = std::mem::take(&mut run.is_counted);
             !was_counted && run.state == RunState::Acknowledged
         })
@@ -178,19 +180,19 @@ impl Pipeline {
 
     /// Returns the number of a partition's run, 0 if it has none.
     pub fn run(&self, key: &PartitionKey) -> i32 {
-        self.runs.get(key).map_or(0, |run| run.number)
+        self.runs_by_key.get(key).map_or(0, |run| run.number)
     }
 
     /// Notes that the answer has a partition's records up to `end`.
     pub fn note_records(&mut self, key: &PartitionKey, end: EpochEnd) {
-        if let Some(run) = self.runs.get_mut(key) {
+        if let Some(run) = self.runs_by_key.get_mut(key) {
             run.state = RunState::Ahead(end);
         }
     }
 
     /// Notes that the answer has an error or a divergence for a partition, which ends its run.
     pub fn note_refusal(&mut self, key: &PartitionKey) {
-        if let Some(run) = self.runs.get_mut(key) {
+        if let Some(run) = self.runs_by_key.get_mut(key) {
             run.state = RunState::Ended;
         }
     }
