@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::task::Waker;
 
 use klamm_log::disk::without_waiting;
-use klamm_log::{ReadError, ReadHint, Slice};
+use klamm_log::{Log, ReadError, ReadHint, Slice};
 use klamm_net::FileSlice;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::fetch_response::{
@@ -280,7 +280,7 @@ impl Partition {
 
         // Checked before the read. A reader with a diverged log may ask beyond the log end, and
         // must learn where to truncate instead of getting OFFSET_OUT_OF_RANGE.
-        match self.diverging_epoch(wanted) {
+        match Self::diverging_epoch(&log, wanted) {
             Ok(diverging_epoch) => fetched.diverging_epoch = diverging_epoch,
             Err(error_code) => {
                 return FetchedPartition {
@@ -445,20 +445,18 @@ impl Partition {
         }
     }
 
-    /// Returns the point at which the reader's log diverges from this one (KIP-595). `None` if it
-    /// is a prefix of this one.
+    /// Returns the point at which the reader's log diverges from `log` (KIP-595). `None` if it
+    /// is a prefix of `log`.
     ///
     /// # Errors
     /// `OFFSET_OUT_OF_RANGE` when nothing is known of such an epoch.
-    fn diverging_epoch(&self, wanted: &Wanted) -> Result<Option<EpochEndOffset>, ErrorCode> {
+    fn diverging_epoch(log: &Log, wanted: &Wanted) -> Result<Option<EpochEndOffset>, ErrorCode> {
         let epoch = wanted.last_fetched_epoch;
         if epoch < 0 {
             return Ok(None);
         }
 
-        let end = self
-            .log
-            .load()
+        let end = log
             .end_offset_for_epoch(epoch)
             .ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
         // Either this log has nothing of the reader's last epoch, or the reader has more of it.
