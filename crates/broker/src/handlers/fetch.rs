@@ -650,11 +650,13 @@ impl Fetch {
             .partitions
             .iter()
             .filter(|partition| partition.is_throttled);
-        let throttled_bytes = throttled.map(FetchedPartition::record_bytes).sum();
-        self.broker.replicas().throttles().leader.record(
-            throttled_bytes,
-            self.broker.environment().clock.monotonic_ms(),
-        );
+        let throttled_bytes: usize = throttled.map(FetchedPartition::record_bytes).sum();
+        if throttled_bytes > 0 {
+            self.broker.replicas().throttles().leader.record(
+                throttled_bytes,
+                self.broker.environment().clock.monotonic_ms(),
+            );
+        }
 
         // The metrics count the replicated bytes that leave the rack.
         if matches!(self.reader, Reader::Follower { .. }) {
