@@ -23,7 +23,7 @@ from harness.namespaces import enter_namespaces
 from harness.nodes import KAFKA_VERSION, java_with
 from harness.waiting import until
 from sick.machines import BOOTSTRAP, IDS, Cluster
-from sick.sick_nodes import CALM_SECONDS, KINDS, UNDECIDED_KINDS, Client, build_clients, place, start_clients
+from sick.sick_nodes import CALM_SECONDS, KINDS, Client, build_clients, place, start_clients
 
 VARIANTS = {"alone": "the leader", "second": "the leader, and another node is killed", "all": "all nodes"}
 # Longer than a session and than replica.lag.time.max.ms, so that Kafka's own remedies act.
@@ -157,14 +157,11 @@ def try_all(
         return results
 
 
-def judge(kind: str, klamm: Result, kafka: Result) -> list[str]:
-    # On a slow device, appends wait for the file system's journal, and chance decides for how long. Klamm fences a node
-    # whose appends hang. That may cost a copy that Kafka keeps, but only if it spares the clients a longer wait.
-    is_worth_a_copy = kind in UNDECIDED_KINDS and klamm.copies is not None and klamm.wait_seconds < kafka.wait_seconds
+def judge(klamm: Result, kafka: Result) -> list[str]:
     checks = {
         "loses records with acks=all": klamm.lost["safe"] > 0,
         "loses more records with acks=1": klamm.lost["hasty"] > kafka.lost["hasty"],
-        "keeps fewer copies": (klamm.copies or 0) < (kafka.copies or 0) and not is_worth_a_copy,
+        "keeps fewer copies": (klamm.copies or 0) < (kafka.copies or 0),
         "makes clients wait longer": klamm.wait_seconds > kafka.wait_seconds + HAND_OVER_SECONDS,
     }
     return [fault for fault, is_so in checks.items() if is_so]
@@ -191,7 +188,7 @@ def main() -> int:
     faults = []
     for (kind, variant), ours, theirs in zip(trials, *results, strict=True):
         print(f"| {kind} | {VARIANTS[variant]} | {ours} | {theirs} |")
-        faults += [f"{kind}:{variant}: Klamm {fault}" for fault in judge(kind, ours, theirs)]
+        faults += [f"{kind}:{variant}: Klamm {fault}" for fault in judge(ours, theirs)]
     if faults:
         print(*faults, f"the logs are in {work}", sep="\n", file=sys.stderr)
         return 1

@@ -450,32 +450,14 @@ func newTopic(partitions int32, replicas int16, settings ...string) topic {
 	return made
 }
 
-// deleteTopics allows for a request that is carried out twice, and finds no topic the second time. A broker sends it
-// again when the controller changes, and franz-go does after 25 seconds without an answer.
 func deleteTopics() {
 	request := kmsg.NewPtrDeleteTopicsRequest()
 	for _, old := range created {
 		request.Topics = append(request.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &old.name})
 	}
-	began := time.Now()
 	for _, answer := range must(request.RequestWith(background, admin)).Topics {
-		if answer.ErrorCode != kerr.UnknownTopicOrPartition.Code {
-			accepted(answer.ErrorCode)
-			continue
-		}
-		log.Printf("DeleteTopics has not found %s after %v; waiting until no broker has it", *answer.Topic, time.Since(began))
-		for _, broker := range admin.SeedBrokers() {
-			until(func() bool { return isGone(*answer.Topic, broker) })
-		}
+		accepted(answer.ErrorCode)
 	}
-}
-
-func isGone(name string, from *kgo.Broker) bool {
-	request := kmsg.NewPtrMetadataRequest()
-	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
-	request.AllowAutoTopicCreation = false
-	response := must(from.RetriableRequest(background, request)).(*kmsg.MetadataResponse)
-	return response.Topics[0].ErrorCode == kerr.UnknownTopicOrPartition.Code
 }
 
 // orders returns text that compresses about as well as JSON. Values are pieces of it.
