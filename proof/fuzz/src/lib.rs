@@ -25,28 +25,52 @@ pub mod tokens;
 
 use std::{collections::HashMap, sync::LazyLock};
 
-use klamm_protocol::{Decode, DecodeError, Encode, Reader, Writer, messages};
+use klamm_protocol::{Decode, DecodeError, Encode, Reader, Writer, extensions, messages};
 use klamm_records::BatchHeader;
 
 /// Decodes a message and, if that is one, checks that it survives being encoded and decoded again.
 pub type Check = fn(&[u8], i16) -> Result<(), DecodeError>;
 
 macro_rules! checks {
-    ($($name:ident)*) => {
-        static CHECKS: LazyLock<HashMap<&'static str, Check>> = LazyLock::new(|| {
+    ($table:ident in $module:ident: $($name:ident)*) => {
+        static $table: LazyLock<HashMap<&'static str, Check>> = LazyLock::new(|| {
             HashMap::from([$((stringify!($name), (|bytes, version| {
-                let encoded = encode(&messages::$name::decode(&mut Reader::new(bytes), version)?, version);
+                let encoded = encode(&$module::$name::decode(&mut Reader::new(bytes), version)?, version);
                 let mut r = Reader::new(&encoded);
-                let again = messages::$name::decode(&mut r, version).expect("what was encoded decodes");
+                let again = $module::$name::decode(&mut r, version).expect("what was encoded decodes");
                 r.finish().expect("to the last byte");
                 assert_eq!(encode(&again, version), encoded);
                 Ok(())
             }) as Check)),*])
         });
     };
+    ($($name:ident)*) => { checks!(KAFKA_CHECKS in messages: $($name)*); };
 }
 
 klamm_protocol::for_each_message!(checks);
+
+// Each extension has a first input, so the tests fail for one that is missing here.
+checks!(EXTENSION_CHECKS in extensions:
+    MirrorWriteRequest MirrorWriteResponse
+    DescribeNodeRequest DescribeNodeResponse
+    DescribeScramKeysRequest DescribeScramKeysResponse
+    AlterScramKeysRequest AlterScramKeysResponse
+    MirrorCommitRequest MirrorCommitResponse
+    ListRecordTimesRequest ListRecordTimesResponse
+    HoldCommitsRequest HoldCommitsResponse
+    ReportHealthRequest ReportHealthResponse
+    RelayPointersRequest RelayPointersResponse
+    FetchRangeRequest FetchRangeResponse
+    AlterCopiesRequest AlterCopiesResponse
+    DescribeTrashRequest DescribeTrashResponse
+    RemoveTrashRequest RemoveTrashResponse
+    HoldDeletedTopicRequest HoldDeletedTopicResponse
+    RestoreOffsetsRequest RestoreOffsetsResponse
+    UndeleteTopicRequest UndeleteTopicResponse
+    DescribeShareStateRequest DescribeShareStateResponse
+    AlterShareStateRequest AlterShareStateResponse
+    EndShareWaitsRequest EndShareWaitsResponse
+);
 
 fn encode(message: &impl Encode, version: i16) -> Vec<u8> {
     let mut w = Writer::new();
@@ -67,7 +91,9 @@ fn block_on<T>(parse: impl Future<Output = T>) -> T {
 
 /// The check of the message with this name.
 pub fn check(name: &str) -> Check {
-    CHECKS[name]
+    *KAFKA_CHECKS
+        .get(name)
+        .unwrap_or_else(|| &EXTENSION_CHECKS[name])
 }
 
 /// Gives every whole batch the CRC of its bytes, so that changes reach what lies behind the check.

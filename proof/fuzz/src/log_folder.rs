@@ -35,6 +35,9 @@ pub fn run(input: &[u8]) {
         return;
     }
 
+    // Reads stop at offsets that no segment has. A broker gives them up when no other replica has them either.
+    log.give_up_offsets(0..i64::MAX, 0).expect("an intact disk");
+
     // Leader epochs that are out of order fail a read once. The inspection that a broker then starts must lose nothing.
     if read_all(&log).is_none() {
         for base_offset in log.segment_base_offsets() {

@@ -11,6 +11,7 @@ use std::path::Path;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use klamm_config::setting::Scope;
 use klamm_log::FileKind;
+use klamm_protocol::ApiKey;
 use klamm_records::{BatchHeader, DecompressLimits, RecordIter};
 
 use crate::{binlog, protobuf, sasl, tokens};
@@ -21,6 +22,7 @@ use crate::{binlog, protobuf, sasl, tokens};
 /// When golden data are missing or a file cannot be written.
 pub fn write(corpus: &Path) -> Result<(), Box<dyn Error>> {
     exchanges(corpus)?;
+    extensions(corpus)?;
     batches(corpus)?;
     stored_records(corpus)?;
     folders(corpus)?;
@@ -44,6 +46,18 @@ fn generated(corpus: &Path) -> Result<(), Box<dyn Error>> {
         fs::create_dir_all(&folder)?;
         for (name, input) in inputs {
             fs::write(folder.join(name), input)?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes a frame for each of Klamm's own APIs, which have no golden data. It serves as a request and as a response:
+/// the key and the version, zeros for the rest of either header, and then the byte of an empty text or list.
+fn extensions(corpus: &Path) -> Result<(), Box<dyn Error>> {
+    for &key in ApiKey::EXTENSIONS {
+        let frame = [&(key as i16).to_be_bytes()[..], &[0; 9], &[1; 64]].concat();
+        for target in ["requests", "responses"] {
+            fs::write(corpus.join(target).join(key.to_string()), &frame)?;
         }
     }
     Ok(())
