@@ -186,12 +186,17 @@ impl Partition {
 
     /// Truncates the log at its gap, to fetch everything from there on again. Waits for the disk.
     pub(crate) fn cut_at_gap(&self, asked: Position) -> Result<(), FollowError> {
+        self.refetch_from(asked, asked.fetch_offset)
+    }
+
+    /// Truncates the log at `offset`, to fetch everything from there on again. Waits for the disk.
+    fn refetch_from(&self, asked: Position, offset: i64) -> Result<(), FollowError> {
         let log = self.log.load_full();
-        let _prepared = log.prepare_truncation(asked.fetch_offset);
+        let _prepared = log.prepare_truncation(offset);
         let _leader = self.leader.lock();
         self.check_following(asked)?;
         let high_watermark = log.high_watermark();
-        self.cut_to(asked.fetch_offset, CutRecords::FetchedAgain)?;
+        self.cut_to(offset, CutRecords::FetchedAgain)?;
         self.note_refetch(&log, high_watermark)
     }
 
@@ -230,13 +235,29 @@ impl Partition {
     }
 
     /// Handles OFFSET_OUT_OF_RANGE: truncates or empties the log, so that it ends within the
-    /// leader's offsets. Waits for the disk.
+    /// leader's offsets and epochs. Waits for the disk.
     pub(crate) fn come_into_range(
         &self,
         asked: Position,
         leader_start: i64,
         leader_end: i64,
     ) -> Result<(), FollowError> {
+        // An epoch above the leader's comes from damage, since no checksum covers epochs. The leader refuses every
+        // fetch that names it, whatever the offset.
+        if asked.last_fetched_epoch > asked.leader_epoch
+            && let Some(valid) = self.log().end_offset_for_epoch(asked.leader_epoch)
+        {
+            self.refetch_from(asked, valid.end_offset)?;
+            tracing::warn!(
+                "{}: fetching again from offset {}, because the log had leader epoch {}, above the current epoch {}",
+                self.name(),
+                valid.end_offset,
+                asked.last_fetched_epoch,
+                asked.leader_epoch
+            );
+            return Ok(());
+        }
+
         // A truncation may have to copy part of a segment. That is slow, so it is done before the lock is taken.
         let prepared_log = self.log.load_full();
         let _prepared = prepared_log.prepare_truncation(leader_end);

@@ -305,6 +305,30 @@ fn a_follower_goes_on_where_records_are_missing() {
     );
 }
 
+/// Recovery takes a flipped bit in the last batch's epoch for the start of a new epoch.
+#[test]
+fn a_follower_fetches_records_again_whose_epoch_is_above_its_leaders() {
+    let partition = partition("t");
+    partition.follow(2, &led(5), &cluster(&[1, 2]).cluster);
+    let log = partition.log();
+    let come_into_range = || partition.come_into_range(partition.position().unwrap(), 0, 10);
+
+    append(&log, 2);
+    come_into_range().unwrap();
+    assert_eq!(log.log_end_offset(), 2);
+
+    let damaged_epoch = 5 + (1 << 24);
+    log.append_as_leader(&[batch(1)], LeaderAppend::client(damaged_epoch, 0))
+        .unwrap();
+    log.set_high_watermark(3);
+    come_into_range().unwrap();
+
+    let position = partition.position().unwrap();
+    assert_eq!(position.fetch_offset, 2);
+    assert_eq!(position.last_fetched_epoch, 5);
+    assert!(log.is_short(), "a committed record is missing");
+}
+
 /// The replica may be in the ISR again when the next hole is found.
 #[test]
 fn a_follower_that_was_repaired_after_its_start_stays_at_its_end_with_the_next_hole() {
