@@ -53,7 +53,7 @@ pub(super) struct Feed {
     /// The memory of the job's rows.
     pub(super) job_memory: usize,
     commit_due: Instant,
-    load_due: Instant,
+    pub(super) load_due: Instant,
     backoff: Duration,
     /// The partitions and offsets of the records in the dead-letter queue that a rewind would read again. A record
     /// between them may have been a row at first, and not fit the table any more.
@@ -75,7 +75,9 @@ enum Done {
         /// The warning of settings that the table does not follow.
         unmet: Option<String>,
     },
-    Checked,
+    Checked {
+        has_table: bool,
+    },
     Written(Progress),
 }
 
@@ -266,6 +268,7 @@ impl Feed {
                     // The waiting rows were made for the old columns, and are read again unless they fit the new
                     // ones.
                     match rows.prepare_table(&self.target, wanted).await {
+                        Ok(_) if rows.has_skipped_deletes => self.rewind(),
                         Ok(new) if rows.columns.as_ref().is_none_or(|old| old.fit(&new.shape.schema)) => rows.columns = Some(new),
                         Ok(_) => self.rewind(),
                         Err(error) => self.recover(error)?,
@@ -462,7 +465,18 @@ impl Feed {
                     return self.recover(error);
                 }
             }
-            Ok(Done::Checked) => self.note_health(),
+            Ok(Done::Checked { has_table }) => {
+                self.note_health();
+                // Another task has created the table that the skipped deletes wait for.
+                if has_table
+                    && self
+                        .rows
+                        .as_ref()
+                        .is_some_and(|rows| rows.has_skipped_deletes)
+                {
+                    self.rewind();
+                }
+            }
             // The files are written, and wait for a later commit.
             Ok(Done::Written(Progress::Staged)) => {}
             // The table has other offsets, columns or keys than the rows were made for.
@@ -595,10 +609,13 @@ impl Feed {
             return self.load().await.or_else(|error| self.recover(error));
         }
 
-        // An idle feed loads its table now and then, to update its figures and to notice a drop or a rollback.
+        // An idle feed loads its table now and then, to update its figures and to notice a creation, drop or rollback.
         self.load_due = Instant::now() + CHECK_INTERVAL;
         self.waiting_since_ms = [None; 2];
-        self.start(|writer| writer.load().map(|_| Done::Checked));
+        self.start(|writer| {
+            let has_table = writer.load()?.is_some();
+            Ok(Done::Checked { has_table })
+        });
         Ok(())
     }
 

@@ -32,6 +32,9 @@ pub(super) struct Rows {
     settings: Arc<Settings>,
     /// `None` while there is no table.
     pub(super) columns: Option<Arc<Columns>>,
+    /// Whether a delete came while there was no table. The feed must rewind once there is one, since the key may have
+    /// an older record in another partition.
+    pub(super) has_skipped_deletes: bool,
     origin: Origin,
     batch: Batch,
     pub(super) memory: usize,
@@ -55,6 +58,7 @@ impl Rows {
         Self {
             settings,
             columns,
+            has_skipped_deletes: false,
             origin: Origin::of(topic),
             batch: Batch::default(),
             memory: 0,
@@ -106,8 +110,9 @@ impl Rows {
             .wanted()
         };
         let Some(Columns { shape, .. }) = self.columns.as_deref() else {
-            // Without a table there is no row to delete, and any other record needs the table first.
+            // A delete lacks the columns for a new table, so it is read again later. Any other record creates it.
             return if change.is_delete() {
+                self.has_skipped_deletes = true;
                 Ok(Added::Row)
             } else {
                 Ok(Added::Needs(

@@ -1,6 +1,7 @@
 //! Tests of the sink's commits, and of its messages about settings and records that fit no row.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use klamm_connect_api::data::{SchemaAndValue, json};
 use klamm_connect_api::{SinkRecord, SinkTaskContext, config};
@@ -148,4 +149,71 @@ async fn appends_are_committed_before_columns_move() {
         assert_eq!(feed.span.from, reached);
         assert_eq!(feed.facts()["rows"], 1);
     }
+}
+
+#[tokio::test]
+async fn a_delete_from_before_the_table_is_read_again() {
+    let change = |partition: i32, timestamp_ms: i64, value: &str| {
+        let mut change = record(r#"{"id": 1}"#, value);
+        change.original_partition = partition;
+        change.timestamp_ms = Some(timestamp_ms);
+        [change]
+    };
+    let row = change(0, 1, r#"{"n": 1}"#);
+    let delete = change(1, 2, "null");
+
+    for is_idle in [true, false] {
+        let folder = tempfile::tempdir().unwrap();
+        let given = [
+            ("iceberg.catalog.warehouse", folder.path().to_str().unwrap()),
+            ("mode", "upsert"),
+            ("value.envelope", "none"),
+        ];
+        let given = given.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let settings = Arc::new(Settings::parse(&config::Settings::from(given)).unwrap());
+        let (waiter, _owner) = Waiter::new();
+        let catalog = settings.open_catalog(&waiter).unwrap();
+        let [mut creator, mut early] = [0, 1].map(|partition| {
+            let target = settings.target("t", &catalog, &waiter);
+            let mut feed = Feed::new(&settings, &SinkTaskContext::detached(), target);
+            feed.partitions.insert(partition);
+            feed
+        });
+
+        load(&mut early).await;
+        early.accept_rows(&delete).await.unwrap();
+        load(&mut early).await;
+        assert!(early.rows.is_some(), "it rewinds without a table");
+
+        load(&mut creator).await;
+        creator.accept_rows(&row).await.unwrap();
+        creator
+            .commit_before(&Offsets::from([(0, 1)]))
+            .await
+            .unwrap();
+        assert_eq!(creator.facts()["rows"], 1);
+
+        // The feed finds the table at its next check, or with its first row.
+        if is_idle {
+            load(&mut early).await;
+        } else {
+            let mut later = record(r#"{"id": 2}"#, r#"{"n": 2}"#);
+            later.original_partition = 1;
+            later.offset = 1;
+            early.accept_rows(&[later]).await.unwrap();
+        }
+        assert!(early.rows.is_none(), "it does not rewind");
+
+        load(&mut early).await;
+        early.accept_rows(&delete).await.unwrap();
+        early.commit_before(&Offsets::from([(1, 1)])).await.unwrap();
+        assert_eq!(early.facts()["rows"], 0);
+    }
+}
+
+/// Makes a feed load its table now, and waits for that.
+async fn load(feed: &mut Feed) {
+    feed.load_due = Instant::now();
+    feed.advance().await.unwrap();
+    feed.collect(Duration::MAX).await.unwrap();
 }
