@@ -14,6 +14,9 @@ use super::plan::differences;
 use super::registry::{COMPATIBILITY, MODE, READ_WRITE};
 use super::{Change, Plan, Schemas, Settings, Subject, Version};
 
+/// The context whose settings apply to every context that has none.
+const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";
+
 impl Plan {
     pub(super) fn schemas(&mut self, have: &Schemas, want: &Schemas) {
         let none = Subject::default();
@@ -86,6 +89,64 @@ impl Plan {
 
         // In reverse order, the registry's own mode comes last.
         self.changes.extend(locks.into_iter().rev());
+        self.check_modes(have);
+    }
+
+    /// Adds an obstacle for each change that its subject's mode refuses, after the earlier changes of the plan.
+    fn check_modes(&mut self, have: &Schemas) {
+        let mut modes = BTreeMap::from([("", have.settings.get(MODE))]);
+        for (name, subject) in &have.subjects {
+            modes.insert(name.as_str(), subject.settings.get(MODE));
+        }
+
+        for change in &self.changes {
+            let name = match change {
+                Change::SubjectSettings(name, differences) => {
+                    // A mode can change in any mode, and is set before the other settings.
+                    if let Some(mode) = differences
+                        .iter()
+                        .find(|difference| difference.name == MODE)
+                    {
+                        modes.insert(name.as_str(), mode.new.as_ref());
+                    }
+                    if differences.iter().all(|difference| difference.name == MODE) {
+                        continue;
+                    }
+                    name
+                }
+                // A version with an id is imported, which sets the mode that it needs.
+                Change::RegisterSchema(name, Version { id: None, .. })
+                | Change::DeleteSchema(name, _) => name,
+                _ => continue,
+            };
+
+            // The default context may override the global one with `READWRITE`, which `have` does not show.
+            let scopes = match context(name) {
+                "" => vec![name.as_str(), ""],
+                named => vec![name.as_str(), named, GLOBAL_CONTEXT],
+            };
+            let Some((scope, mode)) = scopes.into_iter().find_map(|scope| {
+                let mode = modes.get(scope).copied().flatten()?;
+                Some((scope, mode.to_ascii_uppercase()))
+            }) else {
+                continue;
+            };
+
+            let is_refused = match mode.as_str() {
+                "READONLY" | "READONLY_OVERRIDE" => true,
+                "IMPORT" => matches!(change, Change::RegisterSchema(..)),
+                _ => false,
+            };
+            if is_refused {
+                let owner = match scope {
+                    "" => "the registry".to_owned(),
+                    subject => format!("subject {subject}"),
+                };
+                self.obstacles.push(format!(
+                    "{owner} has the mode {mode}, which refuses `{change}`; set its mode to {READ_WRITE} first"
+                ));
+            }
+        }
     }
 
     /// Adds the changes of a subject's settings. A change to a mode other than `READWRITE` goes to

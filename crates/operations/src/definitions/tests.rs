@@ -228,6 +228,43 @@ fn schemas_follow_their_references_and_keep_their_ids() {
     );
 }
 
+#[test]
+fn a_change_that_the_mode_refuses_is_an_obstacle() {
+    let have = "schemas: {settings: {mode: READONLY}, subjects: {
+        ':.dev:': {settings: {mode: IMPORT}},
+        a: {settings: {mode: READONLY}, versions: [{version: 1, id: 1, schema: '1'}]}}}";
+    let obstacles = |subject: &str| {
+        let want = format!("schemas: {{subjects: {{{subject}}}}}");
+        let mut lines = plan(have, &want, false);
+        lines.retain(|line| line.starts_with('!'));
+        lines
+    };
+
+    assert_eq!(
+        obstacles("a: {settings: {mode: READONLY}, versions: [{schema: '2'}]}"),
+        [
+            "! subject a has the mode READONLY, which refuses `+ subject a: AVRO schema`; \
+             set its mode to READWRITE first"
+        ]
+    );
+    for refused in [
+        "a: {settings: {mode: READONLY, compatibility: FULL}}",
+        "a: {settings: {mode: READONLY}, versions: [{version: 1, deleted: true, schema: '1'}]}",
+        "a: {versions: [{schema: '2'}]}",
+        "b: {versions: [{schema: '2'}]}",
+        "':.dev:b': {versions: [{schema: '2'}]}",
+    ] {
+        assert_eq!(obstacles(refused).len(), 1, "{refused}");
+    }
+    for accepted in [
+        "a: {settings: {mode: READWRITE, compatibility: FULL}, versions: [{schema: '2'}]}",
+        "b: {settings: {mode: READONLY}, versions: [{version: 1, id: 2, schema: '2'}]}",
+        "':.eu:b': {versions: [{schema: '2'}]}",
+    ] {
+        assert_eq!(obstacles(accepted), [""; 0], "{accepted}");
+    }
+}
+
 #[tokio::test]
 async fn a_schema_is_not_checked_before_its_reference_in_the_same_context_exists() {
     let have = parse("schemas: {subjects: {}}").unwrap();
