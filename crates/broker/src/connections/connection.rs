@@ -464,6 +464,10 @@ impl Connection {
 
     /// Polls what waits and queues the answers that are ready, up to the first that is not.
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> Result<(), Closed> {
+        // A follower's pipelined fetches are served in turn, so none can go on while an earlier one waits. A request
+        // that holds the connection still has to be polled.
+        let is_served_in_turn = !self.is_held && self.peer.fetch_queue.get().is_some();
+
         for at in 0..self.unanswered.len() {
             let is_holding = self.is_held && at + 1 == self.unanswered.len();
             let answer = &mut self.unanswered[at];
@@ -477,12 +481,11 @@ impl Connection {
                 self.is_held = false;
             }
 
-            let Poll::Ready(response) = polled else {
-                continue;
-            };
-            let response = match response {
-                Ok(response) => response,
-                Err(fault) => {
+            let response = match polled {
+                Poll::Pending if is_served_in_turn => break,
+                Poll::Pending => continue,
+                Poll::Ready(Ok(response)) => response,
+                Poll::Ready(Err(fault)) => {
                     // Earlier requests may still be answered. The failed future must not be polled
                     // again.
                     self.unanswered.truncate(at);
