@@ -150,6 +150,7 @@ pub(super) fn serve(
         .is_exempt
         .set(is_follower && !fetch.found.iter().any(is_refused));
 
+    let change_count = fetch.change_count();
     let fetched = fetch.read(Pass::First);
     if fetched.is_cold {
         return Ok(Outcome::Later(Box::pin(fetch.answer_cold(fetched))));
@@ -157,7 +158,9 @@ pub(super) fn serve(
     if fetch.is_complete(&fetched) {
         Ok(Outcome::Respond(fetch.answer(fetched)?))
     } else {
-        Ok(Outcome::Later(Box::pin(fetch.wait())))
+        // Tiered storage gets the signal that ends the wait only with a second read.
+        let read_at_count = (fetched.awaiting_remote == 0).then_some(change_count);
+        Ok(Outcome::Later(Box::pin(fetch.wait(read_at_count))))
     }
 }
 
@@ -246,7 +249,7 @@ impl Fetch {
         if fetch.is_complete(&fetched) {
             fetch.answer(fetched)
         } else {
-            fetch.wait().await
+            fetch.wait(None).await
         }
     }
 
@@ -534,7 +537,10 @@ impl Fetch {
     }
 
     /// Waits for enough bytes, for an error, or for the request's time to pass.
-    async fn wait(mut self) -> Result<Response, RequestError> {
+    ///
+    /// `read_at_count` is the [`Fetch::change_count`] from before a read that has found too little. That read is
+    /// repeated before the wait only if the count has changed, or there is none.
+    async fn wait(mut self, read_at_count: Option<u64>) -> Result<Response, RequestError> {
         // A session has its own signal, which its parked partitions use too. Any other fetch gets a new one.
         let woken = self
             .session
@@ -551,11 +557,17 @@ impl Fetch {
             .deadline
             .max(Instant::now() + Duration::from_millis(remote_wait_ms as u64));
 
-        // Registering comes before each read that is followed by a wait. An append in between is
-        // then either read, or wakes this task.
+        // Registering comes before each read or count that is followed by a wait. An append in between is
+        // then either seen, or wakes this task.
         // The registrations last as long as `places` holds them.
         let mut places = self.register(&woken);
         let mut is_registered = true;
+        if read_at_count == Some(self.change_count()) {
+            let _ = timeout_at(self.limits.deadline, woken.notified()).await;
+            self.catch_up();
+            is_registered = false;
+        }
+
         loop {
             let mut fetched = self.read(Pass::Again(&woken));
             if fetched.is_cold {
@@ -582,6 +594,13 @@ impl Fetch {
             }
             is_registered = !is_registered;
         }
+    }
+
+    /// Returns a number that rises with each change of a planned partition that may end the wait.
+    fn change_count(&self) -> u64 {
+        self.served()
+            .map(|(_, _, partition)| partition.change_count(self.reader))
+            .sum()
     }
 
     /// Registers `woken` with each partition, for records beyond the fetch offset. Throttled

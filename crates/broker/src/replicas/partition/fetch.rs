@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::replicated::UNTOLD;
-use super::{LogFile, Partition, Waiting};
+use super::{LogFile, OffsetWaiters, Partition, Waiting};
 use crate::environment::{Help, Stopped};
 use crate::replicas::traffic::Traffic;
 
@@ -562,9 +562,18 @@ impl Partition {
 
     /// Has `notify` notified when there is something for a reader at `offset`.
     pub(crate) fn wake_beyond(&self, offset: i64, reader: Reader, notify: &Arc<Notify>) -> Waiting {
+        self.waiters_of(reader).register(offset + 1, notify)
+    }
+
+    /// Returns a number that rises with each change that may wake such a reader.
+    pub(crate) fn change_count(&self, reader: Reader) -> u64 {
+        self.waiters_of(reader).change_count()
+    }
+
+    fn waiters_of(&self, reader: Reader) -> &Arc<OffsetWaiters> {
         match reader {
-            Reader::Consumer { .. } => self.high_watermark_waiters.register(offset + 1, notify),
-            Reader::Follower { .. } => self.log_end_waiters.register(offset + 1, notify),
+            Reader::Consumer { .. } => &self.high_watermark_waiters,
+            Reader::Follower { .. } => &self.log_end_waiters,
         }
     }
 

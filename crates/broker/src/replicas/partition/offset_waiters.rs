@@ -17,6 +17,8 @@ pub(crate) struct OffsetWaiters {
     /// The least offset waited for, so that advancing past nobody takes no lock. `i64::MAX` when nobody
     /// waits.
     least: AtomicI64,
+    /// Raised before the waiters are looked at. So a change either wakes a new waiter, or that waiter sees it here.
+    change_count: AtomicU64,
     next_id: AtomicU64,
     by_offset: Mutex<BTreeMap<(i64, u64), Waiter>>,
 }
@@ -36,6 +38,7 @@ impl Default for OffsetWaiters {
     fn default() -> Self {
         Self {
             least: AtomicI64::new(i64::MAX),
+            change_count: AtomicU64::new(0),
             next_id: AtomicU64::new(0),
             by_offset: Mutex::default(),
         }
@@ -65,8 +68,15 @@ impl OffsetWaiters {
         }
     }
 
+    /// Returns the number of changes so far. If it is the same before a read and after a registration, the waiter has
+    /// missed no wake-up in between.
+    pub(super) fn change_count(&self) -> u64 {
+        self.change_count.load(Ordering::SeqCst)
+    }
+
     /// Wakes the waiters for offsets up to `offset`. Call it after the new offset can be seen.
     pub(crate) fn advance(&self, offset: i64) {
+        self.change_count.fetch_add(1, Ordering::SeqCst);
         if self.least.load(Ordering::SeqCst) <= offset {
             self.wake_up_to(offset);
         }
@@ -74,6 +84,7 @@ impl OffsetWaiters {
 
     /// Wakes all, because something other than the offset changed (leadership, deletion).
     pub(crate) fn wake_all(&self) {
+        self.change_count.fetch_add(1, Ordering::SeqCst);
         self.wake_up_to(i64::MAX);
     }
 
@@ -151,6 +162,15 @@ mod tests {
         assert_eq!(waiters.least.load(Ordering::SeqCst), i64::MAX);
         waiters.wake_all();
         assert_eq!(woken(), [false; 4]);
+    }
+
+    #[test]
+    fn counts_the_changes_that_find_no_waiter() {
+        let waiters = Arc::new(OffsetWaiters::default());
+        waiters.advance(4);
+        waiters.wake_all();
+        let _place = waiters.register(4, &Arc::new(Notify::new()));
+        assert_eq!(waiters.change_count(), 2);
     }
 
     #[test]
