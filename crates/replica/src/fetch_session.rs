@@ -7,8 +7,7 @@
 //! The caller may park idle partitions. They stay in the session, but plans leave them out until the caller
 //! unparks them or a request names them.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
@@ -164,12 +163,21 @@ struct Session {
     used_ms: i64,
     /// The epoch that the next request must carry.
     next_epoch: i32,
-    /// Partitions in the order of service; a key's position is in `positions`.
-    order: BTreeMap<u64, (PartitionKey, CachedPartition)>,
-    positions: HashMap<PartitionKey, u64, RandomState>,
-    next_position: u64,
-    /// Partitions that are not in `order` for now.
-    parked: HashMap<PartitionKey, CachedPartition, RandomState>,
+    /// All partitions, in no order.
+    members: Vec<Member>,
+    /// Each partition's index in `members`.
+    indexes: HashMap<PartitionKey, usize, RandomState>,
+    /// The indexes of the members that are not parked, in the order of service. One that leaves its position leaves
+    /// `None` there until the next plan.
+    order: Vec<Option<usize>>,
+}
+
+/// A partition of a session.
+struct Member {
+    key: PartitionKey,
+    cached: CachedPartition,
+    /// Its position in the order of service; `None` while it is parked.
+    position: Option<usize>,
 }
 
 impl FetchSessions {
@@ -392,7 +400,7 @@ impl FetchSessions {
             session.upsert(key, wanted);
         }
 
-        let partitions = session.wanted();
+        let partitions = session.plan();
         let session_len = session.len();
         // A session ends with its last partition.
         if session_len == 0 {
@@ -419,10 +427,9 @@ impl Session {
             created_ms: now_ms,
             used_ms: now_ms,
             next_epoch: next_epoch(INITIAL_EPOCH),
-            order: BTreeMap::new(),
-            positions: HashMap::default(),
-            next_position: 0,
-            parked: HashMap::default(),
+            members: Vec::new(),
+            indexes: HashMap::default(),
+            order: Vec::new(),
         };
         for (key, wanted) in &request.partitions {
             session.upsert(key.clone(), *wanted);
@@ -442,53 +449,67 @@ impl Session {
     }
 
     fn len(&self) -> usize {
-        self.order.len() + self.parked.len()
+        self.members.len()
     }
 
     fn contains(&self, key: &PartitionKey) -> bool {
-        self.positions.contains_key(key) || self.parked.contains_key(key)
+        self.indexes.contains_key(key)
     }
 
     fn park(&mut self, key: &PartitionKey, wanted: &Wanted) {
-        let Some(&position) = self.positions.get(key) else {
-            return;
-        };
-        if let Entry::Occupied(entry) = self.order.entry(position)
-            && entry.get().1.wanted == *wanted
+        if let Some(&index) = self.indexes.get(key)
+            && self.members[index].cached.wanted == *wanted
         {
-            self.positions.remove(key);
-            self.parked.extend([entry.remove()]);
+            self.leave_order(index);
         }
     }
 
     fn unpark(&mut self, key: &PartitionKey) -> Option<Wanted> {
-        let (key, cached) = self.parked.remove_entry(key)?;
-        self.append(key, cached);
-        Some(cached.wanted)
+        let index = *self.indexes.get(key)?;
+        if self.members[index].position.is_some() {
+            return None;
+        }
+
+        self.move_to_end(index);
+        Some(self.members[index].cached.wanted)
     }
 
-    fn wanted(&self) -> Vec<(PartitionKey, Wanted)> {
-        self.order
-            .values()
-            .map(|(key, cached)| (key.clone(), cached.wanted))
-            .collect()
+    /// Closes the gaps in the order of service, and returns its partitions.
+    fn plan(&mut self) -> Vec<(PartitionKey, Wanted)> {
+        self.order.retain(Option::is_some);
+
+        // Most waits end with one parked partition that joins the plan.
+        let mut planned = Vec::with_capacity(self.order.len() + 1);
+        for (position, &index) in self.order.iter().flatten().enumerate() {
+            let member = &mut self.members[index];
+            member.position = Some(position);
+            planned.push((member.key.clone(), member.cached.wanted));
+        }
+        planned
     }
 
     fn remove(&mut self, key: &PartitionKey) {
-        self.parked.remove(key);
-        if let Some(position) = self.positions.remove(key) {
-            self.order.remove(&position);
+        let Some(index) = self.indexes.remove(key) else {
+            return;
+        };
+        self.leave_order(index);
+
+        // The last member takes the free index.
+        self.members.swap_remove(index);
+        if let Some(moved) = self.members.get(index) {
+            self.indexes.insert(moved.key.clone(), index);
+            if let Some(position) = moved.position {
+                self.order[position] = Some(index);
+            }
         }
     }
 
     fn upsert(&mut self, key: PartitionKey, wanted: Wanted) {
-        self.unpark(&key);
-        let known = self
-            .positions
-            .get(&key)
-            .and_then(|position| self.order.get_mut(position));
-        if let Some((_, cached)) = known {
-            cached.wanted = wanted;
+        if let Some(&index) = self.indexes.get(&key) {
+            self.members[index].cached.wanted = wanted;
+            if self.members[index].position.is_none() {
+                self.move_to_end(index);
+            }
             return;
         }
 
@@ -497,13 +518,14 @@ impl Session {
             answered_high_watermark: -1,
             answered_log_start_offset: -1,
         };
-        self.append(key, cached);
-    }
-
-    fn append(&mut self, key: PartitionKey, cached: CachedPartition) {
-        self.positions.insert(key.clone(), self.next_position);
-        self.order.insert(self.next_position, (key, cached));
-        self.next_position += 1;
+        let index = self.members.len();
+        self.indexes.insert(key.clone(), index);
+        self.members.push(Member {
+            key,
+            cached,
+            position: None,
+        });
+        self.move_to_end(index);
     }
 
     fn note_all(&mut self, plan: &FetchPlan, answers: &[PartitionAnswer]) -> Vec<bool> {
@@ -516,13 +538,14 @@ impl Session {
 
     /// Records a partition's answer. Returns true if the answer says something new.
     fn note(&mut self, key: &PartitionKey, answer: &PartitionAnswer) -> bool {
-        let Some(&position) = self.positions.get(key) else {
+        let Some(&index) = self.indexes.get(key) else {
             return true;
         };
-        let Some((_, cached)) = self.order.get_mut(&position) else {
+        if self.members[index].position.is_none() {
             return true;
-        };
+        }
 
+        let cached = &mut self.members[index].cached;
         let changed = cached.answered_high_watermark != answer.high_watermark
             || cached.answered_log_start_offset != answer.log_start_offset;
         cached.answered_high_watermark = if answer.is_error {
@@ -532,15 +555,22 @@ impl Session {
         };
         cached.answered_log_start_offset = answer.log_start_offset;
 
-        if answer.has_records && self.order.len() > 1 {
-            self.move_to_end(position);
+        if answer.has_records {
+            self.move_to_end(index);
         }
         changed || answer.has_records || answer.must_send || answer.is_error
     }
 
-    fn move_to_end(&mut self, position: u64) {
-        if let Some((key, cached)) = self.order.remove(&position) {
-            self.append(key, cached);
+    /// Has a member served last, also one that was parked.
+    fn move_to_end(&mut self, index: usize) {
+        self.leave_order(index);
+        self.members[index].position = Some(self.order.len());
+        self.order.push(Some(index));
+    }
+
+    fn leave_order(&mut self, index: usize) {
+        if let Some(position) = self.members[index].position.take() {
+            self.order[position] = None;
         }
     }
 }
@@ -696,6 +726,24 @@ mod tests {
             order(&sessions.begin(request(77, 3, &[]), 0, 0).unwrap()),
             [(0, 9)]
         );
+    }
+
+    #[test]
+    fn forgotten_partitions_leave_the_others_in_order_or_parked() {
+        let mut sessions = FetchSessions::new(10);
+        let all = [(0, 10), (1, 11), (2, 12), (3, 13), (4, 14)];
+        sessions.begin(request(0, 0, &all), 77, 0).unwrap();
+        sessions.park(77, [(&key(4), &wanted(14))]);
+
+        let mut change = request(77, 1, &[(3, 23)]);
+        change.forgotten = vec![key(0), key(1)];
+        let next = sessions.begin(change, 0, 0).unwrap();
+        assert_eq!(order(&next), [(2, 12), (3, 23)]);
+
+        sessions.park(77, [(&key(2), &wanted(12))]);
+        assert_eq!(sessions.unpark(77, [key(4)]), [(key(4), wanted(14))]);
+        let next = sessions.begin(request(77, 2, &[]), 0, 0).unwrap();
+        assert_eq!(order(&next), [(3, 23), (4, 14)]);
     }
 
     #[test]
