@@ -242,6 +242,15 @@ impl FetchSessions {
         self.sessions.contains_key(&session_id)
     }
 
+    /// Changes what is wanted of a partition that is in the session, without a new plan.
+    pub fn set_wanted(&mut self, session_id: i32, key: &PartitionKey, wanted: Wanted) {
+        if let Some(session) = self.sessions.get_mut(&session_id)
+            && let Some(&index) = session.indexes.get(key)
+        {
+            session.members[index].cached.wanted = wanted;
+        }
+    }
+
     /// Leaves partitions out of the session's plans, except those that a later request has changed.
     pub fn park<'p>(
         &mut self,
@@ -744,6 +753,15 @@ mod tests {
         assert_eq!(sessions.unpark(77, [key(4)]), [(key(4), wanted(14))]);
         let next = sessions.begin(request(77, 2, &[]), 0, 0).unwrap();
         assert_eq!(order(&next), [(3, 23), (4, 14)]);
+    }
+
+    #[test]
+    fn a_partition_is_parked_at_a_position_that_was_set_after_its_plan() {
+        let mut sessions = FetchSessions::new(10);
+        sessions.begin(request(0, 0, &[(0, 1)]), 77, 0).unwrap();
+        sessions.set_wanted(77, &key(0), wanted(2));
+        sessions.park(77, [(&key(0), &wanted(2))]);
+        assert_eq!(sessions.unpark(77, [key(0)]), [(key(0), wanted(2))]);
     }
 
     #[test]

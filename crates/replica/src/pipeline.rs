@@ -7,7 +7,7 @@
 //! The caller tells the machine of each request when it arrives: [`Pipeline::note_taken`], [`Pipeline::forget`] and
 //! [`Pipeline::name`]. It then answers the requests in turn: [`Pipeline::take_changes`], [`Pipeline::next_read`], and the
 //! `note_` methods for what the answer holds. Runs change only between two answers, so an answer has the number of the run
-//! in which it was read.
+//! in which it was read. [`Pipeline::take_acknowledgement`] may end a turn, and spares the next one an idle partition.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -197,6 +197,32 @@ impl Pipeline {
         }
     }
 
+    /// Takes a partition's change if it only acknowledges all that was sent, at the position `read_from` from which
+    /// this turn has read. The result is as if it had arrived before the turn. Returns true if the caller has to put
+    /// that position into the session.
+    pub fn take_acknowledgement(&mut self, key: &PartitionKey, read_from: Wanted) -> bool {
+        let Some(&Some(named)) = self.changes.get(key) else {
+            return false;
+        };
+        let Some(run) = self.runs_by_key.get_mut(key) else {
+            return false;
+        };
+
+        let expected = Named {
+            wanted: read_from,
+            run: run.number,
+            is_stepwise: run.is_stepwise,
+        };
+        if named != expected || run.state_after(&named) != RunState::Acknowledged {
+            return false;
+        }
+
+        run.state = RunState::Acknowledged;
+        run.is_counted = false;
+        self.changes.remove(key);
+        true
+    }
+
     /// Notes that the answer leaves, with so many bytes of records.
     pub fn note_answer(&mut self, record_bytes: usize) {
         self.answers += 1;
@@ -379,6 +405,39 @@ mod tests {
 
         pipeline.name(KEY, at(2, 7));
         assert!(!pipeline.must_count(&KEY));
+    }
+
+    #[test]
+    fn an_acknowledgement_of_all_records_leaves_the_next_turn_no_change() {
+        let mut pipeline = ahead(at(1, 10));
+        let read_from = at(1, 20).wanted;
+        assert!(!pipeline.take_acknowledgement(&KEY, read_from));
+
+        pipeline.name(KEY, at(1, 20));
+        assert!(pipeline.take_acknowledgement(&KEY, read_from));
+        assert_eq!(pipeline.take_changes(), SessionChanges::default());
+        assert!(pipeline.must_count(&KEY));
+    }
+
+    #[test]
+    fn any_other_change_is_left_for_the_next_turn() {
+        let stepwise = Named {
+            is_stepwise: true,
+            ..at(1, 20)
+        };
+        for (named, sent_end) in [
+            (at(1, 15), 20),
+            (at(2, 20), 20),
+            (stepwise, 20),
+            (at(1, 20), 30),
+        ] {
+            let mut pipeline = ahead(at(1, 10));
+            send_up_to(&mut pipeline, sent_end);
+            pipeline.name(KEY, named);
+
+            assert!(!pipeline.take_acknowledgement(&KEY, at(1, 20).wanted));
+            assert_eq!(pipeline.take_changes().partitions, [(KEY, named.wanted)]);
+        }
     }
 
     #[test]

@@ -617,6 +617,7 @@ impl Fetch {
     }
 
     /// Tells the pipeline what the answer holds, and has each partition name the position that it was read from.
+    /// The session takes the acknowledgements of idle partitions.
     fn note_in_pipeline(&self, fetched: &mut Fetched) -> KlammOffer {
         let Some(turn) = &self.turn else {
             return KlammOffer::default();
@@ -625,6 +626,15 @@ impl Fetch {
         let planned = self.plan.partitions.iter().zip(&self.found);
         for (((key, wanted), found), answer) in planned.zip(&mut fetched.partitions) {
             answer.run = turn.note_partition(key, wanted, found.as_ref().ok(), answer);
+
+            if self.session.is_some()
+                && answer.note().is_idle(wanted)
+                && let Ok(partition) = found
+                && partition.log().log_end_offset() == wanted.fetch_offset
+            {
+                let session_id = self.plan.session_id();
+                turn.apply_acknowledgement(self.broker.replicas(), session_id, key, *wanted);
+            }
         }
         turn.note_answer(self.broker.replicas(), fetched.bytes)
     }

@@ -295,6 +295,28 @@ impl Turn {
         }
     }
 
+    /// Moves a partition of the session to `wanted`, from where this turn has read, if the follower has acknowledged
+    /// that position meanwhile. The partition can then be parked, and the next turn need not read it.
+    pub(crate) fn apply_acknowledgement(
+        &self,
+        replicas: &Replicas,
+        session_id: i32,
+        key: &PartitionKey,
+        wanted: Wanted,
+    ) {
+        let is_taken = self
+            .queue
+            .state
+            .lock()
+            .pipeline
+            .take_acknowledgement(key, wanted);
+        if is_taken {
+            replicas
+                .fetch_sessions()
+                .set_wanted(session_id, key, wanted);
+        }
+    }
+
     /// Charges an answer's records to the window. Returns the answer's field that tells the follower how many fetches
     /// it may have in flight, and how long this one has spent on the leader.
     pub(crate) fn note_answer(&self, replicas: &Replicas, record_bytes: usize) -> KlammOffer {
