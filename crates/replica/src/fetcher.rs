@@ -11,8 +11,9 @@
 //! Invariants, checked by [`Fetcher::check_invariants`]: without a session no partition counts as sent. The
 //! partitions that count as sent equal the leader's session once it has answered the latest request.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
+use foldhash::fast::RandomState;
 use klamm_metadata::TopicIdPartition;
 use klamm_protocol::ErrorCode;
 
@@ -64,7 +65,7 @@ pub struct FetcherRequest {
 /// The partitions that one fetcher follows.
 #[derive(Debug, Clone)]
 pub struct Fetcher {
-    partitions: BTreeMap<FetchKey, Followed>,
+    partitions: HashMap<FetchKey, Followed, RandomState>,
     session_id: i32,
     /// The epoch of the next request.
     session_epoch: i32,
@@ -73,7 +74,7 @@ pub struct Fetcher {
     /// The number of the latest run of any partition. 0 stands for no run.
     last_run: i32,
     /// What the leader has in the session.
-    sent: BTreeMap<FetchKey, Progress>,
+    sent: HashMap<FetchKey, Progress, RandomState>,
     /// The partitions that may differ from `sent`, as long as the session lasts.
     changed: BTreeSet<FetchKey>,
     /// The partitions that wait, by the time at which they are due.
@@ -96,12 +97,12 @@ struct Progress {
 impl Default for Fetcher {
     fn default() -> Self {
         Self {
-            partitions: BTreeMap::new(),
+            partitions: HashMap::default(),
             session_id: NO_SESSION,
             session_epoch: INITIAL_EPOCH,
             is_pipelined: false,
             last_run: 0,
-            sent: BTreeMap::new(),
+            sent: HashMap::default(),
             changed: BTreeSet::new(),
             delayed: BTreeSet::new(),
         }
@@ -126,7 +127,9 @@ impl Fetcher {
 
     /// The partitions that are followed.
     pub fn keys(&self) -> impl Iterator<Item = FetchKey> + '_ {
-        self.partitions.keys().copied()
+        let mut keys: Vec<FetchKey> = self.partitions.keys().copied().collect();
+        keys.sort_unstable();
+        keys.into_iter()
     }
 
     /// Returns a partition's position; `None` if it is not followed.
@@ -293,7 +296,7 @@ impl Fetcher {
     /// the next request then asks for a new session.
     ///
     /// `answered` are the partitions in the answer. The answer to a request for a new session must
-    /// name all of them.
+    /// name all of them. A pipelined session does not check them.
     pub fn answered(
         &mut self,
         error_code: ErrorCode,

@@ -6,10 +6,11 @@
 //! and an answer that does not continue the present run is *void*. A *gap*, or *hole*, is a range of offsets that
 //! damage has taken from the middle of a log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use foldhash::fast::FixedState;
 use futures_util::future::join_all;
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::ListOffsetsRequest;
@@ -30,6 +31,9 @@ use crate::replicas::{Replicas, repair};
 const LATEST: i64 = -1;
 /// The time that stands for the log's start.
 const EARLIEST: i64 = -2;
+
+/// The partitions of a fetcher. The hasher is fixed, so that a simulated run repeats exactly.
+pub(super) type FollowedByKey = HashMap<FetchKey, Followed, FixedState>;
 
 /// A partition that is followed.
 pub(super) struct Followed {
@@ -110,7 +114,7 @@ struct LeaderRange {
 }
 
 /// Loads what the appends of [`take`] would have to read from the disk.
-pub(super) async fn prepare(followed: &BTreeMap<FetchKey, Followed>, response: &FetchResponse<'_>) {
+pub(super) async fn prepare(followed: &FollowedByKey, response: &FetchResponse<'_>) {
     for (key, data) in partitions(response) {
         if !records_of(data).is_empty()
             && let Some(known) = followed.get(&key)
@@ -124,11 +128,16 @@ pub(super) async fn prepare(followed: &BTreeMap<FetchKey, Followed>, response: &
 pub(super) fn take(
     replicas: &Arc<Replicas>,
     fetcher: &mut Fetcher,
-    followed: &mut BTreeMap<FetchKey, Followed>,
+    followed: &mut FollowedByKey,
     response: &FetchResponse<'_>,
 ) -> Vec<PartitionDuty> {
     let mut duties = Vec::new();
-    let answered: BTreeSet<FetchKey> = partitions(response).map(|(key, _)| key).collect();
+    // Only a session with one fetch in flight knows which partitions an answer may have.
+    let answered: BTreeSet<FetchKey> = if fetcher.is_pipelined() {
+        BTreeSet::new()
+    } else {
+        partitions(response).map(|(key, _)| key).collect()
+    };
     if !fetcher.answered(response.error_code, response.session_id, &answered) {
         tracing::debug!("starting a new fetch session: {}", response.error_code);
         return duties;
@@ -202,7 +211,7 @@ pub(super) fn take(
 pub(super) async fn take_section(
     replicas: &Replicas,
     fetcher: &mut Fetcher,
-    followed: &mut BTreeMap<FetchKey, Followed>,
+    followed: &mut FollowedByKey,
     section: &[u8],
 ) {
     let mut step_bytes = 0;
@@ -255,7 +264,7 @@ pub(super) async fn take_section(
 pub(super) async fn flush_unacknowledged(
     replicas: &Replicas,
     fetcher: &mut Fetcher,
-    followed: &mut BTreeMap<FetchKey, Followed>,
+    followed: &mut FollowedByKey,
     now_ms: i64,
 ) -> bool {
     let positions = unflushed(fetcher, followed, now_ms);
@@ -281,7 +290,7 @@ pub(super) async fn flush_unacknowledged(
 /// Returns the positions that the next request may name, and that wait for a flush.
 fn unflushed(
     fetcher: &mut Fetcher,
-    followed: &BTreeMap<FetchKey, Followed>,
+    followed: &FollowedByKey,
     now_ms: i64,
 ) -> Vec<(FetchKey, Position)> {
     let owes_flush = |(key, position): &(FetchKey, Position)| {
@@ -520,7 +529,7 @@ fn back_off(
 pub(super) async fn carry_out(
     replicas: &Replicas,
     fetcher: &mut Fetcher,
-    followed: &mut BTreeMap<FetchKey, Followed>,
+    followed: &mut FollowedByKey,
     mut connection: Option<&mut PeerConnection>,
     duties: Vec<PartitionDuty>,
 ) -> Result<(), PeerError> {
@@ -713,7 +722,7 @@ mod tests {
             is_caught_up: true,
             failures: 0,
         };
-        let followed = BTreeMap::from([(key, known)]);
+        let followed = FollowedByKey::from_iter([(key, known)]);
         let mut fetcher = Fetcher::default();
 
         // The partition comes from a fetcher that has not flushed its last answer.

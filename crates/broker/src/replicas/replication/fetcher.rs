@@ -17,7 +17,6 @@
 //! passes the partitions to follow or leave to the task. Its *lane* says which kind it gets: in sync, catching up, or
 //! relayed. `Fetcher` is the state of the fetch session, without I/O.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -32,10 +31,10 @@ use klamm_protocol::messages::fetch_request::{
     FetchPartition, FetchTopic, ForgottenTopic, KlammPipeline, ReplicaState,
 };
 use klamm_replica::relay::NO_BEAT;
-use klamm_replica::{FetchKey, Fetcher, FetcherRequest, Position};
+use klamm_replica::{Fetcher, FetcherRequest, Position};
 use tokio::time::Instant;
 
-use super::answers::{self, Followed, PartitionDuty};
+use super::answers::{self, Followed, FollowedByKey, PartitionDuty};
 use super::fetchers::{Change, Lane, Slot, key_of};
 use super::pipelining::InFlight;
 use crate::environment::TaskThread;
@@ -50,7 +49,7 @@ pub(super) struct Task {
     pub(super) slot: Arc<Slot>,
     pub(super) fetcher: Fetcher,
     checker: Checker,
-    pub(super) followed: BTreeMap<FetchKey, Followed>,
+    pub(super) followed: FollowedByKey,
     pub(super) connection: Option<PeerConnection>,
     /// The connection's pipeline, if the leader has offered one.
     pub(super) in_flight: Option<InFlight>,
@@ -97,7 +96,7 @@ pub(super) fn start(replicas: Arc<Replicas>, slot: Arc<Slot>) {
             slot,
             fetcher: Fetcher::default(),
             checker: Checker::default(),
-            followed: BTreeMap::new(),
+            followed: FollowedByKey::default(),
             connection: None,
             in_flight: None,
             failures: 0,
