@@ -179,7 +179,8 @@ pub(super) fn find_all(
 
     // The authorizer is asked once for each topic, and not for each partition.
     let mut verdicts: HashMap<&TopicKey, Result<(), ErrorCode>> = HashMap::new();
-    let mut found = Vec::with_capacity(planned.len());
+    // Most waits end with one parked partition that joins the plan.
+    let mut found = Vec::with_capacity(planned.len() + 1);
     for (key, _) in planned {
         let verdict = if is_guarded {
             *verdicts

@@ -55,7 +55,10 @@ impl Partition {
     /// Returns the position of the next fetch: the log end, or a gap in the middle of the log.
     /// `None` if this broker leads.
     pub(crate) fn position(&self) -> Option<Position> {
-        let leadership = self.leadership();
+        self.position_under(self.leadership())
+    }
+
+    fn position_under(&self, leadership: Leadership) -> Option<Position> {
         let log = self.log.load();
         let (fetch_offset, epoch) = match self.gap_to_ask_from(&log) {
             Some(gap) => (
@@ -442,7 +445,7 @@ impl Partition {
     /// this stays true until it is done.
     fn check_following(&self, asked: Position) -> Result<Leadership, FollowError> {
         let leadership = self.leadership();
-        let is_same = self.position() == Some(asked);
+        let is_same = self.position_under(leadership) == Some(asked);
         if is_same && !leadership.is_retired {
             Ok(leadership)
         } else {

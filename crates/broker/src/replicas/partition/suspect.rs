@@ -93,6 +93,10 @@ impl Partition {
 
     /// Notes the leader's losses that a fetch from `fetch_offset` has just passed. Returns whether there are any.
     pub(crate) fn inherit_losses(&self, fetch_offset: i64, losses: &[KlammLoss]) -> bool {
+        if losses.is_empty() {
+            return false;
+        }
+
         let log = self.log.load();
         let fetched = fetch_offset..log.log_end_offset();
         let mut has_any = false;
