@@ -51,6 +51,11 @@ pub(super) fn file(descriptor: &DynamicMessage) -> Option<File> {
         .ok()?;
     // As in Confluent's registry, a file of an edition is kept without a syntax, which means proto2.
     let syntax = Some(text(&json["syntax"])).filter(|syntax| syntax.starts_with("proto"));
+    // `prost-reflect` panics when it links a file of an unknown syntax.
+    if !matches!(syntax.as_deref(), None | Some("proto2" | "proto3")) {
+        return None;
+    }
+
     let mut file = File {
         syntax,
         ..File::default()

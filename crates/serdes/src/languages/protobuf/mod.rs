@@ -279,6 +279,14 @@ mod tests {
     }
 
     #[test]
+    fn a_descriptor_of_an_unknown_syntax_is_refused() {
+        // A file with nothing but its syntax, which is field 12.
+        let parse = |descriptor: &[u8]| Protobuf::parse(&BASE64_STANDARD.encode(descriptor), &[]);
+        assert!(parse(b"\x62\x06proto3").is_ok());
+        assert!(parse(b"\x62\x06proto4").is_err());
+    }
+
+    #[test]
     fn a_record_whose_group_tags_do_not_match_is_refused() {
         let text = "syntax = 'proto3'; message A { A inner = 1; int32 number = 2; }";
         let file = Protobuf::parse(text, &[]).unwrap().link().unwrap();
