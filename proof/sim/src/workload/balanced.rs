@@ -1,5 +1,7 @@
 //! A cluster that balances itself: it begins lopsided, and has to end even, at rest and without throttles.
 
+use std::collections::BTreeMap;
+
 use klamm_client::{AlterConfig, ConfigChange, ConfigResource, NewTopic};
 use klamm_operations::balance::{Measure, Options, Plan};
 
@@ -52,12 +54,16 @@ async fn is_even(workload: &Workload, admin: &klamm_client::Admin) -> Result<(),
     let plan = Plan::make(admin, &Options::default())
         .await
         .map_err(|error| error.to_string())?;
-    let is_uneven = [Measure::Replicas, Measure::Leaders]
-        .into_iter()
-        .any(|it| plan.skew(it).is_uneven);
+    let is_uneven = !has_even_replicas(&plan, workload.shape.replicas())
+        || plan.skew(Measure::Leaders).is_uneven;
     if is_uneven || !plan.steps.is_empty() || !plan.notes.is_empty() {
+        let loads: Vec<_> = plan
+            .brokers
+            .iter()
+            .map(|broker| (broker.id, &broker.rack, broker.before))
+            .collect();
         return Err(format!(
-            "the cluster is not balanced: {:?} {:?}",
+            "the cluster is not balanced: steps {:?}, notes {:?}, brokers {loads:?}",
             plan.steps, plan.notes
         ));
     }
@@ -78,6 +84,26 @@ async fn is_even(workload: &Workload, admin: &klamm_client::Admin) -> Result<(),
         }
     }
     Ok(())
+}
+
+/// Whether the replicas are as even as the racks allow.
+fn has_even_replicas(plan: &Plan, replication_factor: usize) -> bool {
+    let mut racks: BTreeMap<Option<&str>, Vec<u64>> = BTreeMap::new();
+    for broker in &plan.brokers {
+        let counts = racks.entry(broker.rack.as_deref()).or_default();
+        counts.push(broker.before.replicas);
+    }
+    if racks.len() != replication_factor {
+        return !plan.skew(Measure::Replicas).is_uneven;
+    }
+
+    // Each rack has one replica of every partition, however few brokers share them.
+    let total: u64 = racks.values().flatten().sum();
+    let partitions = total / replication_factor as u64;
+    racks.values().all(|counts| {
+        let fewest = counts.iter().copied().min().unwrap_or(0);
+        counts.iter().sum::<u64>() == partitions && counts.iter().all(|&count| count <= fewest + 1)
+    })
 }
 
 async fn has_no_throttles(admin: &klamm_client::Admin) -> Result<(), String> {
