@@ -145,6 +145,35 @@ fn a_replica_that_has_lost_its_end_in_the_trash_is_not_intact() {
 }
 
 #[test]
+fn a_replica_whose_snapshot_was_torn_in_the_trash_comes_back_whole() {
+    let (disk, dirs) = one_directory();
+    let replica = create(&dirs, 0);
+    append(&replica, "flushed");
+    replica.log.flush(1).unwrap();
+    let segments = replica.log.local_segments(0).unwrap();
+    replica.log.roll_for_tier(&segments, 0).unwrap();
+    drop(replica);
+    delete_topic(&dirs);
+
+    // A power loss keeps the size of the unsynced snapshot, and loses its bytes.
+    let folder = dirs.list_trash(true, 1).unwrap().folders.remove(0).path;
+    let path = folder.join("00000000000000000001.snapshot");
+    let snapshot = disk.open(&path, Access::Write).unwrap();
+    let size = snapshot.size().unwrap();
+    snapshot.set_size(0).unwrap();
+    snapshot.set_size(size).unwrap();
+    drop(snapshot);
+    assert!(!klamm_log::verify(&disk, &folder).unwrap().is_empty());
+
+    let dirs = restarted(&disk, dirs, &["/a"]);
+    let log = dirs.claim(&claim(0), 0).unwrap().log;
+    assert_eq!(log.log_end_offset(), 1);
+    assert!(!log.is_suspect());
+    let findings = klamm_log::verify(&disk, &log.dir()).unwrap();
+    assert!(findings.is_empty(), "{findings:?}");
+}
+
+#[test]
 fn a_disk_that_fills_loses_what_would_expire_and_keeps_strays() {
     for is_starting in [false, true] {
         let (disk, mut dirs) = one_directory();

@@ -396,6 +396,7 @@ impl Cluster {
         node.state = NodeLifecycle::Down { until };
         node.machine.disk.restart(crash);
         if crash == Crash::Power {
+            node.machine.has_lost_power = true;
             self.checks.power_lost();
         }
         if crash == Crash::Power && !self.is_durable && self.nodes.len() == 1 {

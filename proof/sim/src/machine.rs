@@ -10,10 +10,10 @@ use std::time::Duration;
 use klamm_broker::environment::Environment;
 use klamm_broker::{Bounds, FormatOptions, InitialControllers};
 use klamm_config::load::{Loaded, Options, load};
-use klamm_log::FolderKind;
 use klamm_log::disk::Disk;
 use klamm_log::disk::simulated::{self, SimulatedDisk};
 use klamm_log::remote::RemoteStore;
+use klamm_log::{Finding, FolderKind, Log, LogOpening, OpenFiles, StorageError};
 use klamm_node::{Launch, Node};
 use tokio::time::Instant;
 
@@ -62,6 +62,8 @@ pub(crate) struct Machine {
     pub(crate) is_crowded: bool,
     /// Whether some of its files have been damaged on purpose.
     pub(crate) is_damaged: bool,
+    /// Whether it has ever lost its power.
+    pub(crate) has_lost_power: bool,
     /// The broker's bounds.
     pub(crate) bounds: Bounds,
     /// The limit of descriptors that its sockets and files share; `None` if sockets take none.
@@ -213,13 +215,46 @@ impl Machine {
             .filter(|entry| entry.is_dir && is_partition(&entry.name))
         {
             let place = format!("folder {} of node {}", folder.name, self.node);
-            match klamm_log::verify(&self.disk, &dir.join(&folder.name)) {
+            match self.findings_in(dir, &folder.name) {
                 Ok(findings) => findings
                     .iter()
                     .for_each(|it| self.trace.violation(format_args!("{place}: {it}"))),
                 Err(error) => self.trace.violation(format_args!("{place}: {error}")),
             }
         }
+    }
+
+    /// Verifies a folder. A deletion does not flush and a start does not open the trash, so a power loss may leave torn
+    /// files in a `-delete` folder. Such a folder must be sound after the recovery of an undelete.
+    fn findings_in(&self, dir: &Path, name: &str) -> Result<Vec<Finding>, StorageError> {
+        let folder = dir.join(name);
+        let findings = klamm_log::verify(&self.disk, &folder)?;
+        let is_deleted = matches!(
+            klamm_log::parse_folder_name(name),
+            Some((_, FolderKind::Deleted))
+        );
+        let may_be_torn = is_deleted && self.has_lost_power;
+        if findings.is_empty() || !may_be_torn {
+            return Ok(findings);
+        }
+
+        // An undelete opens a folder like this if the power loss has also taken its stored offsets.
+        let opening = LogOpening {
+            dir: folder.clone(),
+            config: Arc::default(),
+            log_start_offset: 0,
+            recovery_point: 0,
+            high_watermark: 0,
+            compacted_to: 0,
+            is_own: true,
+            was_clean: false,
+            is_contiguous: false,
+            now_ms: 0,
+        };
+        let files = OpenFiles::new(/* limit */ 8);
+        let (log, _) = Log::open(Arc::new(self.disk.clone()), files, opening)?;
+        log.flush(log.log_end_offset())?;
+        klamm_log::verify(&self.disk, &folder)
     }
 }
 
@@ -284,6 +319,7 @@ pub(crate) fn machine(seed: u64, node: usize, workload: &Workload, plants: &Plan
         store: store.as_ref().map(|store| plants.store_of(node, store)),
         is_crowded,
         is_damaged: false,
+        has_lost_power: false,
         bounds: crate::settings::bounds(seed, false, is_crowded),
         descriptors_max: None,
         name_server: None,
