@@ -40,6 +40,8 @@ pub(crate) const JSON_BYTES_MAX: u64 = 512 << 20;
 /// The notices that a manifest keeps, and the sentences of one kind in a report.
 pub(crate) const NOTICES_MAX: usize = 100;
 pub(crate) const SENTENCES_MAX: usize = 20;
+/// The topics that one sentence names.
+pub(crate) const NAMED_TOPICS_MAX: usize = 20;
 
 /// Retention runs this often, or eight times in its own span.
 pub(crate) const SWEEP_INTERVAL_MS_MAX: i64 = 3_600_000;

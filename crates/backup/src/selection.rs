@@ -75,6 +75,26 @@ impl Selection {
                 .any(|name| name.fits(topic).unwrap_or(false))
     }
 
+    /// Whether a topic that fits this name or pattern may be selected. Two patterns are assumed to overlap.
+    pub(crate) fn may_have_any_of(&self, text: &str) -> Result<bool, Error> {
+        let wanted = Name::new(text)?;
+        if matches!(wanted, Name::Exact(_)) {
+            return Ok(self.has(text));
+        }
+        if self.excluded.iter().any(|name| name.text() == text) {
+            return Ok(false);
+        }
+
+        let is_in_both = |topic: &str| self.has(topic) && wanted.fits(topic).unwrap_or(true);
+        let may_overlap = |name: &Name| match name {
+            Name::Exact(topic) => is_in_both(topic.as_str()),
+            Name::Matching(_) => true,
+        };
+        Ok(self.is_whole_cluster()
+            || is_in_both(SCHEMAS_TOPIC)
+            || self.included.iter().any(may_overlap))
+    }
+
     /// Returns the included names and patterns that fit none of these topics.
     pub(crate) fn unmatched<'t>(&self, topics: impl Iterator<Item = &'t str> + Clone) -> Vec<&str> {
         let fits_one = |name: &&Name| topics.clone().any(|topic| name.fits(topic).unwrap_or(true));

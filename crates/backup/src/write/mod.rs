@@ -143,8 +143,8 @@ impl Backup {
 
     /// Returns a sentence for each loss that options narrower than the location's policy would
     /// cause, and for the exclusions that the options lift.
-    pub fn narrowing(&self) -> Result<Vec<String>, Error> {
-        policy::narrowing(&self.ledger.last, &self.stored, &self.policy)
+    pub fn consequences(&self) -> Result<Vec<String>, Error> {
+        policy::consequences(&self.ledger.last, &self.stored, &self.policy)
     }
 
     /// Makes one restore point. `progress` gets the bytes copied so far. Dropping the future is safe.

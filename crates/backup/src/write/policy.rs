@@ -1,11 +1,16 @@
 //! The policy of a run: that of its location, changed by the options that were given.
+//!
+//! The *location* is the folder or bucket of a backup. Its *policy* says which topics are copied, and how long restore
+//! points are kept. Each *round* of copying fills in a *draft*, which starts from the last manifest and is stored as
+//! the next one. A manifest has its own time in `taken_ms`, and in `swept_ms` the time at which retention last ran.
+//! Retention deletes by these times, so this file also guards them against a wrong clock.
 
 use klamm_operations::time::{format_time, now_ms, shown_duration};
 
 use super::BackupOptions;
 use super::ledger::Ledger;
 use crate::format::{Hold, Manifest, Policy, Setback};
-use crate::limits::{CLOCK_LEAD_MS_MAX, JUMP_MS_MIN, RETENTION_MS_DEFAULT, SENTENCES_MAX};
+use crate::limits::{CLOCK_LEAD_MS_MAX, JUMP_MS_MIN, NAMED_TOPICS_MAX, RETENTION_MS_DEFAULT};
 use crate::{Error, Selection};
 
 /// How long restore points are kept.
@@ -41,24 +46,27 @@ impl Policy {
 }
 
 impl Ledger {
-    /// Returns the policy of the location. A backup of 75f4ba5 has stored none, so it gets the shortest retention
-    /// that keeps all that its last run has kept, and at least the default.
+    /// Returns the policy of the location. A backup in the earliest format has stored none, so it gets the shortest
+    /// retention that keeps all that its last run has kept, and at least the default.
     pub(super) async fn policy(&self) -> Result<Policy, Error> {
         if let Some(policy) = &self.last.policy {
             return Ok(policy.clone());
         }
 
         let retention_ms = match self.store.numbers().await?.get(..2) {
+            // Retention has never run on this backup, so it keeps everything.
             _ if self.last.number > 0 && self.last.swept_ms == 0 => None,
-            // The oldest manifest is kept although it is beyond the retention.
+            // The oldest manifest is kept although it is beyond the retention, so the second one tells its length.
             Some(&[_, second]) => {
                 let kept_ms = match self.store.manifest(second).await {
                     Ok(manifest) => self.last.swept_ms - manifest.taken_ms,
+                    // The length is unknown, and the default policy deletes nothing.
                     Err(Error::Damaged { .. }) => return Ok(Policy::default()),
                     Err(error) => return Err(error),
                 };
                 Some(kept_ms.max(RETENTION_MS_DEFAULT))
             }
+            // Fewer than two manifests tell nothing about the length.
             _ => Some(RETENTION_MS_DEFAULT),
         };
         Ok(Policy {
@@ -68,58 +76,83 @@ impl Ledger {
     }
 }
 
-/// Returns a sentence for each loss, and for the lifted exclusions, if `next` replaces the policy `stored`.
-pub(super) fn narrowing(
+/// Returns the sentences that a user should read before `next` replaces the policy `stored`. They name the changes
+/// that a return to `stored` would not undo: records are deleted, or records that were kept out on purpose are copied.
+pub(super) fn consequences(
     last: &Manifest,
     stored: &Policy,
     next: &Policy,
 ) -> Result<Vec<String>, Error> {
-    let mut sentences = Vec::new();
+    let selection = next.selection()?;
+    let sentences = [
+        describe_shorter_retention(last, stored, next),
+        describe_dropped_topics(last, &selection),
+        describe_lifted_exclusions(stored, &selection)?,
+    ];
+    Ok(sentences.into_iter().flatten().collect())
+}
+
+fn describe_shorter_retention(last: &Manifest, stored: &Policy, next: &Policy) -> Option<String> {
+    let next_ms = next.retention_ms?;
+    let is_shorter = stored
+        .retention_ms
+        .is_none_or(|stored_ms| next_ms < stored_ms);
     // An empty location has the manifest number 0, and nothing to lose.
-    let is_shorter =
-        |ms: &i64| last.number > 0 && stored.retention_ms.is_none_or(|before| *ms < before);
-    if let Some(ms) = next.retention_ms.filter(is_shorter) {
-        sentences.push(format!(
-            "The retention falls from {} to {}, which deletes the restore points before {} except the last whole one.",
-            stored.retention_ms.map_or_else(|| "forever".to_owned(), shown_duration),
-            shown_duration(ms),
-            format_time(now_ms().saturating_sub(ms).max(0)),
-        ));
+    if !is_shorter || last.number == 0 {
+        return None;
     }
 
-    let selection = next.selection()?;
-    let dropped: Vec<&str> = last
+    Some(format!(
+        "The retention falls from {} to {}, which deletes the restore points before {} except the last whole one.",
+        stored
+            .retention_ms
+            .map_or_else(|| "forever".to_owned(), shown_duration),
+        shown_duration(next_ms),
+        format_time(now_ms().saturating_sub(next_ms).max(0)),
+    ))
+}
+
+/// Names the first topics of the last manifest that `next` leaves out. A cluster may have thousands.
+fn describe_dropped_topics(last: &Manifest, next: &Selection) -> Option<String> {
+    let mut dropped: Vec<&str> = last
         .topics
         .keys()
         .map(String::as_str)
-        .filter(|name| !selection.has(name))
+        .filter(|name| !next.has(name))
         .collect();
-    if !dropped.is_empty() {
-        let more = if dropped.len() > SENTENCES_MAX {
-            " and more"
-        } else {
-            ""
-        };
-        sentences.push(format!(
-            "These topics are no longer copied, and their records are deleted when their restore points expire: {}{more}.",
-            dropped[..dropped.len().min(SENTENCES_MAX)].join(", ")
-        ));
+    if dropped.is_empty() {
+        return None;
     }
 
-    let is_lifted = |name: &&String| !next.excluded.contains(name) && selection.has(name);
-    let lifted: Vec<&str> = stored
-        .excluded
-        .iter()
-        .filter(is_lifted)
-        .map(String::as_str)
-        .collect();
-    if !lifted.is_empty() {
-        sentences.push(format!(
-            "These are no longer excluded, and their records enter the backup: {}.",
-            lifted.join(", ")
-        ));
+    let more = if dropped.len() > NAMED_TOPICS_MAX {
+        " and more"
+    } else {
+        ""
+    };
+    dropped.truncate(NAMED_TOPICS_MAX);
+    Some(format!(
+        "These topics are no longer copied, and their records are deleted when their restore points expire: {}{more}.",
+        dropped.join(", ")
+    ))
+}
+
+/// Names the stored exclusions, each a name or a pattern, whose topics `next` may select. Options replace the whole
+/// selection, so it is easy to lift one by mistake. All are named, since a user has written each of them.
+fn describe_lifted_exclusions(stored: &Policy, next: &Selection) -> Result<Option<String>, Error> {
+    let mut lifted = Vec::new();
+    for exclusion in &stored.excluded {
+        if next.may_have_any_of(exclusion)? {
+            lifted.push(exclusion.as_str());
+        }
     }
-    Ok(sentences)
+    if lifted.is_empty() {
+        return Ok(None);
+    }
+
+    Ok(Some(format!(
+        "These are no longer excluded, and their records may enter the backup: {}.",
+        lifted.join(", ")
+    )))
 }
 
 impl Manifest {
@@ -133,6 +166,8 @@ impl Manifest {
 
     /// Fails if this machine's clock would misdate the draft. If instead the earlier manifests are
     /// dated in the future, it records a [`Setback`] and moves their times back.
+    ///
+    /// `self` is the draft, whose `taken_ms` is still the time of the last manifest.
     pub(super) fn check_clock(
         &mut self,
         now_ms: i64,
@@ -150,6 +185,7 @@ impl Manifest {
         if lead_ms > CLOCK_LEAD_MS_MAX {
             return wrong(lead_ms, "ahead of the controller's");
         } else if self.taken_ms - now_ms <= CLOCK_LEAD_MS_MAX {
+            // The last manifest is not in the future. A clock that is only slow expires nothing early.
             return Ok(());
         } else if -lead_ms > CLOCK_LEAD_MS_MAX {
             return wrong(
@@ -159,6 +195,13 @@ impl Manifest {
         }
 
         // This clock agrees with the controller's, so the one that dated the last manifest was ahead.
+        self.set_back_to(now_ms);
+        Ok(())
+    }
+
+    /// Corrects the times that the draft has inherited from a clock that was ahead.
+    fn set_back_to(&mut self, now_ms: i64) {
+        // Stored manifests do not change. This entry makes those before the draft count as taken by now at the latest.
         self.setbacks.push(Setback {
             number: self.number,
             to_ms: now_ms,
@@ -168,6 +211,7 @@ impl Manifest {
         self.swept_ms = self.swept_ms.min(now_ms);
         self.hold = None;
 
+        // These are the numbers and times of the newest restore point, and of the newest one that lacks nothing.
         for (_, point_ms) in [&mut self.earlier_point, &mut self.earlier_whole_point]
             .into_iter()
             .flatten()
@@ -179,17 +223,17 @@ impl Manifest {
             .values_mut()
             .flat_map(|topic| &mut topic.partitions)
         {
-            // The true age of these is unknown, so a compacted partition is copied again.
+            // The true age of the partition's copy is unknown. It counts as old, so a compacted one is copied again.
             log.copied_ms = 0;
             log.began_ms = log.began_ms.map(|_| 0);
         }
-        Ok(())
     }
 
     /// Returns the oldest time that has to stay restorable. `before_ms` is the time of the round before.
     ///
     /// A clock that jumps ahead looks like a pause of the backup. After either, retention stands still for its own
-    /// length, so that the history outlives the mistake.
+    /// length, so that the history outlives the mistake. During such a `hold` it counts back from the round before the
+    /// jump, instead of from now.
     pub(super) fn horizon_ms(&mut self, retention_ms: i64, before_ms: i64, now_ms: i64) -> i64 {
         self.hold = self.hold.filter(|hold| now_ms < hold.until_ms);
         if self.hold.is_none()
@@ -264,19 +308,49 @@ mod tests {
             retention_ms: Some(7 * DAY),
             ..stored()
         };
-        assert!(narrowing(&last, &week, &stored()).unwrap().is_empty());
-        assert!(narrowing(&last, &week, &week).unwrap().is_empty());
-        assert!(narrowing(&last, &stored(), &week).unwrap()[0].contains("from forever"));
+        assert!(consequences(&last, &week, &stored()).unwrap().is_empty());
+        assert!(consequences(&last, &week, &week).unwrap().is_empty());
+        assert!(consequences(&last, &stored(), &week).unwrap()[0].contains("from forever"));
         let other = Policy {
             excluded: vec!["other".to_owned()],
             ..week.clone()
         };
-        assert!(narrowing(&last, &week, &other).unwrap()[0].ends_with("enter the backup: ^tmp."));
+        assert!(
+            consequences(&last, &week, &other).unwrap()[0].ends_with("enter the backup: ^tmp.")
+        );
         let only_a = Policy {
             included: vec!["a".to_owned()],
             ..week.clone()
         };
-        assert!(narrowing(&last, &week, &only_a).unwrap()[0].ends_with("expire: b."));
+        assert!(consequences(&last, &week, &only_a).unwrap()[0].ends_with("expire: b."));
+    }
+
+    #[test]
+    fn an_exclusion_is_lifted_if_one_of_its_topics_may_be_selected() {
+        for (exclusion, included, is_lifted) in [
+            ("^tmp", "^orders ^t", true),
+            ("^tmp", "orders tmp1", true),
+            ("^tmp", "orders", false),
+            // The registry's topic is selected without being named.
+            ("^_", "orders", true),
+            ("tmp", "^t", true),
+            ("tmp", "^orders", false),
+        ] {
+            let before = Policy {
+                excluded: vec![exclusion.to_owned()],
+                ..Policy::default()
+            };
+            let next = Policy {
+                included: included.split(' ').map(str::to_owned).collect(),
+                ..Policy::default()
+            };
+            let sentences = consequences(&Manifest::default(), &before, &next).unwrap();
+            assert_eq!(
+                sentences.len(),
+                usize::from(is_lifted),
+                "{exclusion}, {included}"
+            );
+        }
     }
 
     #[test]

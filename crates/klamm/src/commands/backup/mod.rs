@@ -150,14 +150,14 @@ impl Backup {
         }
         let mut backup = klamm_backup::Backup::open(admin, self.store.open(to)?, options).await?;
 
-        // A shorter retention or fewer topics than the location stores would delete data. A person is asked, and a
-        // script only gets a note.
-        let losses = backup.narrowing()?.join("\n");
-        if !losses.is_empty() {
+        // A shorter retention or fewer topics than the location stores would delete data, and a lifted exclusion would
+        // copy what was kept out. A person is asked, and a script only gets a note.
+        let consequences = backup.consequences()?.join("\n");
+        if !consequences.is_empty() {
             if self.caution.consent.asks() {
-                self.caution.confirm(|| losses)?
+                self.caution.confirm(|| consequences)?
             } else {
-                note(&losses)
+                note(&consequences)
             }
         }
 
@@ -218,7 +218,7 @@ impl Backup {
         // Opening marks a location that has no backup yet, and listing refuses such a one.
         klamm_backup::points(self.store.open_existing(to)?, 1).await?;
         let backup = klamm_backup::Backup::open(admin, self.store.open(to)?, options).await?;
-        let mut sentences = backup.narrowing()?;
+        let mut sentences = backup.consequences()?;
         sentences.push(format!("{to} gets a further restore point."));
         Ok(sentences.join("\n"))
     }
