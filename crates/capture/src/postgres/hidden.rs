@@ -4,12 +4,14 @@
 //! its time, but no numbers. So a table is remembered three times: by id and numbers, by id and the stream's names, and
 //! by its own name, for a table that replaces it.
 //!
-//! Nothing tells that `AS SELECT` has made a table, so each table is checked as a copy when it is first seen.
+//! Nothing tells that `AS SELECT` has made a table, so each new table is checked as a copy. That happens twice: when
+//! the catalog first shows it, and when the stream does, which may have columns that were dropped or renamed since.
 //!
 //! A *hidden* column is one that the settings mask, truncate or exclude. The settings go by names, so a rename could
 //! publish it. `Secrets::check` remembers a table's columns under a key, and fails if more of one would be published
 //! than before. `suspect_copy` treats a column as hidden if another table hides one of that name. `inherit(from, to)`
-//! copies the entry of a key.
+//! copies the entry of a key. The last argument of `Secrets::check` says whether a column still has its name today.
+//! Only then does taking that name out of the settings count as the decision to publish it.
 
 use std::collections::BTreeSet;
 
@@ -29,12 +31,19 @@ const PART: &str = "columns";
 
 #[derive(Default)]
 pub(super) struct Hidden {
+    state: State,
+    /// The state as its offset has it.
+    stored: State,
+}
+
+#[derive(Clone, Default, PartialEq)]
+struct State {
     secrets: Secrets,
-    stored: Secrets,
     /// The ids of the tables that have passed a check. `None` before the first check of all tables,
     /// at which none counts as new.
     passed: Option<BTreeSet<u32>>,
-    stored_passed: Option<BTreeSet<u32>>,
+    /// The ids of the new tables that have passed with the catalog's columns, but not yet with the stream's.
+    unstreamed: BTreeSet<u32>,
 }
 
 /// A table as the catalog has it today.
@@ -57,7 +66,8 @@ pub(super) async fn layouts(
 ) -> Result<Vec<Layout>, Error> {
     let publication = escape_literal(&capture.publication);
     // After the name and the id, the three subqueries give `root`, `columns` and `unsent`. Newer columns of the
-    // catalog are read through JSON, since older servers lack them.
+    // catalog are read through JSON, since older servers lack them. A partition has its own topic unless the
+    // publication sends its changes under the root's name (`pubviaroot`). Without a publication, the settings decide.
     let query = format!(
         "SELECT nspname, relname, c.oid, (
              SELECT json_build_array(nspname, relname) FROM pg_class r JOIN pg_namespace s ON s.oid = r.relnamespace
@@ -94,45 +104,28 @@ impl Hidden {
         let Some(offset) = context.offset(&capture.common.partition_of(PART)).await? else {
             return Ok(Self::default());
         };
-        let secrets: Secrets = (offset
-            .get("hidden")
-            .and_then(Value::as_str)
-            .and_then(unpack))
-        .ok_or_else(|| {
-            Error::halt("the stored state of hidden columns is malformed; remove that offset")
-        })?;
-        let passed = offset.get("tables").and_then(Value::as_str);
-        // No table is checked while nothing is hidden, so the ids are outdated then.
-        let passed: Option<BTreeSet<u32>> = passed.and_then(unpack).filter(|_| !secrets.is_empty());
-
+        let state = State::from_offset(&offset)?;
         Ok(Self {
-            stored: secrets.clone(),
-            secrets,
-            stored_passed: passed.clone(),
-            passed,
+            stored: state.clone(),
+            state,
         })
     }
 
     /// Whether there is anything to check.
     pub(super) fn is_needed(&self, capture: &Capture) -> bool {
-        capture.common.hides_columns() || !self.secrets.is_empty()
+        capture.common.hides_columns() || !self.state.secrets.is_empty()
     }
 
     /// Returns the record that stores the state, if that has changed.
     pub(super) fn record(&mut self, capture: &Capture) -> Option<SourceRecord> {
-        if self.secrets == self.stored && self.passed == self.stored_passed {
+        if self.state == self.stored {
             return None;
         }
 
-        self.stored = self.secrets.clone();
-        self.stored_passed = self.passed.clone();
-        let offset = Map::from([
-            ("hidden", pack(&self.secrets).into()),
-            ("tables", self.passed.as_ref().map(pack).into()),
-        ]);
+        self.stored = self.state.clone();
         Some(SourceRecord::offset_only(
             capture.common.partition_of(PART),
-            offset,
+            self.state.to_offset(),
         ))
     }
 
@@ -157,13 +150,16 @@ impl Hidden {
         }
 
         // A stream that is behind still has the changes of dropped tables, so their ids are kept up to a limit.
-        let passed = self.passed.get_or_insert_default();
+        // Beyond it they count as new again, which only makes their check stricter.
+        let passed = self.state.passed.get_or_insert_default();
         if passed.difference(&ids).count() > DROPPED_TABLES_MAX {
             passed.clear();
         }
         passed.extend(ids);
+        self.state.unstreamed.retain(|id| passed.contains(id));
 
-        self.secrets.prune(&live);
+        // The entries of dropped tables are kept up to a limit too.
+        self.state.secrets.prune(&live);
         // A pattern that matches no column hides nothing, which gets a warning.
         capture
             .common
@@ -171,7 +167,7 @@ impl Hidden {
         Ok(())
     }
 
-    /// Checks a table whose events go by `name`.
+    /// Checks today's columns of a table whose events go by `name`. In the stream, that may be a former name.
     pub(super) fn check(
         &mut self,
         capture: &Capture,
@@ -188,23 +184,31 @@ impl Hidden {
             .clone()
             .map(|(_, column)| (column.to_owned(), column));
 
+        let is_new = self.state.is_new(layout.id);
         // A new partition has the columns of its table, and is held to that table below.
-        if self.is_new(layout.id) && layout.root.is_none() {
-            self.secrets.suspect_copy(common, &named, by_name.clone())?;
+        if is_new && layout.root.is_none() {
+            self.state
+                .secrets
+                .suspect_copy(common, &named, by_name.clone())?;
         }
         // The user may reveal a column that still exists under its name, as all of today's columns do.
-        self.secrets
+        self.state
+            .secrets
             .check(common, &numbered, name, columns, |_| true)?;
-        self.secrets
+        self.state
+            .secrets
             .check(common, &named, name, by_name, |_| true)?;
-        self.pass(layout.id);
+        if is_new {
+            self.state.pass(layout.id);
+            self.state.unstreamed.insert(layout.id);
+        }
 
-        // The stream's entry starts from today's columns.
-        if !self.secrets.has(&streamed) {
-            self.secrets.inherit(&named, &streamed);
+        // The stream's entry starts from today's columns, so that a rename before the table's first change is noticed.
+        if !self.state.secrets.has(&streamed) {
+            self.state.secrets.inherit(&named, &streamed);
             // The stream never has the unsent columns. They would seem to have vanished, which looks like a rename,
             // so they are dropped from its entry.
-            self.secrets.relabel(
+            self.state.secrets.relabel(
                 &streamed,
                 &Vec::from_iter(layout.unsent.iter().map(|column| (column.clone(), None))),
             );
@@ -224,37 +228,110 @@ impl Hidden {
     pub(super) fn check_streamed(
         &mut self,
         capture: &Capture,
-        Relation {
-            id, name, columns, ..
-        }: &Relation,
+        relation: &Relation,
         today: Option<&Layout>,
     ) -> Result<(), Error> {
+        let Relation {
+            id, name, columns, ..
+        } = relation;
         let [_, streamed, named] = keys(*id, name);
+        let is_new_to_stream = self.state.is_new(*id) || self.state.unstreamed.contains(id);
+
         match today {
             Some(layout) => self.check(capture, name, layout)?,
-            None if self.secrets.has(&streamed) => {}
+            // This dropped table has an entry to be compared with.
+            None if self.state.secrets.has(&streamed) => {}
             // The stream has not shown this dropped table before, so it is held to what its name has hidden.
-            None => self.secrets.inherit(&named, &streamed),
+            None => self.state.secrets.inherit(&named, &streamed),
+        }
+
+        if is_new_to_stream {
+            self.guard_former_columns(capture, relation, today)?;
         }
 
         // Removing a mask reveals a column only if it still has that name. Otherwise the user may have moved the mask
         // to the new name, while the stream still has the old one.
         let exists = |column: &str| {
-            today.is_some_and(|layout| {
-                layout.name == *name && layout.columns.iter().any(|(_, other)| other == column)
-            })
+            today.is_some_and(|layout| layout.name == *name && layout.has_column(column))
         };
         let columns = columns
             .iter()
             .map(|column| (column.name.clone(), column.name.as_str()));
-        if self.is_new(*id) {
-            self.secrets
-                .suspect_copy(&capture.common, &streamed, columns.clone())?;
-        }
-        self.secrets
+        self.state
+            .secrets
             .check(&capture.common, &streamed, name, columns, exists)?;
-        self.pass(*id);
+
+        // After a halt the table is still new, so the next attempt makes the same checks.
+        self.state.pass(*id);
+        self.state.unstreamed.remove(id);
         Ok(())
+    }
+
+    /// Applies the rules for a new table to the columns that only the stream has, which `check` cannot see. A
+    /// partition fails here. Another table's suspects go into the stream's entry, and fail at its next check.
+    fn guard_former_columns(
+        &mut self,
+        capture: &Capture,
+        relation: &Relation,
+        today: Option<&Layout>,
+    ) -> Result<(), Error> {
+        let former = relation
+            .columns
+            .iter()
+            .map(|column| column.name.as_str())
+            .filter(|column| today.is_none_or(|layout| !layout.has_column(column)));
+
+        if let Some(root) = today.and_then(|layout| layout.root.as_ref()) {
+            for column in former {
+                capture
+                    .common
+                    .check_partition(root, &relation.name, column)?;
+            }
+            return Ok(());
+        }
+
+        // Nothing tells whether a dropped table was a partition, so it counts as a possible copy too.
+        let [_, streamed, _] = keys(relation.id, &relation.name);
+        let by_name = former.map(|column| (column.to_owned(), column));
+        self.state
+            .secrets
+            .suspect_copy(&capture.common, &streamed, by_name)
+    }
+}
+
+impl Layout {
+    fn has_column(&self, name: &str) -> bool {
+        self.columns.iter().any(|(_, column)| column == name)
+    }
+}
+
+impl State {
+    fn from_offset(offset: &Map) -> Result<Self, Error> {
+        let packed = offset.get("hidden").and_then(Value::as_str);
+        let secrets: Secrets = packed.and_then(unpack).ok_or_else(|| {
+            Error::halt("the stored state of hidden columns is malformed; remove that offset")
+        })?;
+        // No table is checked while nothing is hidden, so the ids are outdated then.
+        if secrets.is_empty() {
+            return Ok(Self::default());
+        }
+
+        // The offset of an earlier release has no ids.
+        let passed = offset.get("tables").and_then(Value::as_str);
+        let unstreamed = offset.get("unstreamed").and_then(Value::as_str);
+        Ok(Self {
+            secrets,
+            passed: passed.and_then(unpack),
+            unstreamed: unstreamed.and_then(unpack).unwrap_or_default(),
+        })
+    }
+
+    fn to_offset(&self) -> Map {
+        Map::from([
+            ("hidden", pack(&self.secrets).into()),
+            ("tables", self.passed.as_ref().map(pack).into()),
+            ("unstreamed", pack(&self.unstreamed).into()),
+        ])
     }
 
     fn is_new(&self, id: u32) -> bool {
@@ -278,4 +355,107 @@ fn keys(id: u32, name: &Name) -> [String; 3] {
         format!("stream {id}"),
         qualified(name),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_connect_api::config::Config;
+
+    use super::super::pgoutput::Column;
+    use super::*;
+    use crate::engine::Style;
+
+    fn hiding(columns: &str) -> Capture {
+        let pairs = [
+            ("topic.prefix", "shop"),
+            ("database.hostname", "localhost"),
+            ("database.user", "klamm"),
+            ("database.dbname", "shop"),
+            ("database.sslmode", "disable"),
+            ("column.exclude.list", columns),
+        ];
+        let settings = pairs
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect();
+        let config = Config::new(Capture::config(Style::Debezium), settings).unwrap();
+        Capture::new(&config, Style::Debezium).unwrap()
+    }
+
+    fn layout(id: u32, table: &str, columns: &str) -> Layout {
+        Layout {
+            id,
+            name: ("public".to_owned(), table.to_owned()),
+            root: None,
+            columns: (1..).zip(columns.split(' ').map(str::to_owned)).collect(),
+            unsent: Vec::new(),
+        }
+    }
+
+    fn users() -> Layout {
+        layout(1, "users", "id ssn")
+    }
+
+    /// Returns the table as the stream has it, with the columns `id` and `ssn`.
+    fn with_ssn(today: &Layout) -> Relation {
+        let column = |name: &str| Column {
+            is_key: false,
+            name: name.to_owned(),
+            type_id: 25,
+            modifier: -1,
+        };
+        Relation {
+            id: today.id,
+            name: today.name.clone(),
+            identity: b'd',
+            columns: vec![column("id"), column("ssn")],
+        }
+    }
+
+    #[test]
+    fn a_new_table_halts_at_a_hidden_name_that_only_the_stream_has() {
+        let capture = hiding("public.users.ssn");
+        let partition = Layout {
+            root: Some(users().name),
+            ..layout(2, "copy", "id")
+        };
+        for today in [
+            layout(2, "copy", "id"),
+            layout(2, "copy", "id tax"),
+            partition,
+        ] {
+            let relation = with_ssn(&today);
+            for is_catalog_first in [false, true] {
+                let mut hidden = Hidden::default();
+                hidden.check_all(&capture, &[users()]).unwrap();
+                if is_catalog_first {
+                    hidden.check(&capture, &today.name, &today).unwrap();
+                }
+
+                // Each attempt follows a restart.
+                for _ in 0..2 {
+                    hidden.state = State::from_offset(&hidden.state.to_offset()).unwrap();
+                    let checked = hidden.check_streamed(&capture, &relation, Some(&today));
+                    assert!(checked.unwrap_err().to_string().contains("public.copy.ssn"));
+                }
+                hidden
+                    .check_streamed(&hiding(".*ssn"), &relation, Some(&today))
+                    .unwrap();
+            }
+        }
+    }
+
+    #[test]
+    fn a_table_of_the_first_check_is_no_copy() {
+        let capture = hiding("public.users.ssn");
+        let mut hidden = Hidden::default();
+        hidden
+            .check_all(&capture, &[users(), layout(2, "old", "id ssn")])
+            .unwrap();
+
+        let today = layout(2, "old", "id");
+        hidden
+            .check_streamed(&capture, &with_ssn(&today), Some(&today))
+            .unwrap();
+    }
 }
