@@ -4,17 +4,23 @@
 //! copy, which an operator can reset and a mirror can carry ahead.
 //!
 //! The *inbox* is the topic of the scheduled records, and the group has its name. The *totals* are the summary that
-//! each of its partitions keeps in a state store.
+//! each of its partitions keeps in a state store. Their `read_offset` is the offset of the first unread record. The
+//! *board* is the state that the Streams tasks share, and the *target* is the topic that they deliver to.
 
 use std::collections::BTreeMap;
 
-use klamm_client::{Admin, GroupOffset, IsolationLevel, OffsetSpec, TopicPartition};
+use klamm_client::{
+    Admin, ErrorCode, GroupOffset, IsolationLevel, OffsetSpec, Outcomes, TopicPartition,
+};
 use klamm_operations::offsets::look_up;
+use klamm_operations::schedules::format::Totals;
 use klamm_operations::{Error, schedules};
 
 use crate::board::Board;
 use crate::own_topics::common_modulus;
 
+/// Rewinds the group where it would skip unread records, and notes on the board what the tasks need from the totals.
+/// Streams must not start after an error. The caller tries again if the error is retriable.
 pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error> {
     let inbox = &board.config.inbox;
     // The offsets come before the totals, so that a running scheduler cannot put them ahead.
@@ -33,13 +39,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
         )]));
     }
 
-    // The key modulus is the greatest common divisor of all partition counts that the inbox has had. An earlier release
-    // stored none, but totals for each partition that the inbox had then.
-    let count = totals.keys().next_back().map_or(0, |last| last + 1);
-    for stored in totals.values() {
-        let mut notes = board.notes();
-        notes.key_modulus = common_modulus(notes.key_modulus, stored.key_modulus.unwrap_or(count));
-    }
+    restore_key_modulus(board, &totals);
 
     let partitions: Vec<_> = totals
         .keys()
@@ -62,18 +62,89 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
                 .notes()
                 .overtaken_to
                 .insert(partition.partition, start_offset);
-        } else if committed
-            .get(&partition)
-            .is_some_and(|committed| committed.offset > read_offset)
+        }
+
+        if let Some(committed) = committed.get(&partition)
+            && let Some(offset) = rewound_offset(committed.offset, read_offset, start_offset)
         {
-            // Streams would skip unread records. An offset that is behind can stay, since tasks ignore repeats.
-            rewound.insert(partition, GroupOffset::new(read_offset));
+            rewound.insert(partition, GroupOffset::new(offset));
         }
     }
 
-    if !rewound.is_empty() {
-        // The coordinator refuses this while another scheduler runs, which has made the same comparison.
-        let _ = admin.alter_group_offsets(inbox.name(), &rewound).await;
+    if rewound.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    check_rewind(admin.alter_group_offsets(inbox.name(), &rewound).await?)
+}
+
+/// Restores the greatest common divisor of all partition counts that the inbox has had.
+///
+/// A record replaces the pending one of its key, which may be in another partition if the inbox has grown. All
+/// partitions that a key has had are equal modulo this divisor, so a task asks only those to remove the earlier record.
+fn restore_key_modulus(board: &Board, totals: &BTreeMap<i32, Totals>) {
+    // An earlier release stored no modulus, but totals for each partition that the inbox had then.
+    let count = totals.keys().next_back().map_or(0, |last| last + 1);
+    let mut notes = board.notes();
+    for stored in totals.values() {
+        notes.key_modulus = common_modulus(notes.key_modulus, stored.key_modulus.unwrap_or(count));
+    }
+}
+
+/// Returns the offset of the first unread record that still exists, if the group is beyond it. A group that is behind
+/// can stay: tasks ignore repeats, and Streams reads from the log start offset if the group is below that.
+fn rewound_offset(committed_offset: i64, read_offset: i64, start_offset: i64) -> Option<i64> {
+    let first_unread = read_offset.max(start_offset);
+    (committed_offset > first_unread).then_some(first_unread)
+}
+
+/// Fails if the coordinator has refused to rewind a partition, unless the reason is that the group has members.
+///
+/// It answers `UNKNOWN_MEMBER_ID` then. The first of those schedulers has made the same comparison before it joined,
+/// and nobody could reset the offsets since.
+fn check_rewind(outcomes: Outcomes<TopicPartition, ()>) -> Result<(), Error> {
+    let mut refused = Vec::new();
+    for (partition, outcome) in outcomes {
+        if let Err(refusal) = outcome
+            && refusal.code != ErrorCode::UNKNOWN_MEMBER_ID
+        {
+            refused.push((format!("rewinding the group in {partition}"), refusal));
+        }
+    }
+    if refused.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::Refused(refused))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_client::Refusal;
+
+    use super::*;
+
+    #[test]
+    fn a_group_that_is_ahead_returns_to_the_first_unread_record_that_exists() {
+        assert_eq!(rewound_offset(100, 10, 0), Some(10));
+        assert_eq!(rewound_offset(100, 10, 20), Some(20));
+        assert_eq!(rewound_offset(15, 10, 20), None);
+        assert_eq!(rewound_offset(10, 10, 0), None);
+    }
+
+    #[test]
+    fn a_refused_rewind_fails_unless_the_group_has_members() {
+        let refused_with = |code| {
+            let refusal = Refusal {
+                code,
+                message: None,
+            };
+            check_rewind(vec![
+                (TopicPartition::new("inbox", 0), Ok(())),
+                (TopicPartition::new("inbox", 1), Err(refusal)),
+            ])
+        };
+        assert!(refused_with(ErrorCode::UNKNOWN_MEMBER_ID).is_ok());
+        assert!(refused_with(ErrorCode::GROUP_AUTHORIZATION_FAILED).is_err());
+        assert!(refused_with(ErrorCode::REQUEST_TIMED_OUT).is_err());
+    }
 }
