@@ -6,6 +6,9 @@
 //!
 //! A *proof* takes today's definition, reads the binlog ahead to its end, and undoes the statements on the way. It
 //! fails if one of them cannot be undone. A *gap* is a stored note that a table's events are missing or wrong.
+//!
+//! The *catalog* has the definitions at the stream's position, and `has_new_definitions` has it stored with the batch.
+//! A *map* is the binlog's event that gives the column types of the rows after it.
 
 use std::collections::BTreeSet;
 
@@ -134,16 +137,22 @@ impl Stream<'_> {
     }
 
     /// Compares a table's definition with the server's, unless that was done. Returns whether it was wrong.
+    ///
+    /// A difference without a proof defers the table: its rows are read with the known definition, and it is compared
+    /// again at the end of the binlog. Only a proven difference opens a gap, since any ALTER TABLE ahead of the stream
+    /// causes an unproven one. So misread rows go unreported if a deferred table is dropped, renamed or denied to the
+    /// user before its proof.
     pub(super) async fn check(&mut self, name: &Name) -> Result<bool, Error> {
         if self.checks.done.contains(name) {
             return Ok(false);
         }
         let was_deferred = self.checks.deferred.remove(name);
-        // Without a definition there is nothing to compare. The same holds for a table that the server does not show.
+        // Without a definition there is nothing to compare.
         let Some(known) = self.catalog.definition(name).cloned() else {
             return Ok(false);
         };
 
+        // A table that is gone or denied can have no proof, so it keeps its definition and counts as compared.
         let shown = match self.database.show(name).await {
             Err(_) if DENIED.contains(&self.database.connection.error_code) => None,
             shown => shown?.and_then(|shown| shown.definition),
@@ -153,6 +162,8 @@ impl Stream<'_> {
             // The difference may come from a statement that the stream has not reached. Only a proof can tell.
             let end = self.database.end().await?;
             let place = &self.log.place;
+            // The stream waits while a proof reads ahead, so the distance is limited. Positions count from the start of
+            // each binlog file, so they give a distance only within one. An end in a later file counts as far.
             let is_near =
                 end.file == place.file && end.pos.saturating_sub(place.pos) <= READ_AHEAD_BYTES_MAX;
             let proven = if is_near {
@@ -177,6 +188,7 @@ impl Stream<'_> {
             "the server's definition of {} replaces the one that its statements gave",
             dotted(name)
         );
+        // The rows of a deferred table were sent with the wrong definition. Any other is corrected before its next row.
         if was_deferred && self.capture.includes(name)? {
             let reason = "its latest rows were read with other columns or another key than the server has; ask for a \
                           snapshot of it";
