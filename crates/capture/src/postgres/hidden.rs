@@ -31,13 +31,13 @@ const PART: &str = "columns";
 
 #[derive(Default)]
 pub(super) struct Hidden {
-    state: State,
+    state: CheckedTables,
     /// The state as its offset has it.
-    stored: State,
+    stored: CheckedTables,
 }
 
 #[derive(Clone, Default, PartialEq)]
-struct State {
+struct CheckedTables {
     secrets: Secrets,
     /// The ids of the tables that have passed a check. `None` before the first check of all tables,
     /// at which none counts as new.
@@ -104,7 +104,7 @@ impl Hidden {
         let Some(offset) = context.offset(&capture.common.partition_of(PART)).await? else {
             return Ok(Self::default());
         };
-        let state = State::from_offset(&offset)?;
+        let state = CheckedTables::from_offset(&offset)?;
         Ok(Self {
             stored: state.clone(),
             state,
@@ -305,7 +305,7 @@ impl Layout {
     }
 }
 
-impl State {
+impl CheckedTables {
     fn from_offset(offset: &Map) -> Result<Self, Error> {
         let packed = offset.get("hidden").and_then(Value::as_str);
         let secrets: Secrets = packed.and_then(unpack).ok_or_else(|| {
@@ -434,7 +434,7 @@ mod tests {
 
                 // Each attempt follows a restart.
                 for _ in 0..2 {
-                    hidden.state = State::from_offset(&hidden.state.to_offset()).unwrap();
+                    hidden.state = CheckedTables::from_offset(&hidden.state.to_offset()).unwrap();
                     let checked = hidden.check_streamed(&capture, &relation, Some(&today));
                     assert!(checked.unwrap_err().to_string().contains("public.copy.ssn"));
                 }
