@@ -222,8 +222,11 @@ impl Files {
     /// Returns the store of a URL, and the file's path in it. A store is opened once for each bucket and credential.
     fn find(&self, url: &str) -> Result<(StoreLocation, Path), Error> {
         // The root is `/` for a local file, and otherwise `SCHEME://BUCKET`.
-        let (root, path) = match (local_path(url), url.split_once("://")) {
-            (Some(local), _) => ("/", local.trim_start_matches('/')),
+        let (root, path) = match (
+            url.strip_prefix("file:").unwrap_or(url),
+            url.split_once("://"),
+        ) {
+            (local, _) if local.starts_with('/') => ("/", local.trim_start_matches('/')),
             (_, Some((scheme, rest))) => {
                 url.split_at(scheme.len() + "://".len() + rest.find('/').unwrap_or(rest.len()))
             }
@@ -287,19 +290,6 @@ impl Files {
         StoreLocation::open(&url, &with_only(&self.remote, &options), &options)
             .map_err(|error| Error::new(format!("cannot open {root}: {}", error.reason())))
     }
-}
-
-/// Returns the absolute path of a local file or folder, which may begin with several slashes. `None` for any other URL.
-pub(crate) fn local_path(url: &str) -> Option<&str> {
-    if let Some((start, path)) = url.split_at_checked("file://localhost".len())
-        && start.eq_ignore_ascii_case("file://localhost")
-        && path.starts_with('/')
-    {
-        return Some(path);
-    }
-
-    let path = url.strip_prefix("file:").unwrap_or(url);
-    path.starts_with('/').then_some(path)
 }
 
 /// Adds settings that override the present ones. A session token is valid only with its own access key, so another key
@@ -383,26 +373,7 @@ fn failed(action: &str, url: &str) -> impl Fn(object_store::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use super::{Files, Properties, Waiter, overlay};
-
-    #[tokio::test]
-    async fn localhost_is_no_part_of_a_path() {
-        let (waiter, _owner) = Waiter::new();
-        let files = Files::new(waiter, klamm_remote::settings([]).unwrap());
-        let path = |url: &str| files.find(url).unwrap().1.to_string();
-
-        for start in [
-            "",
-            "file:",
-            "file://",
-            "file://localhost",
-            "file://LOCALHOST",
-        ] {
-            assert_eq!(path(&format!("{start}/lake/t")), "lake/t");
-        }
-        assert_eq!(path("file:///localhost/t"), "localhost/t");
-        assert!(files.find("file:lake/t").is_err());
-    }
+    use super::{Properties, overlay};
 
     #[test]
     fn a_session_token_stays_with_its_access_key() {

@@ -14,7 +14,7 @@ use klamm_connect_api::{Context, Error};
 use serde_json::{Value, json};
 
 use super::{Catalog, Dropped, Loaded, TableName};
-use crate::files::{Access, local_path};
+use crate::files::Access;
 use crate::format::metadata::{MAIN, Metadata, NewTable, Requirement, Update};
 use crate::limits::OLD_VERSIONS;
 
@@ -253,7 +253,7 @@ impl Catalog for Folder {
     }
 
     fn tidy(&self, location: &str) {
-        if let Some(folder) = local_path(location) {
+        if let Some(folder) = location.strip_prefix("file://") {
             remove_empty(Path::new(folder));
         }
     }
