@@ -38,8 +38,12 @@ pub fn run(input: &[u8]) {
     // Reads stop at offsets that no segment has. A broker gives them up when no other replica has them either.
     log.give_up_offsets(0..i64::MAX, 0).expect("an intact disk");
 
-    // Leader epochs that are out of order fail a read once. The inspection that a broker then starts must lose nothing.
-    if read_all(&log).is_none() {
+    // Leader epochs that are out of order fail a read. The inspection that a broker then starts must lose nothing. The
+    // first one rewrites a segment if it can correct an epoch, and only a second one accepts those that are left.
+    for _ in 0..2 {
+        if read_all(&log).is_some() {
+            break;
+        }
         for base_offset in log.segment_base_offsets() {
             log.doubt(base_offset, "a read has failed");
             let inspected = log.inspect(0).expect("an intact disk");
