@@ -205,6 +205,20 @@ fn slips_are_refused_before_anything_changes() {
 }
 
 #[test]
+fn producers_that_create_one_topic_at_once_all_write_to_it() {
+    const PRODUCERS: usize = 8;
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+
+    std::thread::scope(|scope| {
+        for _ in 0..PRODUCERS {
+            scope.spawn(|| broker.out_with_input(&["produce", "t", "--create"], b"x\n"));
+        }
+    });
+    assert_eq!(broker.out(&["consume", "t", "-e"]), "x\n".repeat(PRODUCERS));
+}
+
+#[test]
 fn topics_tell_their_offsets_and_sizes_and_lose_old_records() {
     let data = tempfile::tempdir().unwrap();
     let broker = Broker::start(data.path());

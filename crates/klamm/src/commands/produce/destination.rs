@@ -18,7 +18,11 @@ pub(super) async fn check(admin: &Admin, topic: &str, create: bool) -> Result<bo
 
     match refusal.code {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if create => {
-            let created = admin.create_topics(&[NewTopic::new(topic)], false).await?;
+            let mut created = admin.create_topics(&[NewTopic::new(topic)], false).await?;
+            // Another client may have created the topic since it was described.
+            created.retain(|(_, outcome)| {
+                !matches!(outcome, Err(refusal) if refusal.code == ErrorCode::TOPIC_ALREADY_EXISTS)
+            });
             let (_, refused) = sort_out(created, |name| format!("topic {name}"));
             refused?;
             Ok(false)
