@@ -41,6 +41,8 @@ fn kgo_tests(stage: &Stage<'_>) -> Verdict {
     judge(stage, &output)
 }
 
+/// franz-go 1.22 does not repeat an AlterShareGroupOffsets that gets `COORDINATOR_LOAD_IN_PROGRESS`. A test therefore
+/// fails if that request comes while the new cluster's coordinators load.
 fn kgo_tests_on_three(stage: &Stage<'_>) -> Verdict {
     let (mut cluster, mut command) = three(stage)?;
     let output = stage.run_to_any_end(&mut command, "")?;
