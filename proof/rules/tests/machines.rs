@@ -108,6 +108,13 @@ fn walks(statement: &str, field: &str) -> bool {
             .any(|walk| statement.contains(&format!("self.{field}{walk}")))
 }
 
+/// Whether a file declares a field of this name as an ordered map, and none as a hashed one. Another file of its crate
+/// may have a hash map of the same name.
+fn is_ordered_in(text: &str, field: &str) -> bool {
+    let declares = |kind: &str| text.contains(&format!("\n    {field}: {kind}"));
+    declares("BTreeMap<") && !text.contains(&format!("{field}: Hash"))
+}
+
 /// Returns the walks of hash maps whose order may be seen in what follows. Invariants are checked in any order.
 fn unordered_walks(text: &str, hashed: &[&str]) -> Vec<usize> {
     let statements = statements(text);
@@ -116,7 +123,10 @@ fn unordered_walks(text: &str, hashed: &[&str]) -> Vec<usize> {
     for (index, (number, statement)) in statements.iter().enumerate() {
         checks_invariants |= statement.contains("fn check_invariants");
 
-        if !checks_invariants && hashed.iter().any(|field| walks(statement, field)) {
+        let is_hashed_walk = hashed
+            .iter()
+            .any(|field| walks(statement, field) && !is_ordered_in(text, field));
+        if !checks_invariants && is_hashed_walk {
             let is_order_free = statements[index..]
                 .iter()
                 .take(NEAR_STATEMENTS)
@@ -183,6 +193,18 @@ fn no_order_of_a_hash_map_gets_out_of_a_machine() {
         broken,
         "what a machine says does not depend on the order of a HashMap: sort it, or use a BTreeMap",
     );
+}
+
+#[test]
+fn an_ordered_map_may_have_the_name_of_a_hash_map_in_another_file() {
+    let walk = "fn f(&self) {\n    say(self.map.keys());\n}\n";
+    let ordered = "struct S {\n    map: BTreeMap<u8, u8>,\n}\n";
+    let hashed = "struct T {\n    map: HashMap<u8, u8>,\n}\n";
+    let found = |parts: &[&str]| unordered_walks(&parts.concat(), &["map"]);
+
+    assert!(found(&[walk, ordered]).is_empty());
+    assert_eq!(found(&[walk]), [2]);
+    assert_eq!(found(&[walk, ordered, hashed]), [2]);
 }
 
 #[test]
