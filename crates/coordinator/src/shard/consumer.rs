@@ -132,6 +132,8 @@ impl Shard {
             // The records replace this group, so its waiting joins and syncs get REBALANCE_IN_PROGRESS.
             Some(Group::Classic(group)) => group.give_way(&mut turn),
             Some(Group::Consumer(group)) => {
+                // The note counts only once the group has reached `beat.epoch`. If the records that raise its epoch are
+                // never appended, the next heartbeat compares the topics again.
                 group.note_check(changes, beat.epoch);
                 // This restarts the member's session. A new member's session starts when its record is appended.
                 group.hear_from(&mut turn, &beat.member_id, session_timeout_ms);
@@ -141,7 +143,8 @@ impl Shard {
         }
         let step = turn.into_step();
 
-        // The timer writes the resolved regular expressions, after this heartbeat's records.
+        // The resolved regular expressions apply to the group as this heartbeat's records leave it, so they wait for a
+        // later step. An entry in this queue makes the shard's timer due at once, and that step writes them.
         self.regex_refreshes.extend(beat.refresh);
         let response = Response::ConsumerGroupHeartbeat(beat.response);
         self.write_and_answer(
