@@ -52,6 +52,7 @@ pub(super) async fn fill(view: &View, sample: &Sample) {
         return;
     }
 
+    // The client `bulk` has its own connections, so pages do not queue behind these requests.
     let looking = Later::look_up(&view.bulk, sample, &plan.partitions);
     let Ok(Ok(later)) = timeout(CALL_TIMEOUT, looking).await else {
         tracing::debug!("the console's charts lack the time before their first sample");
@@ -76,6 +77,8 @@ pub(super) async fn fill(view: &View, sample: &Sample) {
             .set_past(later.rates(&Vec::from_iter(plan.partitions)), OF_STORED);
     }
 
+    // Only unread records tell of a group's past. A group that has none may have lagged a minute ago, so a line at
+    // zero would be wrong.
     let lagging: Vec<_> = plan
         .groups
         .iter()
@@ -87,7 +90,8 @@ pub(super) async fn fill(view: &View, sample: &Sample) {
             .entry((*id).clone())
             .or_default()
             .set_past(later.unread(&[group]), OF_UNREAD);
-        // `delays` is the chart of the age of a group's oldest unread record.
+        // `delays` is the chart of the age of a group's oldest unread record. `behind` returns today's age, and whether
+        // it covers all partitions. A record of age 0 has no past to draw.
         if let Some((behind_ms @ 1.., _)) = group.behind() {
             let series: &mut Series = history.delays.entry((*id).clone()).or_default();
             series.set_past(later.ages(behind_ms), OF_UNREAD);
