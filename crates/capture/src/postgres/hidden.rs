@@ -268,7 +268,7 @@ impl Hidden {
     }
 
     /// Applies the rules for a new table to the columns that only the stream has, which `check` cannot see. A
-    /// partition fails here. Another table's suspects go into the stream's entry, and fail at its next check.
+    /// partition fails here. Another table's suspects go into the stream's entry, which the caller checks next.
     fn guard_former_columns(
         &mut self,
         capture: &Capture,
