@@ -446,6 +446,21 @@ mod tests {
     }
 
     #[test]
+    fn an_offset_without_ids_still_guards_its_hidden_columns() {
+        let capture = hiding("public.users.ssn");
+        let mut hidden = Hidden::default();
+        hidden.check_all(&capture, &[users()]).unwrap();
+
+        // This is the only key that earlier releases store.
+        let offset = Map::from([("hidden", pack(&hidden.state.secrets).into())]);
+        hidden.state = CheckedTables::from_offset(&offset).unwrap();
+        assert!(!hidden.state.is_new(2));
+
+        let renamed = hidden.check_all(&capture, &[layout(1, "users", "id tax")]);
+        assert!(renamed.unwrap_err().to_string().contains("tax"));
+    }
+
+    #[test]
     fn a_table_of_the_first_check_is_no_copy() {
         let capture = hiding("public.users.ssn");
         let mut hidden = Hidden::default();
