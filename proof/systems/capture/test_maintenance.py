@@ -185,6 +185,46 @@ class OfPostgres(Maintained):
         self.has("saved", "backup", 1)
         self.assertNotIn("hush", self.published("saved"))
 
+    def test_a_snapshot_of_a_copied_table_waits_until_its_renamed_column_is_hidden(self) -> None:
+        settings = {"column.exclude.list": ".*ssn"}
+        self.start("cloned", settings)
+        until(lambda: "hidden" in str(self.worker.rest("GET", "/cloned/offsets")))
+        self.worker.stop()
+        # Only the log shows that the copy had the hidden name.
+        statements = """CREATE TABLE backup (LIKE users INCLUDING ALL); ALTER PUBLICATION klamm_cloned ADD TABLE backup;
+            INSERT INTO backup SELECT * FROM users; ALTER TABLE backup RENAME ssn TO tax"""
+        self.sql("cloned", statements)
+        self.worker.start()
+        self.worker.shows("cloned", "would publish cloned.backup.tax")
+        self.has("cloned", "backup", 1)
+
+        self.put("cloned", {**settings, "snapshot.mode": "always"})
+        self.worker.shows("cloned", "FAILED")
+        self.worker.shows("cloned", "would publish cloned.backup.tax")
+
+        self.put("cloned", {"column.exclude.list": ".*ssn,.*tax"})
+        self.has("cloned", "backup", 2)
+        self.assertNotIn("hush", self.published("cloned"))
+
+    def test_a_partition_that_is_published_through_its_root_is_no_copy(self) -> None:
+        statements = """CREATE TABLE pay (id int PRIMARY KEY, ssn text) PARTITION BY LIST (id);
+            CREATE TABLE pay_1 PARTITION OF pay FOR VALUES IN (1)"""
+        self.sql("rooted", statements)
+        self.start("rooted", {"column.exclude.list": "rooted.(users|pay).ssn"})
+        # An old partition, a new one, and one that the catalog never shows.
+        statements = """BEGIN; CREATE TABLE pay_2 PARTITION OF pay FOR VALUES IN (2, 4);
+            CREATE TABLE pay_3 PARTITION OF pay FOR VALUES IN (3);
+            INSERT INTO pay VALUES (1, 'hush'), (2, 'hush'), (3, 'hush'); DROP TABLE pay_3; COMMIT"""
+        self.sql("rooted", statements)
+        self.has("rooted", "pay", 3)
+
+        # A detached partition gets its own topic.
+        statements = """BEGIN; ALTER TABLE pay DETACH PARTITION pay_2; ALTER PUBLICATION klamm_rooted ADD TABLE pay_2;
+            COMMIT; INSERT INTO pay_2 VALUES (4, 'hush')"""
+        self.sql("rooted", statements)
+        self.worker.shows("rooted", "would publish rooted.pay_2.ssn")
+        self.assertNotIn("hush", self.published("rooted"))
+
     def test_after_retention_a_new_copy_says_what_it_lacks_and_a_snapshot_closes_a_gap(self) -> None:
         self.start("aged")
         self.broker.tool("topic", "delete-records", "aged.aged.users", "--before=end", "--execute", "--yes")

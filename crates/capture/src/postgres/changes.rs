@@ -54,6 +54,8 @@ pub(super) struct Followed<'c> {
     /// A stopped table sends only its deletes, so that a later snapshot can correct its copies.
     pub(super) is_stopped: bool,
     has_signals: bool,
+    /// The table's version, until its first change has it checked for hidden columns.
+    unchecked: Option<Relation>,
 }
 
 impl<'c> Changes<'c> {
@@ -85,7 +87,7 @@ impl<'c> Changes<'c> {
             Message::Begin { lsn, transaction } => self.begin(lsn, transaction),
             Message::Commit { end_lsn } => self.commit(end_lsn),
             Message::Origin { lsn, name } => self.upstream = Some((name, lsn)),
-            // These two are rare and have large futures, which every row would pay for.
+            // The boxed calls are rare and have large futures, which every row would pay for.
             Message::Relation(relation) => Box::pin(self.define(relation)).await?,
             Message::Change {
                 op,
@@ -94,6 +96,10 @@ impl<'c> Changes<'c> {
                 old,
                 mut new,
             } => {
+                if let Some(relation) = self.take_unchecked(table) {
+                    Box::pin(self.check_hidden(&relation)).await?;
+                }
+
                 // `has_gaps` means that the log has left out unchanged large (TOAST) values of the row.
                 if let Some(new) = new.as_mut().filter(|row| row.has_gaps()) {
                     Box::pin(self.complete(table, old.as_ref(), new)).await?;
@@ -102,6 +108,10 @@ impl<'c> Changes<'c> {
             }
             Message::Truncate { lsn, tables } => {
                 for table in tables {
+                    if let Some(relation) = self.take_unchecked(table) {
+                        Box::pin(self.check_hidden(&relation)).await?;
+                    }
+
                     // A truncate has neither an old nor a new row.
                     self.change(Op::Truncate, lsn, table, None, None)?;
                 }
@@ -169,6 +179,7 @@ impl<'c> Changes<'c> {
                 table: None,
                 is_stopped,
                 has_signals,
+                unchecked: None,
             },
         );
         // If the table is captured under another name, that name's topic lacks the following changes.
@@ -182,8 +193,9 @@ impl<'c> Changes<'c> {
 
         // A waiting chunk may have the old columns, so it is read again.
         self.chunks.reopen(&name);
-        // This halts the task if a rename would publish a masked or excluded column.
-        self.check_hidden(&relation).await?;
+        // The check for hidden columns waits for a change. With `publish_via_partition_root`, the stream describes
+        // partitions too, which look like copies of their root. No change refers to them.
+        self.tables.entry(id).or_default().unchecked = Some(relation.clone());
 
         // The message lacks the defaults for Debezium's schemas, the primary key under a full replica identity, and
         // the columns' ids. Only these need the catalog.
@@ -209,6 +221,10 @@ impl<'c> Changes<'c> {
             Err(error) => self.stop(id, &name, error)?,
         }
         Ok(())
+    }
+
+    fn take_unchecked(&mut self, id: u32) -> Option<Relation> {
+        self.tables.get_mut(&id)?.unchecked.take()
     }
 
     /// Fills in the large values that an update did not change, and that the log therefore lacks.

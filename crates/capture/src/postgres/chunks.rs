@@ -485,6 +485,9 @@ impl<'c> Reading<'c> {
         if shared.lock().hidden.is_needed(capture) {
             for layout in hidden::layouts(connection, capture, &[id]).await? {
                 shared.lock().hidden.check(capture, &self.name, &layout)?;
+                if !job.is_description() {
+                    shared.lock().hidden.check_snapshot(capture, &layout)?;
+                }
             }
         }
 

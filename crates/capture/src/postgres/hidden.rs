@@ -49,7 +49,7 @@ struct CheckedTables {
 /// A table as the catalog has it today.
 pub(super) struct Layout {
     id: u32,
-    name: Name,
+    pub(super) name: Name,
     /// The partitioned table, if this is a partition with its own topic.
     root: Option<Name>,
     /// Numbers and names.
@@ -224,6 +224,36 @@ impl Hidden {
         Ok(())
     }
 
+    /// Checks the rows of a snapshot as if they were the table's next change. Only the stream knows a hidden column
+    /// that was renamed before the catalog showed it.
+    pub(super) fn check_snapshot(
+        &mut self,
+        capture: &Capture,
+        layout: &Layout,
+    ) -> Result<(), Error> {
+        const TRIAL: &str = "trial";
+        let (schema, table) = &layout.name;
+        if !capture.includes(schema, table)? {
+            return Ok(());
+        }
+
+        let [_, streamed, _] = keys(layout.id, &layout.name);
+        let secrets = &mut self.state.secrets;
+        let mut columns = Vec::new();
+        for (_, column) in &layout.columns {
+            // A column that the stream never has would seem to be new.
+            if !layout.unsent.contains(column) || secrets.hid(&streamed, column) {
+                columns.push((column.clone(), column.as_str()));
+            }
+        }
+
+        // The stream may be behind, so its own entry must keep the names of its time.
+        secrets.inherit(&streamed, TRIAL);
+        let checked = secrets.check(&capture.common, TRIAL, &layout.name, columns, |_| true);
+        secrets.forget(TRIAL);
+        checked
+    }
+
     /// Checks a table as the stream describes it. `today` is `None` if it has been dropped since.
     pub(super) fn check_streamed(
         &mut self,
@@ -300,6 +330,14 @@ impl Hidden {
 }
 
 impl Layout {
+    /// Whether a column of this version has been dropped or renamed since.
+    pub(super) fn lacks_column_of(&self, relation: &Relation) -> bool {
+        relation
+            .columns
+            .iter()
+            .any(|column| !self.has_column(&column.name))
+    }
+
     fn has_column(&self, name: &str) -> bool {
         self.columns.iter().any(|(_, column)| column == name)
     }
@@ -443,6 +481,31 @@ mod tests {
                     .unwrap();
             }
         }
+    }
+
+    #[test]
+    fn a_snapshot_is_held_to_a_hidden_name_that_only_the_stream_has() {
+        let capture = hiding(".*ssn");
+        let renamed = layout(2, "copy", "id tax");
+        let mut hidden = Hidden::default();
+        hidden.check_all(&capture, &[users()]).unwrap();
+        hidden
+            .check_streamed(&capture, &with_ssn(&renamed), Some(&renamed))
+            .unwrap();
+        let before = hidden.state.secrets.clone();
+
+        let checked = hidden.check_snapshot(&capture, &renamed);
+        assert!(checked.unwrap_err().to_string().contains("public.copy.tax"));
+        hidden
+            .check_snapshot(&hiding(".*ssn,.*tax"), &renamed)
+            .unwrap();
+
+        let dropped = Layout {
+            unsent: vec!["generated".to_owned()],
+            ..layout(2, "copy", "id generated")
+        };
+        hidden.check_snapshot(&capture, &dropped).unwrap();
+        assert_eq!(hidden.state.secrets, before);
     }
 
     #[test]

@@ -89,7 +89,17 @@ impl Changes<'_> {
         self.shared
             .lock()
             .hidden
-            .check_streamed(self.capture, relation, today.first())
+            .check_streamed(self.capture, relation, today.first())?;
+
+        if let Some(layout) = today.first()
+            && layout.lacks_column_of(relation)
+        {
+            // A waiting chunk may have a hidden column under its new name. The table may have a new name too.
+            self.chunks.reopen(&layout.name);
+            // Only the log has the former name, so it is stored before the offset that passes this change.
+            self.store_news()?;
+        }
+        Ok(())
     }
 
     /// Obeys a row of the signal table.

@@ -129,14 +129,6 @@ pub(super) async fn run(
     rewrites.check(capture, &prepared, storage, &empty);
     records.extend(rewrites.record(capture));
 
-    // This halts the task if a rename would publish a masked or excluded column.
-    let mut hidden = Hidden::load(capture, context).await?;
-    if hidden.is_needed(capture) {
-        let ids = prepared.published_ids();
-        hidden.check_all(capture, &hidden::layouts(connection, capture, &ids).await?)?;
-        records.extend(hidden.record(capture));
-    }
-
     // Until a backlog is stored, it takes over the unfinished snapshots in an offset of Debezium.
     let stored_backlog = context.offset(&common.partition_of(Backlog::PART)).await?;
     let mut backlog = Backlog::new(
@@ -151,6 +143,20 @@ pub(super) async fn run(
         _ if resume.is_none() => Some(offset.unwrap_or_default()),
         mode => (mode == SnapshotMode::Always).then(Map::new),
     };
+
+    // This halts the task if a rename would publish a masked or excluded column.
+    let mut hidden = Hidden::load(capture, context).await?;
+    if hidden.is_needed(capture) {
+        let ids = prepared.published_ids();
+        let layouts = hidden::layouts(connection, capture, &ids).await?;
+        hidden.check_all(capture, &layouts)?;
+        if snapshot.is_some() {
+            for layout in &layouts {
+                hidden.check_snapshot(capture, layout)?;
+            }
+        }
+        records.extend(hidden.record(capture));
+    }
 
     let before = backlog.clone();
     plan(
