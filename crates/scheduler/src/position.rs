@@ -41,9 +41,13 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
 
     restore_key_modulus(board, &totals);
 
-    let partitions: Vec<_> = totals
-        .keys()
-        .map(|partition| TopicPartition::new(inbox.name(), *partition))
+    // The group can have an offset in a partition that no scheduler has read, and that has no totals yet.
+    let partition_count = board.notes().own_topics.inbox.count();
+    let partitions: Vec<_> = (0..partition_count)
+        .map(|partition| TopicPartition::new(inbox.name(), partition))
+        .filter(|partition| {
+            totals.contains_key(&partition.partition) || committed.contains_key(partition)
+        })
         .collect();
     let starts = look_up(
         admin,
@@ -55,7 +59,8 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
 
     let mut rewound = BTreeMap::new();
     for (partition, start_offset) in starts {
-        let read_offset = totals[&partition.partition].read_offset;
+        let stored = totals.get(&partition.partition);
+        let read_offset = stored.map_or(start_offset, |stored| stored.read_offset);
         if read_offset < start_offset {
             // Unread records were deleted. The task counts them as lost when it reads its next record.
             board
@@ -67,6 +72,15 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
         if let Some(committed) = committed.get(&partition)
             && let Some(offset) = rewound_offset(committed.offset, read_offset, start_offset)
         {
+            // A task whose totals were lost cannot recognize repeats, so a rewind would deliver its records again.
+            if stored.is_none() && schedules::was_served(admin, inbox, partition.partition).await? {
+                tracing::warn!(
+                    "a scheduler has read {partition}, but its totals are missing; continuing from the group's \
+                     offset {}, which skips any unread records below it",
+                    committed.offset
+                );
+                continue;
+            }
             rewound.insert(partition, GroupOffset::new(offset));
         }
     }

@@ -483,6 +483,43 @@ async fn offsets_that_were_reset_repeat_nothing_and_skip_nothing() {
 }
 
 #[tokio::test]
+async fn an_offset_that_was_set_before_the_first_start_skips_nothing() {
+    let queue = Queue::new(1).await;
+    queue.schedule("unread", soon(0)).await;
+    queue.schedule("distant", Schedule::after(DAY)).await;
+    let offsets = [(TopicPartition::new(INBOX, 0), GroupOffset::new(1))].into();
+    let outcomes = queue.admin.alter_group_offsets(INBOX, &offsets).await;
+    outcomes.unwrap().pop().unwrap().1.unwrap();
+
+    queue
+        .served(async { drop(queue.until(|schedule| schedule.delivered == 1).await) })
+        .await;
+    assert_eq!(queue.values(TARGET).await, ["unread"]);
+}
+
+#[tokio::test]
+async fn deleted_changelogs_repeat_no_delivery() {
+    let mut queue = Queue::new(1).await;
+    queue.schedule("before", soon(0)).await;
+    queue
+        .served(async { drop(queue.until(|schedule| schedule.delivered == 1).await) })
+        .await;
+
+    let changelogs = queue.inbox.changelogs();
+    queue.admin.delete_topics(&changelogs).await.unwrap();
+    queue.folder = tempfile::tempdir().unwrap();
+    let mut new = NewInbox::of(TARGET);
+    new.accepts_loss = true;
+    schedules::create(&queue.admin, &new).await.unwrap();
+
+    queue.schedule("after", soon(0)).await;
+    queue
+        .served(async { drop(queue.until(|schedule| schedule.delivered >= 1).await) })
+        .await;
+    assert_eq!(queue.values(TARGET).await, ["before", "after"]);
+}
+
+#[tokio::test]
 async fn the_inbox_is_purged_and_deleted_state_is_no_silent_loss() {
     let queue = Queue::new(1).await;
     queue.schedule("distant", Schedule::after(DAY)).await;

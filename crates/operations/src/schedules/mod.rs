@@ -20,4 +20,4 @@ pub use self::describe::{Schedule, State, describe, schedulers};
 pub use self::inbox::{Inbox, list};
 pub use self::pending::{Listing, Pending, Position, Selection, pending};
 #[doc(hidden)]
-pub use self::reading::totals;
+pub use self::reading::{totals, was_served};

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use klamm_client::unstable::{Committed, FetchFrom};
 use klamm_client::{
-    Admin, ErrorCode, IsolationLevel, OffsetSpec, Record, Refusal, Topic, TopicPartition, Uuid,
+    Admin, ErrorCode, Headers, IsolationLevel, OffsetSpec, Record, Refusal, Topic, TopicPartition,
+    Uuid,
 };
 
 use super::Inbox;
-use super::format::{TOTALS, Totals};
+use super::format::{PENDING, TICK, TOTALS, Totals};
 use crate::offsets::look_up;
 use crate::{Error, Operation};
 
@@ -135,6 +136,23 @@ impl<'a> Reader<'a> {
         Ok(last)
     }
 
+    /// Returns whether any committed record matches. The ranges grow, so that an early match costs little.
+    async fn has_record(&self, matches: fn(&Record<'_>) -> bool) -> Result<bool, Error> {
+        let mut is_found = false;
+        let mut start_offset = self.start_offset;
+        let mut count = TAIL_OFFSETS;
+        while !is_found && start_offset < self.end_offset {
+            let end_offset = self.end_offset.min(start_offset.saturating_add(count));
+            self.read(start_offset..end_offset, usize::MAX, &mut |record| {
+                is_found |= matches(record);
+            })
+            .await?;
+            start_offset = end_offset;
+            count = count.saturating_mul(8);
+        }
+        Ok(is_found)
+    }
+
     pub(super) fn refused(&self, code: ErrorCode) -> Error {
         Error::Refused(vec![(
             self.partition.to_string(),
@@ -164,6 +182,33 @@ pub fn totals<'a>(admin: &'a Admin, inbox: &'a Inbox) -> Operation<'a, BTreeMap<
         }
         Ok(totals)
     })
+}
+
+/// Returns whether a scheduler has left traces of reading this partition of the inbox, apart from its totals.
+///
+/// It stores each record in the changelog of the pending records, and writes a tick to the inbox before a delivery.
+pub fn was_served<'a>(admin: &'a Admin, inbox: &'a Inbox, partition: i32) -> Operation<'a, bool> {
+    Box::pin(async move {
+        if let Some(changelog) = find_topic(admin, &inbox.changelog(PENDING)).await? {
+            for reader in Reader::of_topic(admin, &changelog).await? {
+                if reader.partition.partition == partition && reader.has_record(|_| true).await? {
+                    return Ok(true);
+                }
+            }
+        }
+
+        let topic = find_inbox(admin, inbox).await?;
+        for reader in Reader::of_topic(admin, &topic).await? {
+            if reader.partition.partition == partition && reader.has_record(is_tick).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    })
+}
+
+fn is_tick(record: &Record<'_>) -> bool {
+    Headers::last(&record.headers, TICK).is_some()
 }
 
 /// `None` if the topic does not exist.
