@@ -8,6 +8,7 @@ use klamm_client::{ConfigResource, QuotaEntity, ResourceType};
 use klamm_config::setting::Scope;
 use klamm_config::{table, topic_rules};
 
+use super::registry::READ_WRITE;
 use super::rule_plan::RuleSettings;
 use super::{
     ALL_BROKERS, AclEntry, Change, Definitions, Difference, Quota, Settings, TopicDefinition,
@@ -52,16 +53,24 @@ impl Options {
 impl Plan {
     /// Returns the changes from `have` to `want`. [`Plan::make`] also has the cluster check them.
     pub fn between(have: &Definitions, want: &Definitions, options: &Options) -> Self {
-        Self::with_rules(
+        let mut plan = Self::with_rules(
             have,
             want,
             &RuleSettings::among_defaults(have, want),
             options,
-        )
+        );
+
+        if let Some(schemas) = &have.schemas {
+            // The default context may override the global one with `READWRITE`, which `have` does not show.
+            let assumed = Settings::from([(String::new(), READ_WRITE.to_owned())]);
+            plan.check_modes(schemas, &assumed);
+        }
+        plan
     }
 
     /// Like `between`, with the present and the wanted rules for topics: the limits on partitions, replicas and
-    /// settings that the controller enforces. A part that is `None` in `want` is left as it is.
+    /// settings that the controller enforces. A part that is `None` in `want` is left as it is. The caller checks
+    /// the registry's modes.
     pub(super) fn with_rules(
         have: &Definitions,
         want: &Definitions,

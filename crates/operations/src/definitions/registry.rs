@@ -8,11 +8,14 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use klamm_serdes::{Client, Error, Registered, Schema};
 use serde_json::{Value, json};
 
-use super::{Difference, Schemas, Settings, Subject, Version};
+use super::schema_plan::context;
+use super::{Change, Difference, Schemas, Settings, Subject, Version};
 
 pub(super) const MODE: &str = "mode";
 pub(super) const COMPATIBILITY: &str = "compatibility";
 pub(super) const READ_WRITE: &str = "READWRITE";
+/// The context whose settings apply to every context that has none.
+pub(super) const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";
 /// The fields of a config whose values are texts.
 pub(super) const TEXT_FIELDS: [&str; 5] = [
     "alias",
@@ -78,6 +81,48 @@ pub(super) async fn read(client: &Client, mut names: BTreeSet<String>) -> Result
         .subjects
         .retain(|_, subject| *subject != Subject::default());
     Ok(schemas)
+}
+
+/// Returns the modes of the global context and of the contexts that the changes concern, by context. One that inherits
+/// its mode is left out. `read` misses some, since a registry lists only the contexts that have had a schema.
+pub(super) async fn context_modes(client: &Client, changes: &[Change]) -> Result<Settings, Error> {
+    let mut contexts = BTreeSet::new();
+    for change in changes {
+        if let Change::SubjectSettings(name, _)
+        | Change::RegisterSchema(name, _)
+        | Change::DeleteSchema(name, _) = change
+        {
+            contexts.extend([context(name), GLOBAL_CONTEXT]);
+        }
+    }
+
+    let mut modes = Settings::new();
+    for name in contexts {
+        // Without the flag, the default context shows `READWRITE` also while it inherits another mode.
+        let query = if name.is_empty() {
+            "defaultToGlobal=true"
+        } else {
+            ""
+        };
+        let answer = match get(client, &path(MODE, name), query).await {
+            // A user may change a subject without the right to see its context, and a registry without contexts may
+            // refuse the name. The mode is then checked only when the change is made.
+            Err(Error::Refused {
+                code: 400..500 | 40000..50000,
+                ..
+            }) => json!({ MODE: READ_WRITE }),
+            answer => answer?,
+        };
+        if let Some(mode) = answer[MODE].as_str() {
+            modes.insert(name.to_owned(), mode.to_owned());
+        }
+    }
+
+    // An inherited mode follows a plan that changes the global one.
+    if modes.get("") == modes.get(GLOBAL_CONTEXT) {
+        modes.remove("");
+    }
+    Ok(modes)
 }
 
 async fn settings(client: &Client, subject: &str) -> Result<Settings, Error> {

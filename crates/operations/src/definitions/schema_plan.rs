@@ -11,11 +11,8 @@ use klamm_serdes::unstable::subject::beside;
 use klamm_serdes::{Schema, SchemaType};
 
 use super::plan::differences;
-use super::registry::{COMPATIBILITY, MODE, READ_WRITE};
+use super::registry::{COMPATIBILITY, GLOBAL_CONTEXT, MODE, READ_WRITE};
 use super::{Change, Plan, Schemas, Settings, Subject, Version};
-
-/// The context whose settings apply to every context that has none.
-const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";
 
 impl Plan {
     pub(super) fn schemas(&mut self, have: &Schemas, want: &Schemas) {
@@ -89,14 +86,17 @@ impl Plan {
 
         // In reverse order, the registry's own mode comes last.
         self.changes.extend(locks.into_iter().rev());
-        self.check_modes(have);
     }
 
     /// Adds an obstacle for each change that its subject's mode refuses, after the earlier changes of the plan.
-    fn check_modes(&mut self, have: &Schemas) {
+    /// `context_modes` has modes by the name of their context, and counts where `have` shows none.
+    pub(super) fn check_modes(&mut self, have: &Schemas, context_modes: &Settings) {
         let mut modes = BTreeMap::from([("", have.settings.get(MODE))]);
         for (name, subject) in &have.subjects {
             modes.insert(name.as_str(), subject.settings.get(MODE));
+        }
+        for (name, mode) in context_modes {
+            modes.entry(name.as_str()).or_default().get_or_insert(mode);
         }
 
         for change in &self.changes {
@@ -120,11 +120,7 @@ impl Plan {
                 _ => continue,
             };
 
-            // The default context may override the global one with `READWRITE`, which `have` does not show.
-            let scopes = match context(name) {
-                "" => vec![name.as_str(), ""],
-                named => vec![name.as_str(), named, GLOBAL_CONTEXT],
-            };
+            let scopes = [name.as_str(), context(name), GLOBAL_CONTEXT];
             let Some((scope, mode)) = scopes.into_iter().find_map(|scope| {
                 let mode = modes.get(scope).copied().flatten()?;
                 Some((scope, mode.to_ascii_uppercase()))
@@ -134,7 +130,7 @@ impl Plan {
 
             let is_refused = match mode.as_str() {
                 "READONLY" | "READONLY_OVERRIDE" => true,
-                "IMPORT" => matches!(change, Change::RegisterSchema(..)),
+                "IMPORT" | "FORWARD" => matches!(change, Change::RegisterSchema(..)),
                 _ => false,
             };
             if is_refused {
@@ -329,7 +325,7 @@ fn is_live(have: &Schemas, name: &str, number: i32) -> bool {
 }
 
 /// Returns `:.NAME:` of a subject in a context, which has ids of its own.
-fn context(subject: &str) -> &str {
+pub(super) fn context(subject: &str) -> &str {
     let end = subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
     &subject[..end.map_or(0, |end| end + 3)]
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use klamm_random::Random;
-use klamm_serdes::unstable::LocalAnswer;
+use klamm_serdes::unstable::{LocalAnswer, LocalRequest};
 
 use super::*;
 
@@ -263,6 +263,61 @@ fn a_change_that_the_mode_refuses_is_an_obstacle() {
     ] {
         assert_eq!(obstacles(accepted), [""; 0], "{accepted}");
     }
+}
+
+/// Returns the obstacles to these subjects in an empty registry, whose global and default contexts have these
+/// effective modes.
+async fn mode_obstacles(
+    global: &'static str,
+    default: &'static str,
+    subjects: &str,
+) -> Vec<String> {
+    let client = klamm_serdes::Client::local(Arc::new(move |request: LocalRequest| {
+        let (status, mode) = match request.target.replace("%3A", ":").as_str() {
+            "/mode/:.__GLOBAL:" => (200, global),
+            "/mode?defaultToGlobal=true" => (200, default),
+            "/mode" | "/mode/:.open:" => (200, "READWRITE"),
+            "/mode/:.locked:" => (200, "READONLY"),
+            "/mode/:.hidden:" => (403, ""),
+            _ => (404, ""),
+        };
+        let body = serde_json::json!({ "mode": mode }).to_string();
+        Box::pin(async move { LocalAnswer { status, body } })
+    }))
+    .unwrap();
+
+    let have = Schemas::default();
+    let want = parse(&format!("schemas: {{subjects: {{{subjects}}}}}")).unwrap();
+    let mut plan = Plan::default();
+    plan.schemas(&have, &want.schemas.unwrap());
+    let modes = registry::context_modes(&client, &plan.changes)
+        .await
+        .unwrap();
+    plan.check_modes(&have, &modes);
+    plan.obstacles
+}
+
+#[tokio::test]
+async fn a_mode_that_is_inherited_from_an_unlisted_context_is_an_obstacle() {
+    for (global, default, subject, count) in [
+        ("READONLY", "READONLY", "a", 1),
+        ("FORWARD", "FORWARD", "a", 1),
+        ("READONLY", "READWRITE", "a", 0),
+        ("READONLY", "READWRITE", ":.dev:a", 1),
+        ("READONLY", "READONLY", ":.open:a", 0),
+        ("READONLY", "READONLY", ":.hidden:a", 0),
+        ("READWRITE", "READWRITE", ":.locked:a", 1),
+    ] {
+        let wanted = format!("'{subject}': {{versions: [{{schema: '1'}}]}}");
+        let obstacles = mode_obstacles(global, default, &wanted).await;
+        assert_eq!(obstacles.len(), count, "{global} {default} {subject}");
+    }
+
+    let unlocking = "':.__GLOBAL:': {settings: {mode: READWRITE}}, a: {versions: [{schema: '1'}]}";
+    assert_eq!(
+        mode_obstacles("READONLY", "READONLY", unlocking).await,
+        [""; 0]
+    );
 }
 
 #[tokio::test]

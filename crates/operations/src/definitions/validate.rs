@@ -77,6 +77,8 @@ impl Plan {
                 }
             }
             if let Some((client, have)) = cluster.registry.zip(have.schemas.as_ref()) {
+                let context_modes = registry::context_modes(client, &plan.changes).await?;
+                plan.check_modes(have, &context_modes);
                 plan.obstacles
                     .extend(check_schemas(client, have, &plan.changes).await?);
             }
