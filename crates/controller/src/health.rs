@@ -51,7 +51,7 @@ pub(crate) struct Report {
     /// The broker replays metadata late, so it would hear late that its leaders have moved.
     pub(crate) is_stale: bool,
     directories: Vec<(Uuid, Health)>,
-    /// When the broker first reported anything but being well.
+    /// When the broker first reported anything worse than being weak. It means nothing before that.
     pub(crate) first_ms: i64,
     /// Since when its reports have had this worst health.
     pub(crate) since_ms: i64,
@@ -129,7 +129,10 @@ impl Reports {
 
         let mut report = Report::of(request, now_ms);
         if let Some(earlier) = self.by_broker.get(&broker_id) {
-            report.first_ms = earlier.first_ms;
+            // Disks can be nearly full for days, and then fill up together. That is a new fault.
+            if earlier.worst() > Health::Weak {
+                report.first_ms = earlier.first_ms;
+            }
             report.has_stepped_down = earlier.has_stepped_down;
             if earlier.worst() == report.worst() {
                 report.since_ms = earlier.since_ms;

@@ -175,7 +175,9 @@ impl Controller {
     }
 
     fn remedy(&self, broker_id: i32, report: &Report, lagging: &Lagging<'_>) -> Remedy {
-        // `since_ms` is when the present worst health began, and `first_ms` when the broker stopped being well.
+        // A fault that gets worse must not restart the wait, since clients are held up meanwhile. So it counts from
+        // `first_ms`, the first report of anything worse than weak. A weak disk holds nobody up, and may just have
+        // recovered from a shared fault, so it counts from `since_ms`, when it last became weak.
         let is_settled = match report.worst() {
             Health::Weak => report.heard_ms - report.since_ms >= WEAK_SETTLE_MS,
             _ => report.heard_ms - report.first_ms >= SETTLE_MS,
@@ -185,9 +187,12 @@ impl Controller {
         }
 
         // Fencing takes a stale broker out of all ISRs at once. It could elect a lagging follower, though, which
-        // `step_down` never does.
+        // `step_down` never does. It is fenced only once: it returns as a follower while still stale, and leads again
+        // only where it is needed.
         let is_first_hand_over =
             report.is_stale && !report.has_stepped_down && self.index.has_leaderships(broker_id);
+        // A failed node's workers hang, so lagging followers can no longer catch up, and waiting would only block its
+        // clients. A node with just a failed disk still serves its followers.
         let wants_fence = report.node == Health::Failed || is_first_hand_over && lagging.is_empty();
         let is_healthier =
             |partition: &Partition, other| self.is_healthier(partition, other, broker_id);
@@ -196,7 +201,7 @@ impl Controller {
             return Remedy::Fence;
         }
 
-        // A failed replica also leaves the ISRs in which it follows. Any other only gives up leaderships.
+        // A failed replica also leaves the ISRs in which it follows. Any other steps down only where it leads.
         let concerned: Vec<_> = match report.worst() {
             Health::Failed => self.index.in_sync(broker_id).collect(),
             _ => self.index.led(broker_id).collect(),

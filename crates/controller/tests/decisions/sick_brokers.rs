@@ -145,6 +145,19 @@ fn a_fault_of_all_brokers_moves_nothing_although_they_notice_it_one_after_the_ot
 }
 
 #[test]
+fn disks_that_were_nearly_full_for_long_and_fill_up_together_move_nothing() {
+    let mut ward = Ward::new();
+    for health in [Weak, Failed] {
+        for id in 1..=3 {
+            ward.set_disk(id, health);
+            ward.pass(300);
+        }
+        ward.pass(10_000);
+    }
+    assert_eq!((ward.leaders(), ward.copies()), ([1, 2, 3], [3; 3]));
+}
+
+#[test]
 fn one_failed_disk_stays_out_of_the_isrs_and_a_second_only_gives_up_its_leaders() {
     let mut ward = Ward::new();
     ward.set_disk(1, Failed);
