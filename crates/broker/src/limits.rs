@@ -507,6 +507,9 @@ pub(crate) const HAND_OVER_CATCH_UP_MS_MAX: u64 = 200;
 pub(crate) const HAND_OVER_LOOK_MS: u64 = 5;
 pub(crate) const HAND_OVER_AGAIN_MS: u64 = 2000;
 
+/// The longest time for which a broker with a slow disk appends nothing, while it hands its leaders over.
+pub(crate) const HAND_OVER_PAUSE_MS_MAX: u64 = 700;
+
 /// The time that the other brokers get to learn of new leaders, before clients are sent to ask them.
 pub(crate) const HAND_OVER_SPREAD_MS: u64 = 100;
 

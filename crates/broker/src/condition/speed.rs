@@ -27,6 +27,8 @@ pub(crate) struct Speed {
     late_since_ms: Option<i64>,
     work_then: Option<Work>,
     prompt_since_ms: Option<i64>,
+    /// When a probe last returned after more than the time-out. That shows a disk that is slow, and not frozen.
+    late_return_ms: Option<i64>,
     /// The base-2 logarithm of the factor by which relapses lengthen the wait before a return.
     relapses: u32,
     recovered_ms: Option<i64>,
@@ -70,7 +72,18 @@ impl Speed {
         if waited_ms >= timeout_ms / 3 {
             self.prompt_since_ms = None;
         }
-        if probe.is_writing && waited_ms >= timeout_ms {
+
+        // A write to a slow disk now and then waits for the file system's journal. A silent disk loses its places in
+        // the ISRs, so one that has only just completed a late probe gets more time.
+        let is_moving = self
+            .late_return_ms
+            .is_some_and(|returned_ms| probe.began_ms - returned_ms < timeout_ms);
+        let silence_ms = if is_moving {
+            2 * timeout_ms
+        } else {
+            timeout_ms
+        };
+        if probe.is_writing && waited_ms >= silence_ms {
             self.fall_sick(now_ms, DiskState::Silent);
         } else if now_ms - late_since_ms >= 2 * timeout_ms {
             self.fall_sick(now_ms, DiskState::Slow);
@@ -85,6 +98,9 @@ impl Speed {
             // It is not silent any more, but may still be slow.
             self.state = self.state.min(DiskState::Slow);
             self.prompt_since_ms = None;
+            if waited_ms > timeout_ms {
+                self.late_return_ms = Some(now_ms);
+            }
             return;
         }
 
@@ -202,6 +218,16 @@ mod tests {
         assert_eq!(
             [(); 4].map(|()| script.probe(800, false, 1)),
             [Well, Well, Well, Slow]
+        );
+    }
+
+    #[test]
+    fn a_slow_disk_is_silent_only_after_twice_the_time_out() {
+        let mut script = Script::default();
+        script.probe(2000, false, 0);
+        assert_eq!(
+            [2000, 2000, 3200].map(|takes_ms| script.probe(takes_ms, true, 0)),
+            [Slow, Slow, Silent]
         );
     }
 

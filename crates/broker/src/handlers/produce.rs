@@ -207,6 +207,8 @@ pub(super) enum Need {
     Indexes(Vec<Arc<Log>>),
     /// A helper thread, because its compression or decompression would hold the worker for long.
     Helper,
+    /// The end of a hand-over during which the broker appends nothing.
+    EndOfPause,
 }
 
 /// Where a request is checked. That decides how much it may decompress and compress.
@@ -244,6 +246,11 @@ pub(super) fn append(
     answers: Option<&Answers>,
     thread: Thread,
 ) -> Result<Appending, RequestError> {
+    // A pause mostly ends by closing the connection. Records with acks=0 would not be sent again, so they do not wait.
+    if context.broker.condition().hand_over().are_appends_paused() && request.acks != 0 {
+        return Ok(Appending::Needs(Need::EndOfPause));
+    }
+
     // The topics are only borrowed. Cloning their `Arc`s would make the workers contend for the
     // reference counts.
     let hosted = context.broker.replicas().hosted();

@@ -1,5 +1,5 @@
 //! Produce, where the request has to wait before it is appended: for a transaction's coordinator, for the schema
-//! registry, for indexes from the disk, or for a thread that may compress for long.
+//! registry, for indexes from the disk, for a thread that may compress for long, or for a hand-over of leaderships.
 //!
 //! The request is copied, and later requests of its connection wait, because their records come behind these. They
 //! wait only for the append, so that several requests are replicated at a time.
@@ -82,6 +82,10 @@ impl Waiting {
                 let prepare = move || logs.iter().for_each(|log| log.prepare_appends());
                 let prepared = environment.helped(Help::Read, prepare).await;
                 prepared.map_err(|_| RequestError::Stopping)?;
+                self.attempt()
+            }
+            Need::EndOfPause => {
+                broker.condition().hand_over().appends_resumed().await;
                 self.attempt()
             }
             Need::Helper => {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use klamm_metadata::partition::Partition as Registration;
 use klamm_protocol::extensions::report_health_request::LaggingFollowers;
 use tokio::time::{Instant, sleep};
@@ -17,7 +18,8 @@ use crate::limits::{ANNOUNCED_HOLD_MS, HAND_OVER_CATCH_UP_MS_MAX, HAND_OVER_LOOK
 pub(crate) async fn wait_for_followers(replicas: &Replicas) -> Vec<LaggingFollowers> {
     hurry_relay(replicas);
     let mut behind = replicas.hosted().partitions().cloned().collect();
-    keep_lagging(&mut behind).await;
+    join(keep_lagging(&mut behind), drain_if_paused(replicas)).await;
+
     let lagging = behind.iter().map(|partition| LaggingFollowers {
         topic_id: partition.topic_id(),
         partition_index: partition.index(),
@@ -56,9 +58,32 @@ pub(crate) async fn leave_only_complete_followers(
 
 /// Waits a moment for the in-sync followers, and keeps the partitions in which one still lacks acknowledged records.
 async fn keep_lagging(partitions: &mut Vec<Arc<Partition>>) {
+    keep_behind(partitions, |partition| {
+        !partition.lagging_followers().is_empty()
+    })
+    .await;
+}
+
+/// While appends are paused, the followers can also get the records that are not acknowledged yet. This waits a moment
+/// for that, so that the broker has nothing to truncate when it follows.
+async fn drain_if_paused(replicas: &Replicas) {
+    if !replicas.node().condition().hand_over().are_appends_paused() {
+        return;
+    }
+
+    let mut partitions = replicas.hosted().partitions().cloned().collect();
+    keep_behind(&mut partitions, |partition| {
+        partition.leadership().has_followers()
+            && partition.high_watermark() < partition.log().log_end_offset()
+    })
+    .await;
+}
+
+/// Waits until no partition is behind, or the time for catching up is over. Keeps those that still are.
+async fn keep_behind(partitions: &mut Vec<Arc<Partition>>, is_behind: fn(&Partition) -> bool) {
     let deadline = Instant::now() + Duration::from_millis(HAND_OVER_CATCH_UP_MS_MAX);
     loop {
-        partitions.retain(|partition| !partition.lagging_followers().is_empty());
+        partitions.retain(|partition| is_behind(partition));
         if partitions.is_empty() || Instant::now() >= deadline {
             return;
         }

@@ -71,6 +71,14 @@ impl Leadership {
         self.is_here && self.isr_len > 1
     }
 
+    /// Whether this broker follows the leader that `state` names, in that epoch.
+    fn follows_as_in(&self, state: &Registration) -> bool {
+        !self.is_here
+            && !self.is_retired
+            && self.leader_id == state.leader
+            && self.leader_epoch == state.leader_epoch
+    }
+
     fn with_isr_of(self, leader: &Leader) -> Self {
         Self {
             replica_count: leader.followers().count() + 1,
@@ -124,6 +132,12 @@ impl Partition {
         state: &Registration,
         cluster: &ClusterImage,
     ) -> Followed {
+        // Such a change, as of the ISR, means nothing to a follower. It must not wait for the lock, which a truncation
+        // holds while it syncs: on a slow disk the broker would replay no metadata meanwhile.
+        if self.leadership().follows_as_in(state) {
+            return Followed::default();
+        }
+
         let mut leader = self.leader.lock();
         let old = self.leadership();
         if state.leader_epoch < old.leader_epoch {
@@ -239,13 +253,18 @@ impl Partition {
     /// Tells the leader machine that brokers were fenced, unfenced or registered again, or lost a
     /// disk.
     pub(crate) fn brokers_changed(&self, state: &Registration, cluster: &ClusterImage) {
+        // A follower has no machine, and its truncation may hold the lock for long.
+        if !self.leadership().is_here {
+            return;
+        }
         let _ =
             self.step(|leader, moment| leader.brokers_changed(live_epoch(state, cluster), moment));
     }
 
     /// Looks for replicas that have lagged for longer than this. Returns what is to be proposed to the controller.
     pub(crate) fn check_lag(&self, lag_time_max_ms: impl FnOnce() -> i64) -> Option<IsrProposal> {
-        if self.leadership().is_alone {
+        let leadership = self.leadership();
+        if !leadership.is_here || leadership.is_alone {
             return None;
         }
         self.step(|leader, moment| {

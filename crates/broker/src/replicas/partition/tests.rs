@@ -347,7 +347,26 @@ fn a_follower_that_was_repaired_after_its_start_stays_at_its_end_with_the_next_h
     assert_eq!(partition.position().unwrap().fetch_offset, end);
 }
 
-/// Who has led with a gap may be in sync, and what was acknowledged since lies behind the gap.
+#[test]
+fn metadata_that_leaves_a_follower_as_it_is_does_not_wait_for_its_truncation() {
+    let partition = partition("t");
+    let image = cluster(&[1, 2]);
+    partition.follow(2, &led(5), &image.cluster);
+
+    let _truncating = partition.leader.lock();
+    let replaying = partition.clone();
+    let (done, replayed) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        replaying.brokers_changed(&led(5), &image.cluster);
+        assert!(replaying.check_lag(|| 0).is_none());
+        done.send(replaying.follow(2, &led(5), &image.cluster))
+            .unwrap();
+    });
+    let followed = replayed.recv_timeout(Duration::from_secs(60)).unwrap();
+    assert!(!followed.is_new_epoch);
+}
+
+/// A former leader with a gap may be in sync, and the records that it has acknowledged since lie behind the gap.
 #[test]
 fn what_has_led_is_not_cut_at_its_gap() {
     let partition = partition("t");

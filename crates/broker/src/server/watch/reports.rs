@@ -120,23 +120,41 @@ impl<'b> Reporter<'b> {
     }
 
     async fn round(&mut self) {
-        let Some(mut answer) = self.report(None).await else {
+        let Some(answer) = self.report(None).await else {
             // The broker serves as well as it can while nobody decides.
             let is_closed = self.broker.condition().is_closed() && self.verdicts().is_worker_stuck;
             return self.broker.condition().set_closed(is_closed);
         };
 
-        let mut has_moved = false;
-        if answer.is_hand_over_due && Instant::now() >= self.next_hand_over {
-            let Some(decided) = self.hand_over().await else {
-                return;
-            };
-            has_moved =
-                decided.metadata_offset > answer.metadata_offset && decided.has_stepped_down;
-            answer = decided;
+        if !answer.is_hand_over_due || Instant::now() < self.next_hand_over {
+            self.follow(&answer, /* has_moved */ false).await;
+            return self.end_hold_if_replayed(&answer);
         }
 
-        self.follow(&answer, has_moved).await;
+        // A stale broker would go on appending after its leaders have moved, since it hears of that late. A pause does
+        // not help a worker that hangs in an append already.
+        let verdicts = self.verdicts();
+        let hand_over = self.broker.condition().hand_over();
+        let stepping_down = self.step_down(answer.metadata_offset);
+        if verdicts.is_stale() && !verdicts.is_worker_stuck {
+            hand_over.without_appends(stepping_down).await;
+        } else {
+            stepping_down.await;
+        }
+    }
+
+    /// Hands the leaders over, and sends the clients on. The controller's metadata log was at `offset_before`.
+    async fn step_down(&mut self, offset_before: i64) {
+        let Some(decided) = self.hand_over().await else {
+            return;
+        };
+        let has_moved = decided.metadata_offset > offset_before && decided.has_stepped_down;
+        self.follow(&decided, has_moved).await;
+        self.end_hold_if_replayed(&decided);
+    }
+
+    /// Answers to `acks=1` are held until this broker knows of each leader that the controller may have moved.
+    fn end_hold_if_replayed(&mut self, answer: &ReportHealthResponse) {
         if self.hold.is_some() {
             let offset = *self.held_until_offset.get_or_insert(answer.metadata_offset);
             if self.broker.image().provenance.last_offset >= offset {
