@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 
 use super::flaws::{Flaw, FlawKind};
 use super::retention::Deletion;
-use super::{LockedState, Log, floor};
+use super::{LockedState, Log, floor, neighbours};
 use crate::error::StorageError;
 use crate::segment::{Replacements, Segment, Surroundings, Survey};
 
@@ -46,6 +46,8 @@ impl Log {
 
         let around = Surroundings {
             end_offset: Some(end_offset),
+            epoch_before: neighbours::epoch_before(&self.segments.load(), &segment)?,
+            epoch_after: neighbours::epoch_after(&self.segments.load(), &segment)?,
             epoch_at: &|offset| self.epoch_for_offset(offset),
             // Only a log's last batch needs this test. Here the next segment shows a base offset that is too high.
             is_misplaced: &|_, _| false,

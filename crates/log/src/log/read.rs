@@ -238,7 +238,11 @@ impl Log {
             Some(_) => bytes.start,
             None => segment.indexed_position(offset, size)?.min(bytes.start),
         };
-        segment.check_once(start..bytes.end, || self.latest_epoch())?;
+        segment.check_once(
+            start..bytes.end,
+            || self.latest_epoch(),
+            |batch| self.check_boundary_epoch(segment, batch),
+        )?;
         Ok(slice)
     }
 

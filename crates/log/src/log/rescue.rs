@@ -34,7 +34,7 @@ use super::flaws::{Flaw, FlawKind, FlawList};
 use super::inventory::{self, Listed};
 use super::listing::Listing;
 use super::open::{LogOpening, Opened, RecoveryReport, Truncation};
-use super::{Segments, floor, purged};
+use super::{Segments, floor, neighbours, purged};
 use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
 use crate::files::Home;
@@ -387,7 +387,7 @@ impl Evidence {
 
         let segment = &segments[number];
         let end_offset = segments.get(number + 1).map(|next| next.base_offset());
-        let survey = self.survey(home, segment, end_offset, opening)?;
+        let survey = self.survey(home, &segments, segment, end_offset, opening)?;
 
         for (offsets, cause) in survey.holes(end_offset) {
             self.flaws.add(Flaw::new(FlawKind::Gap, offsets, cause));
@@ -430,6 +430,7 @@ impl Evidence {
     fn survey(
         &self,
         home: &Home,
+        segments: &Segments,
         segment: &Segment,
         end_offset: Option<i64>,
         opening: &LogOpening,
@@ -439,6 +440,8 @@ impl Evidence {
         let epochs = epochs.ok().flatten().unwrap_or_default();
         let around = Surroundings {
             end_offset,
+            epoch_before: neighbours::epoch_before(segments, segment)?,
+            epoch_after: neighbours::epoch_after(segments, segment)?,
             // The checkpoint may lack the epoch of unflushed batches.
             epoch_at: &|offset| {
                 epochs

@@ -155,7 +155,8 @@ impl Log {
         let length = (bytes.end - bytes.start).min(bytes_max);
         let was_cached = file.is_cached(bytes.start, length as usize);
         let checked = segment.check(bytes.clone(), bytes_max, self.latest_epoch(), |batch| {
-            progress.indexes.meet(batch)
+            progress.indexes.meet(batch);
+            self.check_boundary_epoch(segment, batch)
         });
         if !was_cached {
             file.evict(bytes.start, length);

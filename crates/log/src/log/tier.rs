@@ -281,7 +281,8 @@ impl Log {
         // Nothing rebuilds an index in the store, so the indexes are checked too.
         let mut indexes = segment.begin_index_check()?;
         segment.check(0..segment.size(), u64::MAX, self.latest_epoch(), |batch| {
-            indexes.meet(batch)
+            indexes.meet(batch);
+            self.check_boundary_epoch(segment, batch)
         })?;
         indexes.finish(segment)
     }

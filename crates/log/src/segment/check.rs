@@ -89,17 +89,19 @@ impl Segment {
     }
 
     /// Checks the batches in `bytes`, unless that was done before. `epoch_max` gives the log's latest leader epoch.
+    /// An error of `visit` fails the check.
     pub(crate) fn check_once(
         &self,
         bytes: Range<u64>,
         epoch_max: impl FnOnce() -> Option<i32>,
+        visit: impl FnMut(&BatchEntry) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let Some(start) = self.checked.first_unchecked(&bytes) else {
             return Ok(());
         };
         waiting::allow_check(bytes.end - start).map_err(|e| self.log.error("read", e))?;
 
-        self.check(start..bytes.end, u64::MAX, epoch_max(), |_| {})?;
+        self.check(start..bytes.end, u64::MAX, epoch_max(), visit)?;
         self.checked.note(start..bytes.end);
         Ok(())
     }
@@ -110,7 +112,7 @@ impl Segment {
         bytes: Range<u64>,
         bytes_max: u64,
         epoch_max: Option<i32>,
-        mut visit: impl FnMut(&BatchEntry),
+        mut visit: impl FnMut(&BatchEntry) -> Result<(), StorageError>,
     ) -> Result<u64, StorageError> {
         let end = self.end();
         let file = self.handle()?;
@@ -125,7 +127,7 @@ impl Segment {
                 break;
             };
             self.check_order(previous.as_ref(), &batch, end, epoch_max)?;
-            visit(&batch);
+            visit(&batch)?;
             position = batch.end();
             previous = Some(batch);
         }
@@ -196,14 +198,10 @@ impl Segment {
         end: SegmentEnd,
         epoch_max: Option<i32>,
     ) -> Result<(), StorageError> {
-        let damaged = |what: String| {
-            let what = format!("the batch at byte {} {what}", batch.position);
-            Err(StorageError::damaged("read", &self.log.path(), what))
-        };
-
         let offset_min = previous.map_or(self.base_offset, BatchEntry::next_offset);
         if batch.base_offset < offset_min || batch.next_offset() > end.next_offset {
-            return damaged(format!("has the offset {} out of order", batch.base_offset));
+            let what = format!("has the offset {} out of order", batch.base_offset);
+            return Err(self.damaged_batch(batch, &what));
         }
 
         let Some(epoch) = batch.claimed_epoch() else {
@@ -212,9 +210,23 @@ impl Segment {
         let is_out_of_order = epoch < 0
             || previous.and_then(BatchEntry::leader_epoch) > Some(epoch)
             || epoch_max.is_some_and(|epoch_max| epoch > epoch_max);
-        if is_out_of_order && !self.checked.has_odd_epochs.load(Ordering::Relaxed) {
-            return damaged(format!("has the leader epoch {epoch} out of order"));
+        if is_out_of_order {
+            return self.refuse_epoch(batch, epoch);
         }
         Ok(())
+    }
+
+    /// Fails for a batch whose leader epoch is out of order, unless a survey has accepted the segment's epochs.
+    pub(crate) fn refuse_epoch(&self, batch: &BatchEntry, epoch: i32) -> Result<(), StorageError> {
+        if self.checked.has_odd_epochs.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let what = format!("has the leader epoch {epoch} out of order");
+        Err(self.damaged_batch(batch, &what))
+    }
+
+    fn damaged_batch(&self, batch: &BatchEntry, what: &str) -> StorageError {
+        let what = format!("the batch at byte {} {what}", batch.position);
+        StorageError::damaged("read", &self.log.path(), what)
     }
 }

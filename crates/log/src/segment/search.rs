@@ -116,6 +116,18 @@ impl Segment {
         }
     }
 
+    /// Returns the last batch. It reads all headers, since a recovery may not have restored the index yet.
+    pub(crate) fn last_batch(&self) -> Result<Option<BatchEntry>, StorageError> {
+        disk::waiting::allow_check(self.size()).map_err(|e| self.log.error("read", e))?;
+
+        let mut last = None;
+        self.for_each_header(0, |batch| {
+            last = Some(*batch);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(last)
+    }
+
     /// Calls `visit` with each batch from `start` to the end, or until it says not to go on.
     pub(crate) fn for_each_header(
         &self,

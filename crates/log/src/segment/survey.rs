@@ -22,6 +22,10 @@ use crate::scan::{BatchEntry, Batches, Headers, ScanError};
 pub(crate) struct Surroundings<'a> {
     /// The offset at which the next segment begins. `None` for the last segment of a log whose end is unknown.
     pub(crate) end_offset: Option<i64>,
+    /// The leader epoch of the last batch before the segment.
+    pub(crate) epoch_before: Option<i32>,
+    /// The leader epoch of the first batch after the segment.
+    pub(crate) epoch_after: Option<i32>,
     /// Returns the leader epoch of an offset, as the checkpoint has it.
     pub(crate) epoch_at: &'a dyn Fn(i64) -> Option<i32>,
     /// Whether the segment's last batch has a wrong base offset, given the offset at which it was expected.
@@ -242,6 +246,10 @@ struct Walk<'a> {
     held: Option<BatchEntry>,
     /// The leader epoch of the last batch that was kept.
     last_epoch: Option<i32>,
+    /// The first batch that was kept.
+    first: Option<BatchEntry>,
+    /// The leader epochs of the two batches after `first`, as corrected.
+    epochs_after_first: Vec<i32>,
     epochs: Vec<(u64, i32)>,
 }
 
@@ -257,6 +265,8 @@ impl<'a> Walk<'a> {
             },
             held: None,
             last_epoch: None,
+            first: None,
+            epochs_after_first: Vec::new(),
             epochs: Vec::new(),
         }
     }
@@ -328,23 +338,68 @@ impl<'a> Walk<'a> {
         self.run.offsets.end = batch.next_offset();
         self.run.bytes.end = batch.end();
 
-        let right_epoch = self.corrected_epoch(batch, next);
+        let later = match next {
+            Some(next) => next.leader_epoch(),
+            None => self.epoch_after_run(batch),
+        };
+        let right_epoch = self.corrected_epoch(batch, self.last_epoch, later);
         self.epochs
             .extend(right_epoch.map(|epoch| (batch.position, epoch)));
         self.last_epoch = right_epoch.or(batch.leader_epoch());
+
+        if self.first.is_none() {
+            self.first = Some(*batch);
+        } else if self.epochs_after_first.len() < 2 {
+            self.epochs_after_first.extend(self.last_epoch);
+        }
+    }
+
+    /// Returns the highest leader epoch that the last batch of a run can have.
+    fn epoch_after_run(&self, last: &BatchEntry) -> Option<i32> {
+        (self.around.epoch_at)(last.next_offset()).or(self.around.epoch_after)
+    }
+
+    /// Judges the first batch's leader epoch against the segment before. This comes last, because a batch that begins
+    /// an epoch looks too high until a wrong successor is corrected.
+    fn correct_first_epoch(&mut self) {
+        let Some(first) = self.first else {
+            return;
+        };
+        if self
+            .epochs
+            .iter()
+            .any(|(position, _)| *position == first.position)
+        {
+            return;
+        }
+
+        // The log's first batch has no predecessor, so two successors must contradict it.
+        let is_outvoted = match self.epochs_after_first[..] {
+            [second, third] => first
+                .leader_epoch()
+                .is_none_or(|own| own > second.max(third)),
+            _ => false,
+        };
+        let earlier = self.around.epoch_before.or(is_outvoted.then_some(0));
+        let second = self.epochs_after_first.first().copied();
+        let later = second.or_else(|| self.epoch_after_run(&first));
+
+        if let Some(epoch) = self.corrected_epoch(&first, earlier, later) {
+            self.epochs.insert(0, (first.position, epoch));
+        }
     }
 
     /// Returns the right leader epoch of a batch that contradicts a neighbour. That is the checkpoint's if it fits, or
     /// else the only one that the neighbours allow for one wrong bit, or that both have. The checkpoint has no checksum
     /// either, so its word alone is not enough.
-    fn corrected_epoch(&self, batch: &BatchEntry, next: Option<&BatchEntry>) -> Option<i32> {
+    fn corrected_epoch(
+        &self,
+        batch: &BatchEntry,
+        earlier: Option<i32>,
+        later: Option<i32>,
+    ) -> Option<i32> {
         let own = batch.claimed_epoch()?;
         let known = (self.around.epoch_at)(batch.base_offset);
-        let earlier = self.last_epoch;
-        let later = match next {
-            Some(next) => next.leader_epoch(),
-            None => (self.around.epoch_at)(batch.next_offset()),
-        };
 
         let fits = |epoch: &i32| {
             earlier.unwrap_or(0) <= *epoch && later.is_none_or(|later| *epoch <= later)
@@ -366,6 +421,7 @@ impl<'a> Walk<'a> {
 
     fn finish(mut self, has_unreadable: bool) -> Survey {
         self.release();
+        self.correct_first_epoch();
         self.finished.push(self.run);
         Survey {
             runs: self.finished,

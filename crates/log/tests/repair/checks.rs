@@ -118,6 +118,75 @@ fn a_wrong_leader_epoch_in_a_batch_is_corrected_by_the_recovery() {
     }
 }
 
+/// Has 20 batches of leader epoch 5. Two of epoch 100 follow, so that the latest epoch exposes no wrong one.
+fn with_a_long_epoch(value: &str) -> Node {
+    let node = Node::start(SimulatedDisk::seeded(1));
+    let log = node.log();
+    for number in 0..22 {
+        let epoch = if number < 20 { 5 } else { 100 };
+        log.append_as_leader(&[batch(0, &[value])], LeaderAppend::client(epoch, 0))
+            .unwrap();
+    }
+    node
+}
+
+/// Flips bits in the leader epoch of the batch at `offset`.
+fn flip_epoch(disk: &SimulatedDisk, offset: i64, mask: u8) {
+    for path in files(disk, ".log") {
+        let content = disk::read_file(disk, &path, u64::MAX).unwrap();
+        let mut position = 0;
+        for batch in klamm_records::batches(&content).flatten() {
+            if batch.header().base_offset == offset {
+                return flip(disk, &path, position + 15, mask);
+            }
+            position += batch.bytes().len() as u64;
+        }
+    }
+    panic!("no batch begins at {offset}");
+}
+
+/// Checks that a recovery, a read and a scrub each lead to the correction of a wrong leader epoch.
+fn assert_epoch_is_corrected(value: &str, offset: i64, mask: u8) {
+    let whole = with_a_long_epoch(value);
+    for finder in ["recovery", "read", "scrub"] {
+        let disk = with_a_long_epoch(value).stop(finder != "recovery");
+        flip_epoch(&disk, offset, mask);
+
+        let node = Node::start(disk);
+        match finder {
+            "read" => drop(node.consume()),
+            "scrub" => node.scrub(),
+            _ => {}
+        }
+        while node.log().inspect(0).unwrap().is_some() {}
+
+        let case = format!("{finder}, offset {offset}, mask {mask}");
+        assert_eq!(node.log().epochs(), whole.log().epochs(), "{case}");
+        assert!(node.consume() == whole.consume(), "{case}");
+    }
+}
+
+#[test]
+fn a_wrong_leader_epoch_is_corrected_wherever_its_batch_lies_in_a_segment() {
+    for offset in 1..18 {
+        for mask in [1, 64] {
+            assert_epoch_is_corrected("a", offset, mask);
+        }
+    }
+}
+
+#[test]
+fn a_wrong_leader_epoch_is_corrected_in_the_only_batch_of_a_segment() {
+    for mask in [1, 64] {
+        assert_epoch_is_corrected(&"a".repeat(400), 3, mask);
+    }
+}
+
+#[test]
+fn too_high_a_leader_epoch_is_corrected_in_the_first_batch_of_a_log() {
+    assert_epoch_is_corrected("a", 0, 64);
+}
+
 #[test]
 fn a_wrong_digit_in_the_checkpoint_of_log_starts_deletes_nothing() {
     let node = Node::filled();
