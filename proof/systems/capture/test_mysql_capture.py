@@ -1,6 +1,7 @@
 """Change capture from the binlog of MySQL and MariaDB, with the servers' own defaults for its metadata."""
 
 import json
+import re
 import subprocess
 import threading
 from collections.abc import Iterator
@@ -196,6 +197,59 @@ class OfMySql(Case):
                 ALTER TABLE proven CHANGE v w int, CHANGE w v int""")
         self.halts("proven", "binlog_row_metadata = FULL")
         self.assertEqual(self.rows("proven")[4:], [{"w": 9, "id": 5, "v": 5}])
+
+    def test_misread_rows_are_a_gap_whatever_becomes_of_their_table(self) -> None:
+        def status() -> str:
+            return str(self.worker.rest("GET", "/late/status"))
+
+        def misread() -> set[str]:
+            return set(re.findall(r"in test\.(\w+): its latest rows", status()))
+
+        def session(statement: str) -> str:
+            return self.db.admin(f"SELECT id FROM information_schema.processlist WHERE info LIKE '{statement}%'")
+
+        def lock() -> None:
+            with suppress(OSError):
+                self.db.admin("LOCK TABLES late WRITE; DO SLEEP(120)")
+
+        def swap(table: str, change: str) -> None:
+            self.db.sql(f"""CREATE TABLE _{table}_gho LIKE {table}; ALTER TABLE _{table}_gho {change};
+                INSERT INTO _{table}_gho (id) SELECT id FROM {table};
+                ALTER TABLE {table} RENAME _{table}_del; ALTER TABLE _{table}_gho RENAME {table}""")
+
+        self.use_own_server()
+        wrong = {"late_denied", "late_dropped", "late_renamed", "late_swapped", "late_unseen"}
+        self.db.admin(f"""CREATE USER narrow IDENTIFIED BY '{PASSWORD}'; GRANT {self.db.rights} ON *.* TO narrow;
+            GRANT CREATE, SELECT ON test.late TO narrow""")
+        for table in [*wrong, "late_sound"]:
+            self.db.admin(f"""CREATE TABLE {table} (id int PRIMARY KEY, n int NOT NULL DEFAULT 7, UNIQUE (n));
+                GRANT SELECT ON test.{table} TO narrow""")
+        self.start("late", {"database.user": "narrow"})
+
+        with self.stopped("late"):
+            # The unique key becomes the table's key, which the statement does not say.
+            for table in wrong:
+                self.db.sql(f"ALTER TABLE {table} DROP PRIMARY KEY; INSERT INTO {table} VALUES (1, 7)")
+            self.insert("late_sound", 1)
+            swap("late_sound", "DROP n")
+            # At each of these statements the stream waits for the lock, to see whether the table is empty.
+            self.db.sql("".join(f"ALTER TABLE late ADD w{n} int DEFAULT 1;" for n in range(20)))
+            self.db.admin("REVOKE SELECT ON test.late_unseen FROM narrow; FLUSH BINARY LOGS")
+            threading.Thread(target=lock, daemon=True).start()
+            until(lambda: session("DO SLEEP"))
+
+        until(lambda: session("SELECT 1 FROM"))
+        swap("late_swapped", "DROP n")
+        swap("late_sound", "ADD w int")
+        self.db.admin(f"""REVOKE SELECT ON test.late_denied FROM narrow; DROP TABLE late_dropped;
+            RENAME TABLE late_renamed TO elsewhere; KILL {session("DO SLEEP")}""")
+        becomes(misread, wrong - {"late_unseen"}, 60)
+        self.warns("late", "SELECT on test.late_unseen")
+
+        self.db.admin("GRANT SELECT ON test.late_unseen TO narrow")
+        becomes(misread, wrong, 60)
+        self.assertNotIn("grant the user", status())
+        self.assertNotIn("late_sound", status())
 
     def test_the_snapshot_and_the_stream_agree_on_every_character_set(self) -> None:
         charsets = CHARSETS | ({"gb18030": "中ß😀"} if self.metadata == "MINIMAL" else {})

@@ -10,25 +10,42 @@
 //! The *catalog* has the definitions at the stream's position, and `has_new_definitions` has it stored with the batch.
 //! A *map* is the binlog's event that gives the column types of the rows after it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use klamm_connect_api::Error;
+use tokio::time::Instant;
 
 use super::Stream;
 use crate::engine::Name;
 use crate::limits::READ_AHEAD_BYTES_MAX;
-use crate::mysql::binlog::TableMap;
+use crate::mysql::binlog::{FilePosition, TableMap};
 use crate::mysql::database::DENIED;
 use crate::mysql::definition::Definition;
 use crate::mysql::lookup;
 use crate::mysql::table::dotted;
+
+/// The time between attempts to compare the tables that the server has not shown.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const DENIED_SUBJECT: &str = "denied definitions";
 
 #[derive(Default)]
 pub(super) struct Checks {
     /// The tables whose present definitions were compared in this task.
     done: BTreeSet<Name>,
     /// The tables whose rows were read with a definition that could not be compared yet.
-    deferred: BTreeSet<Name>,
+    deferred: BTreeMap<Name, Option<Expected>>,
+    /// The deferred tables that the user may not read.
+    denied: BTreeSet<Name>,
+    retry_at: Option<Instant>,
+}
+
+/// The server's definition at a position ahead of the stream. It is a proof once the stream gets there, even if the
+/// table has been altered, replaced or denied to the user since.
+#[derive(Clone)]
+struct Expected {
+    definition: Definition,
+    place: FilePosition,
 }
 
 impl Checks {
@@ -129,59 +146,152 @@ impl Stream<'_> {
 
     /// Compares the definitions that had to wait. It must be called between transactions.
     pub(super) async fn check_deferred(&mut self) -> Result<(), Error> {
-        for name in self.checks.deferred.clone() {
+        let now = Instant::now();
+        let is_retry_due = self.checks.retry_at.is_none_or(|at| at <= now);
+        for (name, expected) in self.checks.deferred.clone() {
+            if expected.is_none() {
+                if !is_retry_due {
+                    continue;
+                }
+                self.checks.retry_at = Some(now + RETRY_INTERVAL);
+            }
+
             let is_corrected = self.check(&name).await?;
             self.forget_mappings(is_corrected);
         }
         Ok(())
     }
 
+    /// Compares the definitions that were expected before the statement just read, which may change or drop them.
+    pub(super) fn check_expected(&mut self) -> Result<(), Error> {
+        let mut reached = Vec::new();
+        for (name, expected) in &self.checks.deferred {
+            if let Some(expected) = expected
+                && expected.place.rank() < self.log.place.rank()
+            {
+                reached.push((name.clone(), expected.definition.clone()));
+            }
+        }
+
+        for (name, proven) in reached {
+            let is_corrected = self.compare(&name, proven)?;
+            self.forget_mappings(is_corrected);
+        }
+        Ok(())
+    }
+
+    /// Opens a gap for each table that differed from the server's, and whose definition a statement has just made
+    /// unknown. Nothing is left to compare, and a statement that does not fit suggests that the definition was wrong.
+    pub(super) fn give_up_unknown(&mut self) -> Result<(), Error> {
+        let is_unknown = |name: &&Name| matches!(self.catalog.tables.get(*name), Some(None));
+        let unknown = Vec::from_iter(self.checks.deferred.keys().filter(is_unknown).cloned());
+
+        for name in unknown {
+            let has_differed = matches!(self.checks.deferred.get(&name), Some(Some(_)));
+            if has_differed && self.capture.includes(&name)? {
+                let reason = "its latest rows may have been read with other columns or another key than it had; ask \
+                              for a snapshot of it";
+                self.open_gap(&dotted(&name), reason);
+            }
+            self.end_deferral(&name);
+        }
+        Ok(())
+    }
+
     /// Compares a table's definition with the server's, unless that was done. Returns whether it was wrong.
     ///
-    /// A difference without a proof defers the table: its rows are read with the known definition, and it is compared
-    /// again at the end of the binlog. Only a proven difference opens a gap, since any ALTER TABLE ahead of the stream
-    /// causes an unproven one. So misread rows go unreported if a deferred table is dropped, renamed or denied to the
-    /// user before its proof.
+    /// A table is deferred if it is missing or denied, or differs without a proof: its rows are read with the known
+    /// definition, and it is compared later. Only a proven difference opens a gap here, since any ALTER TABLE ahead of
+    /// the stream causes an unproven one. Deferrals are not stored, so a restart forgets them.
     pub(super) async fn check(&mut self, name: &Name) -> Result<bool, Error> {
         if self.checks.done.contains(name) {
             return Ok(false);
         }
-        let was_deferred = self.checks.deferred.remove(name);
-        // Without a definition there is nothing to compare.
+        // Without a definition there is nothing to compare. A deferral stays, since gh-ost may swap in two steps.
         let Some(known) = self.catalog.definition(name).cloned() else {
             return Ok(false);
         };
-
-        // A table that is gone or denied can have no proof, so it keeps its definition and counts as compared.
-        let shown = match self.database.show(name).await {
-            Err(_) if DENIED.contains(&self.database.connection.error_code) => None,
-            shown => shown?.and_then(|shown| shown.definition),
-        };
-        let mut correction = None;
-        if shown.is_some_and(|shown| !known.agrees_with(&shown)) {
-            // The difference may come from a statement that the stream has not reached. Only a proof can tell.
-            let end = self.database.end().await?;
-            let place = &self.log.place;
-            // The stream waits while a proof reads ahead, so the distance is limited. Positions count from the start of
-            // each binlog file, so they give a distance only within one. An end in a later file counts as far.
-            let is_near =
-                end.file == place.file && end.pos.saturating_sub(place.pos) <= READ_AHEAD_BYTES_MAX;
-            let proven = if is_near {
-                self.prove(name).await?
-            } else {
-                None
-            };
-            if proven.is_none() {
-                self.checks.deferred.insert(name.clone());
-                return Ok(false);
-            }
-            correction = proven.filter(|proven| !known.agrees_with(proven));
+        if let Some(Some(expected)) = self.checks.deferred.get(name)
+            && expected.place.rank() <= self.log.place.rank()
+        {
+            let proven = expected.definition.clone();
+            return self.compare(name, proven);
         }
 
-        self.checks.done.insert(name.clone());
-        let Some(proven) = correction else {
+        let Some(shown) = self.show_if_allowed(name).await? else {
+            self.checks.deferred.entry(name.clone()).or_default();
             return Ok(false);
         };
+        if known.agrees_with(&shown) {
+            return self.compare(name, shown);
+        }
+
+        // The difference may come from a statement that the stream has not reached. Only a proof can tell.
+        let end = self.database.end().await?;
+        let place = &self.log.place;
+        // The stream waits while a proof reads ahead, so the distance is limited. Positions count from the start of
+        // each binlog file, so they give a distance only within one. An end in a later file counts as far.
+        let is_near =
+            end.file == place.file && end.pos.saturating_sub(place.pos) <= READ_AHEAD_BYTES_MAX;
+        // A definition that the server shows both before and after `end` was read is the one at `end`.
+        let is_steady = self.show_if_allowed(name).await?.as_ref() == Some(&shown);
+        if is_near && let Some(proven) = self.prove(name).await? {
+            return self.compare(name, proven);
+        }
+
+        // The earliest position is kept, since fewer statements before it can hide a difference.
+        let expected = self.checks.deferred.entry(name.clone()).or_default();
+        if is_steady && expected.is_none() {
+            *expected = Some(Expected {
+                definition: shown,
+                place: end,
+            });
+        }
+        Ok(false)
+    }
+
+    /// Returns today's definition. `None` if the table is missing, denied to the user, or not understood.
+    async fn show_if_allowed(&mut self, name: &Name) -> Result<Option<Definition>, Error> {
+        let shown = self.database.show(name).await;
+        if shown.is_err() && DENIED.contains(&self.database.connection.error_code) {
+            self.checks.denied.insert(name.clone());
+            self.warn_of_denied();
+            return Ok(None);
+        }
+        Ok(shown?.and_then(|shown| shown.definition))
+    }
+
+    /// Shows one warning for all denied tables, so that they cannot crowd the gaps out of the status.
+    fn warn_of_denied(&self) {
+        if self.checks.denied.is_empty() {
+            self.capture.warnings.clear(DENIED_SUBJECT);
+        } else {
+            let tables = Vec::from_iter(self.checks.denied.iter().map(dotted)).join(", ");
+            let message = format!(
+                "rows are read with columns that cannot be compared with the server's; grant the user SELECT on {tables}"
+            );
+            self.capture.warnings.set(DENIED_SUBJECT, &message);
+        }
+    }
+
+    /// Returns whether the table was deferred.
+    pub(super) fn end_deferral(&mut self, name: &Name) -> bool {
+        if self.checks.denied.remove(name) {
+            self.warn_of_denied();
+        }
+        self.checks.deferred.remove(name).is_some()
+    }
+
+    /// Ends a table's check with its true definition at the stream's position. Returns whether the known one was wrong.
+    fn compare(&mut self, name: &Name, proven: Definition) -> Result<bool, Error> {
+        let was_deferred = self.end_deferral(name);
+        let Some(known) = self.catalog.definition(name).cloned() else {
+            return Ok(false);
+        };
+        self.checks.done.insert(name.clone());
+        if known.agrees_with(&proven) {
+            return Ok(false);
+        }
 
         tracing::warn!(
             target: "klamm_connectors::mysql::stream::definitions",
@@ -192,7 +302,10 @@ impl Stream<'_> {
         if was_deferred && self.capture.includes(name)? {
             let reason = "its latest rows were read with other columns or another key than the server has; ask for a \
                           snapshot of it";
-            self.open_gap(&dotted(name), reason);
+            // The present statement may open a gap of its own, which needs another id.
+            let place = format!("before {}", self.gap_place());
+            let coverage = &self.capture.common.coverage;
+            coverage.open_gap(&dotted(name), &place, reason);
         }
 
         // `corrected_by` keeps what the server does not show, such as `BOOLEAN` types and column ids.

@@ -72,10 +72,13 @@ impl Stream<'_> {
         }
         // A table that a migration tool moves aside for its copy is retired, and has lost no rows.
         for name in &gone {
-            if self.catalog.tables.contains_key(name)
-                && self.capture.includes(name)?
-                && !self.catalog.is_retired(statement, name)
-            {
+            if self.catalog.is_retired(statement, name) {
+                continue;
+            }
+
+            // A later table of this name says nothing about this one's rows.
+            self.end_deferral(name);
+            if self.catalog.tables.contains_key(name) && self.capture.includes(name)? {
                 let coverage = &self.capture.common.coverage;
                 coverage.note_dropped(&dotted(name), &self.gap_place());
             }

@@ -59,6 +59,8 @@ impl Stream<'_> {
     }
 
     async fn on_statement(&mut self, event: &Event, query: &Query<'_>) -> Result<(), Error> {
+        self.check_expected()?;
+
         let (text, statement) = self.database.statement(query).await?;
         match &statement {
             Statement::Write(targets) => self.on_write(targets)?,
@@ -78,6 +80,7 @@ impl Stream<'_> {
         if self.catalog.apply(self.capture, &statement)? {
             self.batch.has_new_definitions = true;
             self.checks.forget(&lookup::redefined(&statement));
+            self.give_up_unknown()?;
             self.forget_mappings(true);
             self.chunks.read_again();
             self.follow_foreign_keys(&text, &statement).await?;
