@@ -92,6 +92,13 @@ impl Hashes {
         })
     }
 
+    pub(super) fn lower_half(self) -> Self {
+        Self {
+            first: self.first,
+            last: self.first.midpoint(self.last),
+        }
+    }
+
     fn contains(self, identity: Identity) -> bool {
         (self.first..=self.last).contains(&identity.folded)
     }
@@ -246,7 +253,7 @@ impl Tally {
     /// Leaves the upper half of the hashes to later rounds.
     fn make_room(&mut self) {
         while self.bytes() > self.bytes_max && self.hashes.first < self.hashes.last {
-            self.hashes.last = self.hashes.first.midpoint(self.hashes.last);
+            self.hashes = self.hashes.lower_half();
             let beyond = Identity {
                 folded: self.hashes.last + 1,
                 exact: 0,

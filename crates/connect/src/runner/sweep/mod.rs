@@ -40,7 +40,7 @@ pub(super) struct Sweeper {
     warnings: Warnings,
     queue: VecDeque<Sweep>,
     /// The round of the first sweep, while its deletes are sent.
-    round: Option<Round>,
+    round: Option<(Round, Deletes)>,
     /// The source belongs to a `klamm database copy`, whose sinks compare keys exactly and whose topics are
     /// compacted.
     is_copy: bool,
@@ -55,6 +55,9 @@ struct Sweep {
     deleted: usize,
     /// The keys that lack the proof.
     spared: usize,
+    /// The stale keys whose last event left the topic between the search and the delete, as by compaction. A delete
+    /// is made from that event, so they got none.
+    vanished: usize,
 }
 
 /// A topic's end offsets before a snapshot. This is a stored format.
@@ -68,8 +71,8 @@ struct Mark {
 
 /// The findings of one pass over a topic.
 struct Round {
+    /// The range that was searched.
     hashes: Hashes,
-    deletes: Deletes,
     spared: usize,
     /// Retention has taken records, whose keys the sinks may still have.
     has_lost_start: bool,
@@ -123,6 +126,7 @@ impl Sweeper {
             hashes: Hashes::ALL,
             deleted: 0,
             spared: 0,
+            vanished: 0,
         });
     }
 
@@ -155,7 +159,7 @@ impl Sweeper {
     }
 
     /// Reads the topic for one round of the first sweep, and finds the keys that have records only before the mark.
-    async fn read(&self, pipeline: &Pipeline) -> Result<Round, Error> {
+    async fn read(&self, pipeline: &Pipeline) -> Result<(Round, Deletes), Error> {
         let Sweep {
             order,
             partition,
@@ -247,12 +251,12 @@ impl Sweeper {
             spared,
         } = census.finish();
         let deletes = Deletes::start(consumer, topic, places)?;
-        Ok(Round {
+        let round = Round {
             hashes,
-            deletes,
             spared,
             has_lost_start: !is_whole,
-        })
+        };
+        Ok((round, deletes))
     }
 
     /// Sends a batch of the round's deletes. No transaction may be open.
@@ -262,10 +266,11 @@ impl Sweeper {
         producer: &Producer,
         has_transactions: bool,
     ) -> Result<(), Error> {
-        let Some((sweep, mut round)) = self.queue.front_mut().zip(self.round.take()) else {
+        let Some((sweep, (round, mut deletes))) = self.queue.front_mut().zip(self.round.take())
+        else {
             return Ok(());
         };
-        match round.deletes.next(pipeline, &sweep.order).await {
+        match deletes.next(pipeline, &sweep.order).await {
             Ok(batch) if batch.is_empty() => {}
             Ok(batch) => {
                 let written =
@@ -279,33 +284,33 @@ impl Sweeper {
             }
         }
 
-        if round.deletes.is_read {
+        if deletes.is_read {
+            // Each delete takes its event out of `places`, so the remaining events were not found again.
+            sweep.vanished += deletes.places.len();
             self.end_round(&round);
         } else {
-            self.round = Some(round);
+            self.round = Some((round, deletes));
         }
         Ok(())
     }
 
-    /// Moves the first sweep on to the next range of hashes, or ends it and gives the source its outcome.
+    /// Moves the first sweep on to the next range of hashes. After the last range, gives the source the outcome.
     fn end_round(&mut self, round: &Round) {
         let Some(Sweep {
             order: SweepOrder { topic, .. },
             hashes,
             deleted,
             spared,
+            vanished,
             ..
         }) = self.queue.front_mut()
         else {
             return;
         };
 
+        // Each key has its own proof, so a key without a delete does not stop the search for the others.
         *spared += round.spared;
-        // A place that is left is an event that vanished from the topic before its delete could be made. The sweep
-        // then ends early.
-        if let Some(next) = round.hashes.next()
-            && round.deletes.places.is_empty()
-        {
+        if let Some(next) = round.hashes.next() {
             *hashes = next;
             return;
         }
@@ -317,10 +322,18 @@ impl Sweeper {
                  differ from one only in case, or belong to no event of this table"
             );
             self.end(Some(problem));
-        } else if round.has_lost_start || !round.deletes.places.is_empty() {
+        } else if *vanished > 0 {
+            let problem = format!(
+                "{vanished} of the deleted rows got no delete event, since their last records were removed from \
+                 {topic} during the search"
+            );
+            self.end(Some(problem));
+        } else if round.has_lost_start {
+            // A log start offset only grows, so the last round knows of every loss.
             let problem =
                 format!("{topic} no longer has its oldest records, so their keys are not known");
-            // The source is also told that the missing old records are the only problem.
+            // A source that only had outdated values to replace takes this outcome for a success. So it is given
+            // only if every stale key that was found has its delete.
             if let Some(outcome) = self.outcome(Some(problem)) {
                 self.outcomes.add_with_lost_start(outcome);
             }
@@ -382,4 +395,48 @@ fn mark_partition(order: &SweepOrder, beside: &Map) -> Map {
     let mut partition = beside.clone();
     partition.insert("topic", order.topic.as_str());
     partition
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::unstable::SweepStep;
+
+    #[test]
+    fn a_vanished_event_neither_ends_the_search_nor_passes_for_a_lost_start() {
+        let mut sweeper = Sweeper {
+            consumer: Err(Error::new("nothing is read")),
+            offsets: OffsetReader::new(|_| async { Ok(None) }),
+            outcomes: SweepOutcomes::default(),
+            warnings: Warnings::default(),
+            queue: VecDeque::new(),
+            round: None,
+            is_copy: false,
+        };
+        let order = SweepOrder {
+            id: "1".to_owned(),
+            step: SweepStep::Sweep,
+            topic: "t".to_owned(),
+            origin: Vec::new(),
+            shows_rows: false,
+        };
+        sweeper.add(order, &Map::from([("server", "db".into())]));
+        let round = |hashes| Round {
+            hashes,
+            spared: 0,
+            has_lost_start: true,
+        };
+
+        let lower = Hashes::ALL.lower_half();
+        sweeper.queue[0].vanished = 1;
+        sweeper.end_round(&round(lower));
+        assert!(sweeper.outcomes.take().is_empty());
+        let upper = sweeper.queue[0].hashes;
+        assert_eq!(Some(upper), lower.next());
+
+        sweeper.end_round(&round(upper));
+        let problem = sweeper.outcomes.take().remove(0).problem.unwrap();
+        assert!(problem.starts_with("1 of the deleted rows"), "{problem}");
+        assert!(!sweeper.outcomes.take_lost_start("1"));
+    }
 }
