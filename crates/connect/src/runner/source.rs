@@ -407,9 +407,16 @@ impl Source<'_> {
             let offsets = self.acknowledged.list();
             if !offsets.is_empty() {
                 let transactional_producer = None;
-                self.offsets
-                    .commit(transactional_producer, &offsets)
-                    .await?;
+                let stored = self.offsets.commit(transactional_producer, &offsets).await;
+                match stored {
+                    // The record failed first, so its error is the one for the task's status.
+                    Err(error) if settled.is_err() => tracing::warn!(
+                        "task {} could not store its offsets: {}",
+                        self.run.job,
+                        self.run.shown(&error)
+                    ),
+                    other => other?,
+                }
             }
             settled?;
         } else if self.has_uncommitted {
