@@ -146,6 +146,25 @@ fn deletes_and_tombstones_follow_the_new_and_the_older_settings() {
 }
 
 #[test]
+fn a_field_that_is_listed_twice_is_added_once() {
+    for settings in [
+        "add.fields=table & add.source.fields=table",
+        "add.fields=table,source.table:table",
+        "add.fields=collection:table,table",
+    ] {
+        assert_eq!(
+            value(UNWRAP, settings, change("c")),
+            r#"{"id":1,"__table":"shard_1"}"#,
+            "{settings}"
+        );
+    }
+
+    // These are two different times, and neither may silently replace the other.
+    let settings = "add.fields=ts_ms & add.source.fields=ts_ms";
+    assert!(apply(UNWRAP, settings, change("c")).is_err());
+}
+
+#[test]
 fn an_unwrapped_row_gets_fields_headers_and_a_topic() {
     let settings = "add.fields=op,table,source.ts_ms,ts_ms:AT,absent & add.headers=op,table & route.by.field=to";
     let record = event("u", &[("id", 1.into()), ("to", "there".into())]);

@@ -4,6 +4,7 @@ use klamm_connect_api::Error;
 use klamm_connect_api::config::Config;
 use klamm_connect_api::data::{Schema, Struct, Value};
 
+#[derive(PartialEq)]
 pub(super) struct Metadata {
     /// The field of the envelope that holds it; `None` for the envelope itself.
     parent: Option<String>,

@@ -118,7 +118,7 @@ impl TransformPlugin for NewRecordState {
             fills_defaults: deletes == Deletes::Rewrite
                 && config.get("replace.null.with.default")?,
             route_field: text_of(config, "route.by.field")?,
-            fields,
+            fields: without_repeats(fields),
             headers,
             dropped: dropped.map(|header| DroppedFields {
                 header,
@@ -129,6 +129,18 @@ impl TransformPlugin for NewRecordState {
             warned: Once::new(),
         })
     }
+}
+
+/// Keeps the first of equal items, since a struct cannot have a field twice. Different items with one name all
+/// stay: an envelope may have only one of them.
+fn without_repeats(items: Vec<Metadata>) -> Vec<Metadata> {
+    let mut distinct = Vec::new();
+    for item in items {
+        if !distinct.contains(&item) {
+            distinct.push(item);
+        }
+    }
+    distinct
 }
 
 /// Returns the result of deletes, and whether tombstones stay. The older settings count only without the new
