@@ -2,6 +2,8 @@
 //!
 //! A copy of a database is a source connector with its topics, and up to two sink connectors.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use klamm_client::{Admin, ErrorCode};
 use klamm_operations::databases::{DatabaseCopy, Engine};
@@ -57,14 +59,13 @@ impl Delete {
             )
         })?;
 
+        // The source may have created topics while the question was open.
+        let topics = worker::topics(&admin, &copy.topic_prefix()).await?;
+        check_deletion(&admin, &topics).await?;
+
         let has_slot = copy.engine() == Some(Engine::Postgres);
         if has_slot && self.keep_slot {
-            let slot = copy.source.settings.get("slot.name").cloned();
-            // This is the name that the source connector gives its slot by default.
-            let slot = slot.unwrap_or_else(|| format!("klamm_copy_{}", copy.name));
-            note(&format!(
-                "warning: PostgreSQL keeps its log until you run SELECT pg_drop_replication_slot('{slot}')"
-            ));
+            note(&kept_slot_warning(&copy.name, &copy.source.settings));
         } else if has_slot {
             // The source's task drops the slot and the publication, and this waits for it.
             worker::release(&self.api, &copy).await.map_err(|failure| {
@@ -75,13 +76,33 @@ impl Delete {
             output.line("dropped the replication slot")?;
         }
 
-        remove(&self.api, &admin, &copy).await?;
+        let topic_count = remove(&self.api, &admin, &copy).await?;
+        let topics = counted(topic_count as u64, "topic");
         output.line(format!("deleted copy {} and its {topics}", self.name))
     }
 }
 
+/// Returns the warning for `--keep-slot`, with the statements that the source's task would have run.
+fn kept_slot_warning(name: &str, source: &BTreeMap<String, String>) -> String {
+    // These are the source connector's defaults.
+    let default_slot = format!("klamm_copy_{name}");
+    let slot = source.get("slot.name").unwrap_or(&default_slot);
+    let publication = source.get("publication.name").unwrap_or(slot);
+
+    let warning = format!(
+        "warning: PostgreSQL keeps its log until you run SELECT pg_drop_replication_slot('{slot}')"
+    );
+    // A publication with another name may have other users, so it stays even without `--keep-slot`.
+    if publication != slot {
+        return warning;
+    }
+    format!("{warning}, and the publication until you run DROP PUBLICATION \"{publication}\"")
+}
+
+/// Deletes the copy's connectors, topics and groups, and returns the count of the topics.
+///
 /// The source's connector goes last, so that an interrupted command finds the copy again.
-async fn remove(api: &Api, admin: &Admin, copy: &DatabaseCopy) -> Result<(), Failure> {
+async fn remove(api: &Api, admin: &Admin, copy: &DatabaseCopy) -> Result<usize, Failure> {
     // This stops the source and deletes its offsets, so that a later copy with this name does not resume from them.
     worker::forget_position(api, copy, /* kept */ &[]).await?;
     for (_, sink) in copy.sinks() {
@@ -94,6 +115,7 @@ async fn remove(api: &Api, admin: &Admin, copy: &DatabaseCopy) -> Result<(), Fai
         .await?;
     }
 
+    // The list is final only now that the source has stopped. The controller refuses to delete a protected topic.
     let topics = worker::topics(admin, &copy.topic_prefix()).await?;
     if !topics.is_empty() {
         let deleted = admin.delete_topics(&topics).await;
@@ -121,6 +143,22 @@ async fn remove(api: &Api, admin: &Admin, copy: &DatabaseCopy) -> Result<(), Fai
         /* query */ "",
         /* body */ None,
     )
-    .await
-    .map(drop)
+    .await?;
+    Ok(topics.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_warning_names_only_a_publication_of_the_copy() {
+        let mut source = BTreeMap::new();
+        let warning = kept_slot_warning("shop", &source);
+        assert!(warning.ends_with(r#"DROP PUBLICATION "klamm_copy_shop""#));
+
+        source.insert("publication.name".to_owned(), "shared".to_owned());
+        let warning = kept_slot_warning("shop", &source);
+        assert!(warning.ends_with("pg_drop_replication_slot('klamm_copy_shop')"));
+    }
 }
