@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use crate::lag::GroupLag;
 use crate::nodes::{self, Answers, ClientTraffic, Counters, Traffic};
 use crate::offsets::{self, Offsets};
-use crate::{Error, Operation, time};
+use crate::{Error, IntoMap, Operation, time};
 
 /// A broker that hangs delays a sample by this much.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(4);
@@ -188,7 +188,7 @@ impl Sample {
             let directories = disks
                 .into_iter()
                 .filter_map(|(id, answer)| Some((id, answer.ok()?)))
-                .collect();
+                .into_map();
             let ends = ends.unwrap_or_default();
             let groups = groups.unwrap_or_default();
             Ok(Self {
@@ -415,8 +415,8 @@ fn rates<T, K: Ord, const N: usize>(
         (later.at_ms > earlier.at_ms).then(|| (later.at_ms - earlier.at_ms) as f64 / 1000.0)?;
 
     // Counters that were reset in between, as by a restart, have no earlier values.
-    let before: BTreeMap<_, _> = if earlier.since_ms == later.since_ms {
-        earlier.rows.iter().map(&counts).collect()
+    let before = if earlier.since_ms == later.since_ms {
+        earlier.rows.iter().map(&counts).into_map()
     } else {
         BTreeMap::new()
     };
@@ -427,7 +427,7 @@ fn rates<T, K: Ord, const N: usize>(
             std::array::from_fn(|i| new[i].checked_sub(old[i]).unwrap_or(new[i]) as f64 / seconds),
         )
     });
-    Some(rates.collect())
+    Some(rates.into_map())
 }
 
 fn add<T: std::ops::AddAssign + Default>(sum: &mut Option<T>, part: Option<T>) {

@@ -16,7 +16,7 @@ use crate::error::all;
 use crate::offsets::{Offsets, look_up};
 use crate::schedules::Inbox;
 use crate::topic_rules::check_deletion;
-use crate::{Error, Operation};
+use crate::{Error, IntoMap, Operation};
 
 /// How long the group may take to turn into a classic one.
 const CONVERSION_TIME_MAX: Duration = Duration::from_secs(60);
@@ -216,7 +216,7 @@ impl Reset {
             let starts = self.starts.iter();
             let starts = starts
                 .map(|(partition, offset)| (partition.clone(), GroupOffset::new(*offset)))
-                .collect();
+                .into_map();
             all(
                 admin
                     .alter_group_offsets(&self.application, &starts)

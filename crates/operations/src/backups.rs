@@ -13,7 +13,7 @@ use klamm_protocol::ErrorCode;
 use klamm_records::{BatchBuilder, DecompressLimits, NewRecord};
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, Operation};
+use crate::{Error, IntoMap, Operation};
 
 /// The topic of the reports.
 pub const TOPIC: &str = backup_report::TOPIC;
@@ -249,7 +249,7 @@ async fn create_topic(admin: &Admin) -> Result<std::sync::Arc<Topic>, Error> {
     let configs = SETTINGS
         .iter()
         .map(|(name, value)| (name.to_string(), value.to_string()))
-        .collect();
+        .into_map();
     let topic = NewTopic {
         partitions: Some(1),
         configs,

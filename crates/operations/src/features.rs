@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use klamm_client::{Admin, FeatureUpgrade};
 
-use crate::Operation;
 use crate::error::all;
 use crate::restart::versions_request;
+use crate::{IntoMap, Operation};
 
 /// A feature of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,7 +100,7 @@ pub fn change<'a>(
         let levels = levels
             .iter()
             .map(|(name, level)| (name.clone(), (*level, direction)))
-            .collect();
+            .into_map();
         all(
             admin.update_features(&levels, validate_only).await?,
             String::clone,

@@ -9,7 +9,7 @@ use klamm_client::{Admin, GroupOffset, IsolationLevel, OffsetSpec, Outcomes, Top
 
 use crate::error::all;
 use crate::shares::{self, PROTOCOL_TYPE as SHARE};
-use crate::{Error, Operation};
+use crate::{Error, IntoMap, Operation};
 
 /// An offset for each partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
@@ -49,14 +49,14 @@ pub(crate) async fn known(
     let specs = partitions
         .into_iter()
         .map(|partition| (partition, spec))
-        .collect();
+        .into_map();
     let listed = admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
         .await?;
     Ok(listed
         .into_iter()
         .filter_map(|(partition, listed)| Some((partition, listed.ok()?.offset?)))
-        .collect())
+        .into_map())
 }
 
 /// A group whose offsets are looked at or changed.

@@ -13,6 +13,8 @@ use klamm_client::Admin;
 use klamm_protocol::messages::MetadataRequest;
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 
+use crate::IntoMap;
+
 /// A broker that is silent or far behind delays a command by this much.
 const PATIENCE: Duration = Duration::from_secs(3);
 const LOOK: Duration = Duration::from_millis(10);
@@ -78,7 +80,7 @@ async fn by_one(
             let partitions = topic.partitions.iter();
             let replicas = partitions
                 .map(|partition| (partition.partition_index, partition.replica_nodes.to_vec()))
-                .collect();
+                .into_map();
             has_change(topic.name.as_deref().unwrap_or_default(), &replicas)
         });
         if is_shown {

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::{Engine, NAME, Settings};
+use crate::IntoMap;
 
 /// The part that a connector has in a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,7 +72,7 @@ impl DatabaseCopy {
                 Some((setting.clone(), value.as_str()?.to_owned()))
             };
             let found = Connector {
-                settings: settings.iter().filter_map(text).collect(),
+                settings: settings.iter().filter_map(text).into_map(),
                 status: answer[&name]["status"].clone(),
                 name,
             };

@@ -14,6 +14,7 @@ use super::{
     ALL_BROKERS, AclEntry, Change, Definitions, Difference, Quota, Settings, TopicDefinition,
     is_managed,
 };
+use crate::IntoMap;
 
 /// How a plan treats what the wanted definitions do not name.
 #[derive(Clone, Copy, Debug, Default)]
@@ -236,12 +237,12 @@ impl Plan {
                     .limits
                     .iter()
                     .map(|(name, limit)| (name.clone(), limit.to_string()))
-                    .collect()
+                    .into_map()
             };
             quotas
                 .iter()
                 .map(|quota| (quota.to_entity(), limits(quota)))
-                .collect()
+                .into_map()
         };
 
         let mut have = by_entity(have);

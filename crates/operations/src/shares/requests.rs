@@ -24,7 +24,7 @@ use tokio::time::sleep;
 
 use super::state::{Carried, PartitionState, Range, Standing};
 use crate::error::all;
-use crate::{Error, Operation};
+use crate::{Error, IntoMap, Operation};
 
 /// How often a request is sent while leaders or coordinators move. The pause doubles each time.
 const ATTEMPTS_MAX: u32 = 5;
@@ -192,7 +192,7 @@ async fn read_once(
         .await?
         .into_iter()
         .flatten()
-        .collect();
+        .into_map();
     if !others.is_empty() {
         states.extend(estimate(admin, group, &others).await?);
     }
@@ -296,7 +296,7 @@ async fn estimate(
     let specs = partitions
         .iter()
         .map(|name| (name.clone(), OffsetSpec::Latest))
-        .collect();
+        .into_map();
     let ends = admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
         .await?;
@@ -307,7 +307,7 @@ async fn estimate(
         let state = estimated(*summaries.get(&name)?, end.offset?)?;
         Some((name, state))
     });
-    Ok(states.collect())
+    Ok(states.into_map())
 }
 
 fn estimated(summary: ShareGroupOffset, end_offset: i64) -> Option<PartitionState> {
@@ -344,7 +344,7 @@ async fn write_once(
                 destination.state.start_offset(),
             )
         });
-        let starts = starts.collect();
+        let starts = starts.into_map();
         let outcomes = admin.alter_share_group_offsets(group, &starts).await?;
         return all(outcomes, ToString::to_string).map(|_| false);
     }

@@ -17,6 +17,7 @@ use klamm_config::topic_rules::split;
 
 pub use self::records::FirstRecord;
 use super::{ALL_BROKERS, Definitions, Settings};
+use crate::IntoMap;
 use crate::databases::CopyDefinition;
 
 const PROTECT_RECORDS: &str = "protect-records";
@@ -52,7 +53,7 @@ impl File {
         let rules: Option<Settings> = defaults.map(|defaults| {
             defaults
                 .extract_if(.., |name, _| split(name).is_some())
-                .collect()
+                .into_map()
         });
         Self {
             definitions,

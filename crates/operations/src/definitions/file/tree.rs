@@ -9,6 +9,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 use serde::de::IgnoredAny;
 
 use super::{FileError, Result};
+use crate::IntoMap;
 
 const DEPTH_MAX: usize = 32;
 /// The bytes that anchors and aliases may copy in all. Nested aliases double them with every line.
@@ -319,6 +320,6 @@ impl Node {
         Ok(entries
             .iter()
             .map(|(key, value)| (key.as_str(), value))
-            .collect())
+            .into_map())
     }
 }
