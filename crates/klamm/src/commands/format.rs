@@ -7,6 +7,7 @@ use klamm_broker::environment::{Random, SystemRandom};
 use klamm_broker::{FormatOptions, FormattedDirectory, InitialController, InitialControllers};
 use klamm_config::load::{Options, load};
 use klamm_node::{process, random_uuid};
+use klamm_operations::IntoMap;
 use klamm_security::InitialUser;
 use serde_json::{Value, json};
 
@@ -113,7 +114,7 @@ impl Format {
                 .unwrap_or_else(|| random_uuid().to_string()),
             controllers: self.controllers(),
             release_version: self.release_version.clone(),
-            features: self.feature.iter().cloned().collect(),
+            features: self.feature.iter().cloned().into_map(),
             ignore_formatted: self.ignore_formatted,
         }
     }

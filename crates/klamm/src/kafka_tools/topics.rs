@@ -7,6 +7,7 @@ use klamm_client::{
     Admin, ConfigEntry, ConfigResource, ErrorCode, NewPartitions, NewTopic, Outcomes,
     PartitionDescription, Reassignment, Topic,
 };
+use klamm_operations::IntoMap;
 use klamm_text::pattern::Pattern;
 
 use super::flags::Flags;
@@ -63,12 +64,12 @@ async fn create(admin: &Admin, flags: &Flags) -> Result<(), Failure> {
         name: name.to_owned(),
         partitions: flags.number("partitions")?,
         replication_factor: flags.number("replication-factor")?,
-        assignment: (0..).zip(assignment(flags)?.unwrap_or_default()).collect(),
+        assignment: (0..).zip(assignment(flags)?.unwrap_or_default()).into_map(),
         configs: flags
             .pairs(&["config"])?
             .into_iter()
             .map(|(name, value)| (name, value.trim().to_owned()))
-            .collect(),
+            .into_map(),
     };
 
     print(name.contains(['.', '_']).then_some(COLLISION))?;
@@ -129,7 +130,7 @@ async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), F
             all_done(
                 admin
                     .create_partitions(
-                        &topics.iter().map(grown).collect(),
+                        &topics.iter().map(grown).into_map(),
                         /* validate_only */ false,
                     )
                     .await?,
@@ -194,13 +195,13 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
         .iter()
         .map(|topic| ConfigResource::topic(&*topic.name))
         .collect();
-    let configs: BTreeMap<_, _> = all_done(
+    let configs = all_done(
         admin
             .describe_configs(&resources, /* include_documentation */ false)
             .await?,
     )?
     .into_iter()
-    .collect();
+    .into_map();
 
     let mut partitions: BTreeMap<Arc<str>, Vec<_>> = BTreeMap::new();
     for partition in admin

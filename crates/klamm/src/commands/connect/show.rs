@@ -2,6 +2,7 @@
 
 use clap::Args;
 use klamm_connect::config::Secrets;
+use klamm_operations::IntoMap;
 use klamm_operations::tables::problem;
 use serde_json::{Value, json};
 
@@ -167,7 +168,7 @@ impl Describe {
             .into_iter()
             .flatten()
             .map(|(name, value)| (name.clone(), cell(value)));
-        Secrets::of(&settings.collect(), |name| {
+        Secrets::of(&settings.into_map(), |name| {
             items(&defined)
                 .iter()
                 .any(|definition| definition["name"] == name && definition["type"] == "PASSWORD")

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use klamm_connect::config::{Config, ConfigDef, Settings};
 use klamm_connect::{NewConnector, Plugins, Progress, Worker, read_properties};
+use klamm_operations::IntoMap;
 
 use crate::connection::{BOOTSTRAP_VARIABLE, with_ports};
 use crate::logging;
@@ -158,7 +159,7 @@ impl WorkerOptions {
         let variable = std::env::var(BOOTSTRAP_VARIABLE)
             .ok()
             .filter(|list| !list.is_empty());
-        let mut settings = Settings::from_iter(variable.as_deref().map(servers));
+        let mut settings = variable.as_deref().into_iter().map(servers).into_map();
 
         for (name, value) in read(&self.command_config)?
             .into_iter()

@@ -8,6 +8,7 @@ use klamm_client::{
     Uuid,
 };
 use klamm_connect::config::Settings;
+use klamm_operations::IntoMap;
 use klamm_operations::migration::SCHEMAS_TOPIC;
 
 use crate::terminal::failure::note;
@@ -72,7 +73,7 @@ impl<'a> OwnTopics<'a> {
                 }
                 Err(_) => None,
             });
-        Ok(ids.collect())
+        Ok(ids.into_map())
     }
 
     /// Returns a topic that is gone, or is another one than `before`.
