@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) use klamm_connect_api::config::{HIDDEN, Secrets};
+use klamm_operations::IntoMap;
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use reqwest::{Method, StatusCode, Url};
@@ -293,7 +294,7 @@ fn secrets(config: &Value, definitions: &Value) -> Secrets {
         .into_iter()
         .flatten()
         .map(|(name, value)| (name.clone(), text(value).into()));
-    Secrets::of(&settings.collect(), |name| {
+    Secrets::of(&settings.into_map(), |name| {
         items(definitions)
             .iter()
             .any(|definition| definition["name"] == name && definition["type"] == "PASSWORD")

@@ -1,6 +1,7 @@
 //! Offsets of partitions.
 
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
+use klamm_operations::IntoMap;
 pub(crate) use klamm_operations::offsets::Offsets;
 
 use crate::limits::CALL_PARTITIONS_MAX;
@@ -29,7 +30,7 @@ pub(crate) async fn list_offsets(
         let specs = chunk
             .iter()
             .map(|partition| (partition.clone(), spec))
-            .collect();
+            .into_map();
         let listed = admin
             .list_offsets(&specs, IsolationLevel::ReadUncommitted)
             .await?;

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{Header, Record, Topic};
+use klamm_operations::IntoMap;
 use maud::{Markup, html};
 use tokio::time::Instant;
 
@@ -259,10 +260,10 @@ async fn details(
     topic: &str,
     rows: &[Row],
 ) -> Result<(BTreeMap<LetterPosition, Details>, CopySearch)> {
-    let mut all: BTreeMap<_, _> = rows
+    let mut all = rows
         .iter()
         .map(|row| (LetterPosition::of(row), Details::default()))
-        .collect();
+        .into_map();
 
     let mut picker = Picker::new(visit, topic)?;
     let mut reader = Reader::new(visit, topic).await?;

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_operations::IntoMap;
 use maud::html;
 
 use super::facts::{self, Connector};
@@ -125,7 +126,7 @@ fn writers<'a>(
             .map(|(_, topic)| (&**topic, rate(sample, topic)));
         parties.insert(
             ("source", &source.name),
-            (connector("Source", source), topics.collect()),
+            (connector("Source", source), topics.into_map()),
         );
     }
 
@@ -220,7 +221,7 @@ fn readers<'a>(sample: &'a Sample, connectors: &[Connector]) -> Vec<Party<'a>> {
                 .lags
                 .keys()
                 .map(|topic| (&**topic, group.rates.get(topic).copied().unwrap_or(0.0)))
-                .collect(),
+                .into_map(),
         )
     });
     parties.collect()

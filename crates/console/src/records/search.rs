@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use klamm_client::{Consumer, Event, Records, StartAt, Topic, TopicPartition};
+use klamm_operations::IntoMap;
 use tokio::time::Instant;
 
 use super::query::{Query, read_cursor, write_cursor};
@@ -187,9 +188,9 @@ impl Search {
         };
         let lacking = || self.lanes.iter().filter(|(_, lane)| lane.lacks(wanted));
         let size_max = (self.read_max - self.found.records_read).div_ceil(lacking().count());
-        let mut windows: BTreeMap<_, _> = lacking()
+        let mut windows = lacking()
             .map(|(partition, lane)| (partition.clone(), lane.window(self.is_backward, size_max)))
-            .collect();
+            .into_map();
 
         self.consumer.assign(
             windows

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use klamm_client::{AclOperation, IsolationLevel, OffsetSpec, Records, TopicPartition};
+use klamm_operations::IntoMap;
 use klamm_operations::offsets::look_up;
 use klamm_reader::{Ranges, Scan};
 
@@ -125,7 +126,7 @@ impl CopySearch {
             };
             Some((name, start..end))
         });
-        Ok((ranges.collect(), searched.len() == self.starts.len()))
+        Ok((ranges.into_map(), searched.len() == self.starts.len()))
     }
 
     /// Returns whether the batch could be read.

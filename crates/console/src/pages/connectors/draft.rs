@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use klamm_operations::IntoMap;
 use serde_json::{Value, json};
 
 use crate::address::Fields;
@@ -53,7 +54,7 @@ impl Draft {
             typed: shown.clone(),
             base: fingerprint(&json!(shown)),
             name: Some(name.to_owned()),
-            stored: stored.collect(),
+            stored: stored.into_map(),
             shown,
             ..Self::default()
         }
@@ -66,7 +67,7 @@ impl Draft {
             .filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value)));
         let typed: Settings = own
             .map(|(name, value)| (name.to_owned(), unified(value)))
-            .collect();
+            .into_map();
         if typed.is_empty() {
             return self;
         }
