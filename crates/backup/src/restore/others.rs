@@ -1,9 +1,10 @@
 //! Plans the parts other than topics. A restore only adds, and changes nothing that the cluster
 //! already has.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use klamm_client::unstable::offers;
+use klamm_operations::IntoMap;
 use klamm_operations::definitions::{self, Change, Cluster, Definitions};
 use klamm_protocol::ApiKey;
 
@@ -23,9 +24,9 @@ impl Restore {
             .topics
             .iter()
             .filter(|topic| topic.step != Step::Done);
-        let names: BTreeMap<_, _> = open
+        let names = open
             .map(|topic| (topic.source.clone(), topic.name.clone()))
-            .collect();
+            .into_map();
 
         let listed = self
             .admin
