@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use klamm_client::{GroupOffset, TopicPartition};
 use klamm_metadata::mirror_progress::{GROUP_PREFIX, Recorded, SILENCE_MS_MAX};
+use klamm_operations::IntoMap;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -433,7 +434,7 @@ impl Mirror {
         Ok(offsets
             .into_iter()
             .filter_map(|(name, offset)| Some((name, Recorded::parse(&offset.metadata)?)))
-            .collect())
+            .into_map())
     }
 
     fn progress_group(&self) -> String {
