@@ -1,6 +1,7 @@
 //! The connectors of all tables, and which of them a name means.
 
 use klamm_connect_api::config::Settings;
+use klamm_operations::IntoMap;
 use klamm_operations::tables::{self, Table};
 use serde_json::Value;
 
@@ -68,7 +69,7 @@ impl Sinks {
                 .into_iter()
                 .flatten()
                 .filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())))
-                .collect();
+                .into_map();
             sinks.push(Sink { status, settings });
         }
         Self(sinks)

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use klamm_client::{Admin, ConfigResource, IsolationLevel, OffsetSpec, Refusal, TopicPartition};
+use klamm_operations::IntoMap;
 use klamm_operations::offsets::look_up;
 
 use super::Error;
@@ -65,7 +66,7 @@ pub(super) async fn offsets(
     Ok(partitions
         .iter()
         .map(|name| (name.partition, found.get(name).copied().unwrap_or(0)))
-        .collect())
+        .into_map())
 }
 
 fn refused(item: String, refusal: Refusal) -> Error {

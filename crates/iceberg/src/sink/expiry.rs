@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use klamm_connect_api::{SinkRecord, SinkTaskContext};
+use klamm_operations::IntoMap;
 
 use crate::limits::{CHECK_INTERVAL, PAUSE_MIN, TOMBSTONE_AGE};
 use crate::table::Target;
@@ -58,7 +59,7 @@ impl Expiry {
 
         let partitions = partitions
             .map(|partition| (partition, reading(partition)))
-            .collect();
+            .into_map();
         let now = Instant::now();
         Self {
             partitions,

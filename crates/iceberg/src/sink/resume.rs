@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use klamm_connect_api::{Error, SinkRecord, SinkTaskContext, TopicPartition};
+use klamm_operations::IntoMap;
 
 use crate::limits::WITNESS_DISTANCE_MAX;
 use crate::table::mark::{Mark, Offsets, Witness};
@@ -187,7 +188,7 @@ pub(super) async fn check_epochs(
         let epoch = mark.witnesses.get(&partition.partition)?.leader_epoch?;
         Some((partition, epoch))
     };
-    let epochs: BTreeMap<_, _> = partitions.into_iter().filter_map(epoch).collect();
+    let epochs = partitions.into_iter().filter_map(epoch).into_map();
     let ends = context.epoch_ends(epochs.clone()).await?;
 
     for (partition, &end) in &ends {
@@ -208,7 +209,7 @@ pub(super) async fn check_epochs(
             epochs
                 .into_iter()
                 .map(|(partition, epoch)| (partition, epoch + 1))
-                .collect(),
+                .into_map(),
         )
         .await?;
 
@@ -216,7 +217,7 @@ pub(super) async fn check_epochs(
         .into_iter()
         .filter(|(partition, _)| followed.contains_key(partition))
         .map(|(partition, end)| (partition.partition, end))
-        .collect())
+        .into_map())
 }
 
 pub(super) fn witness(record: &SinkRecord) -> Witness {

@@ -10,6 +10,7 @@ use klamm_columns::plan::DROPS;
 use klamm_config::RemoteConfig;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{self, Config, ConfigDef, Harm, NameRule, Setting};
+use klamm_operations::IntoMap;
 
 use crate::catalog::{self, Catalog, TableName};
 use crate::format::metadata::Properties;
@@ -196,7 +197,7 @@ impl Settings {
 
         let copy = Destination::new(config)?;
         let settings = Self {
-            catalog: catalog.collect(),
+            catalog: catalog.into_map(),
             remote: klamm_remote::settings(config.settings().clone())
                 .map_err(|error| Error::config(error.reason()))?,
             table: config.get("table")?,
@@ -218,7 +219,7 @@ impl Settings {
             }),
             evolves: config.get("schema.evolve")?,
             partitioning: declared::partitioning(&text("partition.by")?)?,
-            given_properties: config.with_prefix("table.property.").into_iter().collect(),
+            given_properties: config.with_prefix("table.property.").into_iter().into_map(),
             location: filled("table.location")?,
             start_offsets: start_offsets(&text("start.offsets")?)?,
             accepted_starts: config.get(ACCEPTED_STARTS)?,

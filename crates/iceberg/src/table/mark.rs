@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use klamm_connect_api::Error;
+use klamm_operations::IntoMap;
 use serde::{Deserialize, Serialize};
 
 use super::Target;
@@ -88,7 +89,7 @@ impl Mark {
         topics
             .filter(|topic| *topic == own_topic || ancestry.len() == 1)
             .filter_map(held)
-            .collect()
+            .into_map()
     }
 
     /// Whether the current snapshot, whose ancestry this is, has the records before the mark.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use klamm_connect_api::Error;
+use klamm_operations::IntoMap;
 use serde_json::json;
 
 use super::Table;
@@ -215,7 +216,7 @@ impl Draft {
         [("operation".to_owned(), operation.to_owned())]
             .into_iter()
             .chain(numbers)
-            .collect()
+            .into_map()
     }
 }
 
