@@ -458,6 +458,9 @@ pub(crate) const FULL_DISK_ANSWER_MS: u64 = 1200;
 pub(crate) const BUSY_DEVICE_REQUESTS: u64 = 60;
 pub(crate) const BUSY_DEVICE_BYTES: u64 = 6 << 20;
 
+/// A write to a slow disk may hang for so many times `klamm.disk.timeout.ms`, before followers leave their ISRs for it.
+pub(crate) const SLOW_DISK_TIMEOUTS_MAX: i64 = 3;
+
 /// A disk that falls sick again within this time has to be well for twice as long, up to this factor.
 pub(crate) const DISK_RELAPSE_MS: i64 = 600_000;
 pub(crate) const DISK_CALM_FACTOR_MAX: u32 = 128;

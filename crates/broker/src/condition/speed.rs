@@ -7,7 +7,7 @@ use klamm_controller::Health;
 
 use super::DiskState;
 use super::device::Work;
-use crate::limits::{DISK_CALM_FACTOR_MAX, DISK_RELAPSE_MS};
+use crate::limits::{DISK_CALM_FACTOR_MAX, DISK_RELAPSE_MS, SLOW_DISK_TIMEOUTS_MAX};
 
 /// A probe that has not returned.
 #[derive(Debug, Clone, Copy)]
@@ -79,7 +79,7 @@ impl Speed {
             .late_return_ms
             .is_some_and(|returned_ms| probe.began_ms - returned_ms < timeout_ms);
         let silence_ms = if is_moving {
-            2 * timeout_ms
+            SLOW_DISK_TIMEOUTS_MAX * timeout_ms
         } else {
             timeout_ms
         };
@@ -222,11 +222,11 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_disk_is_silent_only_after_twice_the_time_out() {
+    fn a_slow_disk_is_silent_only_after_three_time_outs() {
         let mut script = Script::default();
         script.probe(2000, false, 0);
         assert_eq!(
-            [2000, 2000, 3200].map(|takes_ms| script.probe(takes_ms, true, 0)),
+            [2000, 4000, 4700].map(|takes_ms| script.probe(takes_ms, true, 0)),
             [Slow, Slow, Silent]
         );
     }

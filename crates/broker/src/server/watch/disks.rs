@@ -137,11 +137,10 @@ impl Disks {
                 .any(|watched| watched.speed.is_suspect(now_ms, timeout_ms))
     }
 
-    /// Whether any disk is slow or silent.
-    pub(super) fn is_any_late(&self) -> bool {
-        self.0
-            .iter()
-            .any(|watched| watched.speed.state() != DiskState::Well)
+    /// Returns whether the slowest disk is well, slow or silent.
+    pub(super) fn worst_speed(&self) -> DiskState {
+        let states = self.0.iter().map(|watched| watched.speed.state());
+        states.max().unwrap_or_default()
     }
 
     /// Judges only the speed, since the metadata log has a reserve of room.

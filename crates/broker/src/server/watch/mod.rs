@@ -24,7 +24,7 @@ use self::contact::Contact;
 use self::disks::Disks;
 use self::pulse::Pulse;
 use crate::broker::Broker;
-use crate::condition::{self, Verdicts};
+use crate::condition::{self, DiskState, Verdicts};
 use crate::environment::TaskThread;
 use crate::events::{Event, EventKind};
 use crate::limits::{STALL_MS, WATCH_ALONE_MS, WATCH_MS};
@@ -76,13 +76,21 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
             workers.waited_ms(now_ms).max(control.waited_ms(now_ms)),
         );
 
+        let slowest_disk = disks.worst_speed();
+        // A node that is well does not go through its partitions at each tick.
+        let only_follow = slowest_disk != DiskState::Well && !has_leaders_to_give_up(&broker);
         let next = Verdicts {
             directories: disks.sick(now_ms, timeout_ms),
             metadata_disk: disks.metadata_health(now_ms, timeout_ms),
             is_unreachable: contact.is_unreachable(),
             // A late thread counts as stuck only while a disk is slow or silent too.
-            is_worker_stuck: workers.is_stuck(now_ms, timeout_ms, disks.is_any_late()),
-            is_control_stuck: control.is_stuck(now_ms, timeout_ms, disks.is_any_late()),
+            is_worker_stuck: workers.is_stuck(now_ms, timeout_ms, slowest_disk, only_follow),
+            is_control_stuck: control.is_stuck(
+                now_ms,
+                timeout_ms,
+                slowest_disk,
+                /* only_follow */ false,
+            ),
         };
         tell_changes(
             &broker,
@@ -114,6 +122,14 @@ fn is_alone(broker: &Broker) -> bool {
         && cluster
             .controllers()
             .all(|controller| controller.id == own_id)
+}
+
+/// It takes no lock, so a worker that hangs cannot stop it.
+fn has_leaders_to_give_up(broker: &Broker) -> bool {
+    let hosted = broker.replicas().hosted();
+    hosted
+        .partitions()
+        .any(|partition| partition.leadership().has_followers())
 }
 
 fn tell_changes(broker: &Broker, before: &Verdicts, after: &Verdicts) {
