@@ -316,29 +316,36 @@ impl Sweeper {
         }
 
         tracing::info!("{topic} got deletes for {deleted} rows that its snapshot did not have");
+        let mut problems = Vec::new();
         if *spared > 0 {
-            let problem = format!(
+            problems.push(format!(
                 "{spared} of the keys in {topic} were left alone, since they have other fields than today's keys, \
                  differ from one only in case, or belong to no event of this table"
-            );
-            self.end(Some(problem));
-        } else if *vanished > 0 {
-            let problem = format!(
+            ));
+        }
+        if *vanished > 0 {
+            problems.push(format!(
                 "{vanished} of the deleted rows got no delete event, since their last records were removed from \
                  {topic} during the search"
-            );
-            self.end(Some(problem));
-        } else if round.has_lost_start {
-            // A log start offset only grows, so the last round knows of every loss.
-            let problem =
-                format!("{topic} no longer has its oldest records, so their keys are not known");
-            // A source that only had outdated values to replace takes this outcome for a success. So it is given
-            // only if every stale key that was found has its delete.
-            if let Some(outcome) = self.outcome(Some(problem)) {
+            ));
+        }
+        let has_all_deletes = problems.is_empty();
+        // A log start offset only grows, so the last round knows of every loss.
+        if round.has_lost_start {
+            problems.push(format!(
+                "{topic} no longer has its oldest records, so their keys are not known"
+            ));
+        }
+
+        let problem = (!problems.is_empty()).then(|| problems.join("; "));
+        // A source that has missed no deletes, and took the snapshot only to replace outdated values, counts a lost
+        // start as a success. So it gets that outcome only if every stale key that was found has its delete.
+        if round.has_lost_start && has_all_deletes {
+            if let Some(outcome) = self.outcome(problem) {
                 self.outcomes.add_with_lost_start(outcome);
             }
         } else {
-            self.end(None);
+            self.end(problem);
         }
     }
 
@@ -437,6 +444,7 @@ mod tests {
         sweeper.end_round(&round(upper));
         let problem = sweeper.outcomes.take().remove(0).problem.unwrap();
         assert!(problem.starts_with("1 of the deleted rows"), "{problem}");
+        assert!(problem.ends_with("keys are not known"), "{problem}");
         assert!(!sweeper.outcomes.take_lost_start("1"));
     }
 }
