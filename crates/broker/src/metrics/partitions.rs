@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use klamm_metadata::MetadataImage;
+use klamm_metadata::partition::Partition as Registration;
 
 use super::exposition::{Kind, Page};
 use crate::limits::METRICS_PARTITIONS_MAX;
@@ -45,7 +46,7 @@ impl ReplicaSamples {
                 samples.replicas += 1;
                 if state.leader == node_id {
                     samples.leaders += 1;
-                    samples.under_replicated += usize::from(state.isr.len() < state.replicas.len());
+                    samples.under_replicated += usize::from(is_under_replicated(state));
                 }
                 samples.add_log(here.and_then(|topic| topic.partition(index)));
             }
@@ -158,6 +159,11 @@ impl LogSample {
     }
 }
 
+/// As in Kafka, the replicas that a reassignment is still adding do not count. Otherwise each move would raise an alert.
+pub(super) fn is_under_replicated(state: &Registration) -> bool {
+    state.isr.len() + state.adding_replicas.len() < state.replicas.len()
+}
+
 #[cfg(test)]
 mod tests {
     use klamm_metadata::{MetadataRecord, Provenance};
@@ -215,6 +221,33 @@ mod tests {
         };
         assert_eq!(samples, expected);
         assert_eq!(samples.omitted(), 0);
+    }
+
+    #[test]
+    fn a_reassignment_is_under_replicated_only_if_an_old_replica_is_missing() {
+        for (isr, expected) in [(vec![1, 2], 0), (vec![1], 1)] {
+            let topic_id = Uuid([3; 16]);
+            let records = [
+                MetadataRecord::Topic(TopicRecord {
+                    name: "t".into(),
+                    topic_id,
+                }),
+                MetadataRecord::Partition(PartitionRecord {
+                    topic_id,
+                    replicas: vec![1, 2, 3],
+                    adding_replicas: vec![3],
+                    isr,
+                    leader: 1,
+                    ..Default::default()
+                }),
+            ];
+            let (image, _) = MetadataImage::default()
+                .apply(&records, Provenance::default())
+                .unwrap();
+
+            let samples = ReplicaSamples::of(&image, &HostedTopics::default(), 1);
+            assert_eq!(samples.under_replicated, expected);
+        }
     }
 
     #[test]

@@ -31,6 +31,7 @@ impl Shown<'_> {
         Some(self.state.isr.len() as i64 - min_isr as i64)
     }
 
+    /// As in kafka_exporter, this also counts the replicas that a reassignment is adding.
     fn under_replicated(&self) -> Option<i64> {
         Some((self.state.isr.len() < self.state.replicas.len()).into())
     }
@@ -75,7 +76,7 @@ const GAUGES: [Gauge; 10] = [
     (
         "kafka_cluster_partition_underreplicated",
         "1 if a replica is out of sync.",
-        |shown| shown.under_replicated(),
+        |shown| Some(super::partitions::is_under_replicated(shown.state).into()),
     ),
     (
         "kafka_cluster_partition_underminisr",
