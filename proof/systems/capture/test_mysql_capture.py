@@ -213,6 +213,7 @@ class OfMySql(Case):
                 self.db.admin("LOCK TABLES late WRITE; DO SLEEP(120)")
 
         def swap(table: str, change: str) -> None:
+            self.db.sql(f"DROP TABLE IF EXISTS _{table}_del")
             self.db.sql(f"""CREATE TABLE _{table}_gho LIKE {table}; ALTER TABLE _{table}_gho {change};
                 INSERT INTO _{table}_gho (id) SELECT id FROM {table};
                 ALTER TABLE {table} RENAME _{table}_del; ALTER TABLE _{table}_gho RENAME {table}""")
