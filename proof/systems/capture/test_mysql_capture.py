@@ -234,7 +234,8 @@ class OfMySql(Case):
             self.insert("late_sound", 1)
             swap("late_sound", "DROP n")
             # At each of these statements the stream waits for the lock, to see whether the table is empty.
-            self.db.sql("".join(f"ALTER TABLE late ADD w{n} int DEFAULT 1;" for n in range(20)))
+            # Each opens a gap too, and the status has room for only twenty.
+            self.db.sql("".join(f"ALTER TABLE late ADD w{n} int DEFAULT 1;" for n in range(10)))
             self.db.admin("REVOKE SELECT ON test.late_unseen FROM narrow; FLUSH BINARY LOGS")
             threading.Thread(target=lock, daemon=True).start()
             until(lambda: session("DO SLEEP"))
