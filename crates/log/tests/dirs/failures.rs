@@ -92,7 +92,7 @@ fn a_cut_on_a_full_disk_drops_the_recovery_points() {
         disk.list(Path::new("/a"))
             .unwrap()
             .iter()
-            .any(|it| it.name == "recovery-point-offset-checkpoint")
+            .any(|file| file.name == "recovery-point-offset-checkpoint")
     };
     assert!(has_recovery_points() && replica.log.truncate_to(3, 0).unwrap());
     disk.set_capacity(disk.used_bytes());
@@ -140,8 +140,7 @@ fn a_cut_that_cannot_be_written_down_on_a_full_disk_takes_the_directory_offline(
     assert!(replica.log.is_failed() && !dirs.directories()[0].is_online());
 }
 
-/// What waits for its deletion in a directory that is offline must not keep other directories' files from
-/// going.
+/// A pending deletion in an offline directory must not block the deletions in other directories.
 #[test]
 fn files_go_although_another_directory_is_offline() {
     let disk = SimulatedDisk::seeded(1);
