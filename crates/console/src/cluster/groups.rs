@@ -26,6 +26,8 @@ pub(crate) struct GroupSample {
     pub(crate) lags: BTreeMap<Arc<str>, i64>,
     /// Offsets committed per second, by topic.
     pub(crate) rates: BTreeMap<Arc<str>, f64>,
+    /// Whether `lags` lacks a partition in which the group has an offset.
+    pub(super) is_partial: bool,
     marks: BTreeMap<TopicPartition, Mark>,
     seen: Instant,
     unsettled_since: Option<Instant>,
@@ -65,6 +67,7 @@ impl GroupSample {
             is_streams: group.kind.eq_ignore_ascii_case("streams"),
             lags: BTreeMap::new(),
             rates: BTreeMap::new(),
+            is_partial: false,
             marks: BTreeMap::new(),
             seen: now,
             unsettled_since: (!is_settled).then(|| {
@@ -76,7 +79,10 @@ impl GroupSample {
 
         for position in positions {
             // The lag is unknown if the committed offset or the partition's end is.
-            let Some(lag) = position.lag else { continue };
+            let Some(lag) = position.lag else {
+                sample.is_partial |= position.offset.is_some();
+                continue;
+            };
             let name = position.partition.clone();
             *sample.lags.entry(name.topic.clone()).or_default() += lag;
             let mut mark = Mark {

@@ -34,6 +34,8 @@ pub(crate) struct Series {
     pub(crate) past: Vec<(i64, f64)>,
     /// Says what the points of the past stand for.
     pub(crate) past_note: &'static str,
+    /// When a figure last covered only some of the partitions.
+    pub(crate) partial_at_ms: Option<i64>,
 }
 
 impl History {
@@ -114,12 +116,36 @@ impl History {
                 Some((&**id, behind_ms as f64))
             });
             extend(&mut self.delays, &Vec::from_iter(delays), now_ms);
+            self.note_partial(sample, now_ms);
         }
 
         for (id, rates) in &sample.nodes.traffic {
             let of_broker = self.brokers.entry(*id).or_default();
             for (series, rate) in of_broker.iter_mut().zip(rates) {
                 series.push(now_ms, *rate);
+            }
+        }
+    }
+
+    /// Marks the series of lags and ages for which this sample lacks partitions.
+    pub(super) fn note_partial(&mut self, sample: &Sample, now_ms: i64) {
+        if sample.group_count > Some(sample.groups.len()) {
+            self.lag.partial_at_ms = Some(now_ms);
+        }
+
+        for (id, group) in &sample.groups {
+            if group.is_partial {
+                self.lag.partial_at_ms = Some(now_ms);
+                if let Some(series) = self.groups.get_mut(id) {
+                    series.partial_at_ms = Some(now_ms);
+                }
+            }
+
+            let lacks_ages = group.behind().is_some_and(|(_, is_whole)| !is_whole);
+            if (group.is_partial || lacks_ages)
+                && let Some(series) = self.delays.get_mut(id)
+            {
+                series.partial_at_ms = Some(now_ms);
             }
         }
     }
@@ -202,7 +228,39 @@ impl Series {
 
 #[cfg(test)]
 mod tests {
+    use klamm_client::{GroupListing, TopicPartition};
+    use klamm_operations::lag::Position;
+    use tokio::time::Instant;
+
     use super::*;
+    use crate::cluster::groups::GroupSample;
+
+    #[test]
+    fn a_lag_that_lacks_a_partition_is_marked() {
+        let listing = GroupListing {
+            id: "g".to_owned(),
+            protocol_type: String::new(),
+            state: String::new(),
+            kind: String::new(),
+            coordinator: 1,
+        };
+        let mut sample = Sample::default();
+        let mut history = History::default();
+
+        for end in [Some(9), None] {
+            let positions = vec![
+                Position::new(TopicPartition::new("t", 0), Some(0), Some(5), Some(5)),
+                Position::new(TopicPartition::new("t", 1), Some(0), end, end),
+            ];
+            let group = GroupSample::new(&listing, positions, None, Instant::now());
+            sample.groups.insert(listing.id.clone(), group);
+            sample.group_count = Some(1);
+            history.add(&sample);
+
+            assert_eq!(history.of_group("g").partial_at_ms.is_some(), end.is_none());
+            assert_eq!(history.lag.partial_at_ms.is_some(), end.is_none());
+        }
+    }
 
     #[test]
     fn a_series_covers_an_hour_evenly_in_bounded_points() {

@@ -101,6 +101,7 @@ pub(super) async fn fill(view: &View, sample: &Sample) {
         let groups: Vec<_> = lagging.iter().map(|(_, group)| *group).collect();
         history.lag.set_past(later.unread(&groups), OF_UNREAD);
     }
+    history.note_partial(sample, now_ms());
 }
 
 impl Asked {

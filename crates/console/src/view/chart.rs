@@ -28,6 +28,7 @@ pub(crate) fn chart(
     let points = [past.clone(), since_start(&series.points)].concat();
     let top = ceiling(&points);
     let placed = place(&points, span, top);
+    let is_partial = series.partial_at_ms >= Some(span.start);
     html! {
         figure.card.chart {
             figcaption { (title) strong { (known(series.points.last(), |(_, value)| show(*value))) } }
@@ -51,6 +52,7 @@ pub(crate) fn chart(
                 }
                 div.times { (clock_stamp(span.start)) span { (clock_stamp(span.end)) " " span.zone { "UTC" } } }
                 @if !past.is_empty() { small { "Dashed: " (series.past_note) } }
+                @if is_partial { small { "Some points lack partitions, and may be too low." } }
             } @else {
                 p { (absent) }
             }
