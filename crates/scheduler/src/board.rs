@@ -1,6 +1,7 @@
 //! What the tasks on the stream thread and the loops beside Streams tell each other.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +42,8 @@ pub(crate) struct Notes {
     pub(crate) is_compressing: bool,
     /// The log start offset of each partition whose unread records were deleted.
     pub(crate) overtaken_to: BTreeMap<i32, i64>,
+    /// The offsets below the group's in each partition whose totals were lost. They may be unread.
+    pub(crate) skipped: Vec<(i32, Range<i64>)>,
     problems: BTreeMap<Cause, Problem>,
 }
 

@@ -57,6 +57,7 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
     )
     .await?;
 
+    board.notes().skipped.clear();
     let mut rewound = BTreeMap::new();
     for (partition, start_offset) in starts {
         let stored = totals.get(&partition.partition);
@@ -79,6 +80,8 @@ pub(crate) async fn reconcile(board: &Board, admin: &Admin) -> Result<(), Error>
                      offset {}, which skips any unread records below it",
                     committed.offset
                 );
+                let skipped = offset..committed.offset;
+                board.notes().skipped.push((partition.partition, skipped));
                 continue;
             }
             rewound.insert(partition, GroupOffset::new(offset));

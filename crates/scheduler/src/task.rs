@@ -77,6 +77,19 @@ impl Processor<Bytes, Bytes> for Task {
                 "the inbox belongs to {earlier}, and not to {target}"
             )));
         }
+
+        // Stored totals always name their target. Without them, nothing tells which of the skipped records were
+        // delivered, so all count as lost. The read offset keeps the next start from rewinding to them.
+        if earlier.is_empty() {
+            for (partition, skipped) in &self.board.notes().skipped {
+                if *partition == self.partition {
+                    ledger.totals.lost = skipped.end.abs_diff(skipped.start);
+                    ledger.totals.lost_at_ms = context.wall_clock_time();
+                    ledger.totals.read_offset = skipped.end;
+                    self.is_unsaved = true;
+                }
+            }
+        }
         ledger.totals.target.clone_from(target);
 
         // Another changelog is that of a restore or a mirror, which has the entries, or a new one, which lacks them.

@@ -498,7 +498,7 @@ async fn an_offset_that_was_set_before_the_first_start_skips_nothing() {
 }
 
 #[tokio::test]
-async fn deleted_changelogs_repeat_no_delivery() {
+async fn deleted_changelogs_are_reported_and_repeat_no_delivery() {
     let mut queue = Queue::new(1).await;
     queue.schedule("before", soon(0)).await;
     queue
@@ -512,10 +512,20 @@ async fn deleted_changelogs_repeat_no_delivery() {
     new.accepts_loss = true;
     schedules::create(&queue.admin, &new).await.unwrap();
 
+    // This scheduler reads no record, and the next one must not rewind because of that.
+    queue
+        .served(async {
+            let schedule = queue.until(|schedule| schedule.lost > 0).await;
+            assert_eq!(schedule.state(), State::Failing);
+        })
+        .await;
+    let lost = queue.until(|_| true).await.lost;
+
     queue.schedule("after", soon(0)).await;
     queue
         .served(async { drop(queue.until(|schedule| schedule.delivered >= 1).await) })
         .await;
+    assert_eq!(queue.until(|_| true).await.lost, lost);
     assert_eq!(queue.values(TARGET).await, ["before", "after"]);
 }
 

@@ -51,7 +51,7 @@ pub struct Schedule {
     pub missed_cancellations: u64,
     /// Records that went to the dead letters.
     pub dead_letters: u64,
-    /// Pending records and unread offsets that were deleted, and not by the scheduler.
+    /// Pending records and unread offsets that were deleted, and not by the scheduler, or skipped for lack of totals.
     pub lost: u64,
     /// What the scheduler reports, and recent losses.
     pub problems: Vec<String>,
@@ -192,7 +192,7 @@ pub fn describe<'a>(admin: &'a Admin, inbox: &'a Inbox, now_ms: i64) -> Operatio
         if is_loss_recent {
             let lost = schedule.lost;
             schedule.problems.push(format!(
-                "up to {lost} records were deleted from the inbox or its state before their delivery"
+                "up to {lost} records were deleted from the inbox or its state, or skipped, before their delivery"
             ));
         }
         Ok(schedule)

@@ -264,7 +264,7 @@ pub struct Totals {
     pub missed_cancellations: u64,
     /// Records that went to the dead letters.
     pub dead_letters: u64,
-    /// Entries and offsets of the inbox that were deleted, and not by the scheduler.
+    /// Entries and offsets of the inbox that were deleted, and not by the scheduler, or skipped for lack of totals.
     pub lost: u64,
     /// When the last of those was noticed.
     pub lost_at_ms: i64,
