@@ -253,6 +253,36 @@ class OfMySql(Case):
         self.assertNotIn("grant the user", status())
         self.assertNotIn("late_sound", status())
 
+    def test_misread_rows_are_a_gap_after_a_restart(self) -> None:
+        def status() -> str:
+            return str(self.worker.rest("GET", "/again/status"))
+
+        tables = ["again_sound", "again_wrong"]
+        grants = "".join(f"GRANT SELECT ON test.{table} TO forgetful;" for table in tables)
+        self.use_own_server()
+        for table in tables:
+            self.db.sql(f"CREATE TABLE {table} (id int PRIMARY KEY, n int NOT NULL DEFAULT 7, UNIQUE (n))")
+        self.db.admin(f"""CREATE USER forgetful IDENTIFIED BY '{PASSWORD}'; GRANT {self.db.rights} ON *.* TO forgetful;
+            GRANT CREATE, SELECT ON test.again TO forgetful; {grants}""")
+        self.start("again", {"database.user": "forgetful"})
+
+        with self.stopped("again"):
+            self.db.admin("".join(f"REVOKE SELECT ON test.{table} FROM forgetful;" for table in tables))
+            self.db.sql("ALTER TABLE again_wrong DROP PRIMARY KEY")
+            # The checks are deferred within a transaction whose earlier rows are held back.
+            self.insert("again", 3)
+            inserts = "".join(f"INSERT INTO {table} (id) VALUES (4);" for table in ["again", *tables])
+            self.db.sql(f"BEGIN; {inserts} COMMIT")
+        self.has("again", [1, 2, 3, 4])
+        for table in tables:
+            self.has(table, [4])
+        self.assertNotIn("its latest rows", status())
+
+        with self.stopped("again"):
+            self.db.admin(grants)
+        self.warns("again", "test.again_wrong: its latest rows")
+        self.assertNotIn("again_sound", status())
+
     def test_the_snapshot_and_the_stream_agree_on_every_character_set(self) -> None:
         charsets = CHARSETS | ({"gb18030": "中ß😀"} if self.metadata == "MINIMAL" else {})
         columns = ", ".join(f"c_{name} varchar(9) CHARSET {name}" for name in charsets)

@@ -13,10 +13,12 @@ use klamm_connect_api::data::{Map, Value};
 use klamm_connect_api::{Error, SourceRecord};
 use serde::{Deserialize, Serialize};
 
+use super::binlog::file_number;
 use super::ddl::{Body, Change, Statement};
 use super::definition::Definition;
 use super::position::Position;
 use super::settings::Capture;
+use super::table::qualified;
 use super::work_tables::WorkCopy;
 use crate::engine::{Name, Secrets, pack, unpack};
 use crate::limits::{DEFINITIONS_BYTES_MAX, DROPPED_TABLES_MAX};
@@ -39,6 +41,13 @@ pub(super) struct Catalog {
     /// The copies that tools for migrations are filling, by their names in SQL.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) copies: BTreeMap<String, WorkCopy>,
+    /// The tables whose rows were read with a definition that could not be compared with the server's yet. Each has
+    /// the server's definition, if that was seen to differ.
+    #[serde(default, with = "pairs", skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) deferred: BTreeMap<Name, Option<Definition>>,
+    /// The positions at which the server had those definitions, as `FILE:POS`, by the tables' names in SQL.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) expected_at: BTreeMap<String, String>,
 }
 
 impl Catalog {
@@ -90,7 +99,8 @@ impl Catalog {
             offset.insert("definitions", text);
         } else {
             let message = "the definitions of the tables are too large to store, so each start reads them from the \
-                           server; set binlog_row_metadata=FULL, or divide the tables among connectors";
+                           server, and forgets their unfinished checks; set binlog_row_metadata=FULL, or divide the \
+                           tables among connectors";
             capture.warnings.set("definitions", message);
         }
         SourceRecord::offset_only(capture.common.partition_of(Self::PART), offset)
@@ -103,12 +113,29 @@ impl Catalog {
             .as_ref()
     }
 
+    /// Returns the server's definition of a deferred table, and the rank of its position. It is a proof once the
+    /// stream gets there, even if the table has been altered, replaced or denied to the user since.
+    pub(super) fn expected(&self, name: &Name) -> Option<(&Definition, (u64, u64))> {
+        let definition = self.deferred.get(name)?.as_ref()?;
+        let (file, pos) = self.expected_at.get(&qualified(name))?.rsplit_once(':')?;
+        Some((definition, (file_number(file), pos.parse().ok()?)))
+    }
+
+    /// Returns whether the table was deferred.
+    pub(super) fn end_deferral(&mut self, name: &Name) -> bool {
+        self.expected_at.remove(qualified(name).as_str());
+        self.deferred.remove(name).is_some()
+    }
+
     /// Forgets the tables that the settings no longer choose, and takes over those that they now do.
     pub(super) fn refilter(&mut self, capture: &Capture) -> Result<(), Error> {
         self.others.clear();
         self.copies.clear();
         self.filters.clone_from(&capture.filters);
         for (name, definition) in std::mem::take(&mut self.tables) {
+            if !capture.reads(&name)? {
+                self.end_deferral(&name);
+            }
             self.put(capture, name, definition)?;
         }
         Ok(())

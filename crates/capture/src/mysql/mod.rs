@@ -314,6 +314,11 @@ async fn resume(
     }
 
     let mut catalog = catalog.unwrap_or_default();
+    // A position that has just come from another server has no file. The deferred tables are compared with this one's.
+    if position.place.file.is_empty() {
+        catalog.expected_at.clear();
+    }
+
     // `filters` is the text of the settings that choose tables, and is empty only without stored definitions. In that
     // case no table counts as newly included.
     let is_known = !catalog.filters.is_empty();

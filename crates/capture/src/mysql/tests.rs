@@ -392,6 +392,46 @@ fn definitions_without_hidden_columns_are_adopted() {
 }
 
 #[test]
+fn an_offset_without_deferred_checks_has_none() {
+    let stored = r#"{"tables":[[["d","t"],null]],"others":[],"databases":{},"filters":""}"#;
+    let definitions: serde_json::Value = serde_json::from_str(stored).unwrap();
+    let mut stored = offset(r#"{"file":"b.000001","pos":4,"catalog":1}"#);
+    stored.insert("definitions", crate::engine::pack(&definitions));
+
+    let position = Position::from_offset(&stored).unwrap();
+    let restored = Catalog::restore(position, Some(&stored)).1.unwrap();
+    assert!(restored.tables.contains_key(&name("t")));
+    assert!(restored.deferred.is_empty() && restored.expected_at.is_empty());
+}
+
+#[test]
+fn deferred_checks_are_stored_with_the_definitions() {
+    let table = name("t");
+    let shown = catalog(&["ALTER TABLE t DROP a"])
+        .definition(&table)
+        .unwrap()
+        .clone();
+    let end = FilePosition {
+        file: "b.000002".to_owned(),
+        pos: 9,
+    };
+    let mut known = catalog(&[]);
+    known.deferred.insert(name("denied"), None);
+    known.deferred.insert(table.clone(), Some(shown.clone()));
+    known
+        .expected_at
+        .insert(super::table::qualified(&table), end.to_string());
+
+    let mut position = Position::default();
+    let stored = known.record(&capture(), &mut position).source_offset;
+    let mut restored = Catalog::restore(position, Some(&stored)).1.unwrap();
+    assert_eq!(restored.expected(&table), Some((&shown, end.rank())));
+
+    assert!(restored.end_deferral(&table) && restored.end_deferral(&name("denied")));
+    assert_eq!(restored, catalog(&[]));
+}
+
+#[test]
 fn only_statements_that_add_are_undone() {
     let undone = |statement| {
         let mut proven = Proven {

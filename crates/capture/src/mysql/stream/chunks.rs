@@ -391,6 +391,7 @@ impl Stream<'_> {
             .connection
             .query("SET SESSION lock_wait_timeout = DEFAULT")
             .await?;
+        Box::pin(self.store_deferrals()).await?;
 
         // A copy shows the failure in the table's state, and `None` clears it.
         let failure = read

@@ -10,20 +10,20 @@
 //! The *catalog* has the definitions at the stream's position, and `has_new_definitions` has it stored with the batch.
 //! A *map* is the binlog's event that gives the column types of the rows after it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use klamm_connect_api::Error;
 use tokio::time::Instant;
 
 use super::Stream;
-use crate::engine::Name;
+use crate::engine::{Name, store_first_position};
 use crate::limits::READ_AHEAD_BYTES_MAX;
-use crate::mysql::binlog::{FilePosition, TableMap};
+use crate::mysql::binlog::TableMap;
 use crate::mysql::database::DENIED;
 use crate::mysql::definition::Definition;
 use crate::mysql::lookup;
-use crate::mysql::table::dotted;
+use crate::mysql::table::{dotted, qualified};
 
 /// The time between attempts to compare the tables that the server has not shown.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -33,19 +33,11 @@ const DENIED_SUBJECT: &str = "denied definitions";
 pub(super) struct Checks {
     /// The tables whose present definitions were compared in this task.
     done: BTreeSet<Name>,
-    /// The tables whose rows were read with a definition that could not be compared yet.
-    deferred: BTreeMap<Name, Option<Expected>>,
+    /// A table was deferred, and the worker may not have stored that yet.
+    has_new_deferral: bool,
     /// The deferred tables that the user may not read.
     denied: BTreeSet<Name>,
     retry_at: Option<Instant>,
-}
-
-/// The server's definition at a position ahead of the stream. It is a proof once the stream gets there, even if the
-/// table has been altered, replaced or denied to the user since.
-#[derive(Clone)]
-struct Expected {
-    definition: Definition,
-    place: FilePosition,
 }
 
 impl Checks {
@@ -148,8 +140,8 @@ impl Stream<'_> {
     pub(super) async fn check_deferred(&mut self) -> Result<(), Error> {
         let now = Instant::now();
         let is_retry_due = self.checks.retry_at.is_none_or(|at| at <= now);
-        for (name, expected) in self.checks.deferred.clone() {
-            if expected.is_none() {
+        for (name, _) in self.catalog.deferred.clone() {
+            if self.catalog.expected(&name).is_none() {
                 if !is_retry_due {
                     continue;
                 }
@@ -165,11 +157,11 @@ impl Stream<'_> {
     /// Compares the definitions that were expected before the statement just read, which may change or drop them.
     pub(super) fn check_expected(&mut self) -> Result<(), Error> {
         let mut reached = Vec::new();
-        for (name, expected) in &self.checks.deferred {
-            if let Some(expected) = expected
-                && expected.place.rank() < self.log.place.rank()
+        for name in self.catalog.deferred.keys() {
+            if let Some((expected, rank)) = self.catalog.expected(name)
+                && rank < self.log.place.rank()
             {
-                reached.push((name.clone(), expected.definition.clone()));
+                reached.push((name.clone(), expected.clone()));
             }
         }
 
@@ -184,10 +176,10 @@ impl Stream<'_> {
     /// unknown. Nothing is left to compare, and a statement that does not fit suggests that the definition was wrong.
     pub(super) fn give_up_unknown(&mut self) -> Result<(), Error> {
         let is_unknown = |name: &&Name| matches!(self.catalog.tables.get(*name), Some(None));
-        let unknown = Vec::from_iter(self.checks.deferred.keys().filter(is_unknown).cloned());
+        let unknown = Vec::from_iter(self.catalog.deferred.keys().filter(is_unknown).cloned());
 
         for name in unknown {
-            let has_differed = matches!(self.checks.deferred.get(&name), Some(Some(_)));
+            let has_differed = matches!(self.catalog.deferred.get(&name), Some(Some(_)));
             if has_differed && self.capture.includes(&name)? {
                 let reason = "its latest rows may have been read with other columns or another key than it had; ask \
                               for a snapshot of it";
@@ -202,7 +194,7 @@ impl Stream<'_> {
     ///
     /// A table is deferred if it is missing or denied, or differs without a proof: its rows are read with the known
     /// definition, and it is compared later. Only a proven difference opens a gap here, since any ALTER TABLE ahead of
-    /// the stream causes an unproven one. Deferrals are not stored, so a restart forgets them.
+    /// the stream causes an unproven one. `store_deferrals` must follow before its rows are sent.
     pub(super) async fn check(&mut self, name: &Name) -> Result<bool, Error> {
         if self.checks.done.contains(name) {
             return Ok(false);
@@ -211,15 +203,15 @@ impl Stream<'_> {
         let Some(known) = self.catalog.definition(name).cloned() else {
             return Ok(false);
         };
-        if let Some(Some(expected)) = self.checks.deferred.get(name)
-            && expected.place.rank() <= self.log.place.rank()
+        if let Some((expected, rank)) = self.catalog.expected(name)
+            && rank <= self.log.place.rank()
         {
-            let proven = expected.definition.clone();
+            let proven = expected.clone();
             return self.compare(name, proven);
         }
 
         let Some(shown) = self.show_if_allowed(name).await? else {
-            self.checks.deferred.entry(name.clone()).or_default();
+            self.defer(name);
             return Ok(false);
         };
         if known.agrees_with(&shown) {
@@ -239,15 +231,34 @@ impl Stream<'_> {
             return self.compare(name, proven);
         }
 
+        self.defer(name);
         // The earliest position is kept, since fewer statements before it can hide a difference.
-        let expected = self.checks.deferred.entry(name.clone()).or_default();
-        if is_steady && expected.is_none() {
-            *expected = Some(Expected {
-                definition: shown,
-                place: end,
-            });
+        if is_steady && self.catalog.expected(name).is_none() {
+            self.catalog.deferred.insert(name.clone(), Some(shown));
+            self.catalog
+                .expected_at
+                .insert(qualified(name), end.to_string());
+            self.batch.has_new_definitions = true;
         }
         Ok(false)
+    }
+
+    fn defer(&mut self, name: &Name) {
+        if !self.catalog.deferred.contains_key(name) {
+            self.catalog.deferred.insert(name.clone(), None);
+            self.batch.has_new_definitions = true;
+            self.checks.has_new_deferral = true;
+        }
+    }
+
+    /// Waits until new deferrals are stored. Without transactions, rows reach their topics before their batch's offsets
+    /// are stored. After a crash in between, the next task could correct the definition without knowing of those rows.
+    pub(super) async fn store_deferrals(&mut self) -> Result<(), Error> {
+        if std::mem::take(&mut self.checks.has_new_deferral) {
+            self.flush_before_held().await?;
+            store_first_position(&mut self.outbox, &self.capture.warnings).await?;
+        }
+        Ok(())
     }
 
     /// Returns today's definition. `None` if the table is missing, denied to the user, or not understood.
@@ -279,7 +290,10 @@ impl Stream<'_> {
         if self.checks.denied.remove(name) {
             self.warn_of_denied();
         }
-        self.checks.deferred.remove(name).is_some()
+
+        let was_deferred = self.catalog.end_deferral(name);
+        self.batch.has_new_definitions |= was_deferred;
+        was_deferred
     }
 
     /// Ends a table's check with its true definition at the stream's position. Returns whether the known one was wrong.

@@ -5,6 +5,8 @@
 //!
 //! A *gap* is a stored note that a table's topic no longer matches it.
 
+use klamm_connect_api::Error;
+
 use super::Stream;
 use crate::engine::TransactionCounts;
 use crate::limits::HELD_BYTES_PER_RECORD;
@@ -101,6 +103,35 @@ impl Stream<'_> {
             self.batch.records.len() - start < records_max
                 && self.batch.bytes < records_max.saturating_mul(HELD_BYTES_PER_RECORD)
         })
+    }
+
+    /// Sends the batch, but keeps the open transaction if nothing of it was sent, since it may yet be rolled back.
+    pub(super) async fn flush_before_held(&mut self) -> Result<(), Error> {
+        let start = self.unsent_start();
+        let bytes = self.batch.bytes;
+        let mut held = Vec::new();
+        let mut transaction = None;
+        if let Some(start) = start {
+            held = self.batch.records.split_off(start);
+            // The offset must not count its rows as delivered.
+            transaction = self.transaction.take();
+        }
+
+        self.flush().await?;
+
+        // Its records now begin the next batch.
+        if let Some(start) = start
+            && let Some(open) = &mut transaction
+        {
+            for mark in open.start.iter_mut().chain(open.savepoints.values_mut()) {
+                mark.batch = self.batch.number;
+                mark.records = mark.records.saturating_sub(start);
+            }
+            self.batch.records = held;
+            self.batch.bytes = bytes;
+            self.transaction = transaction;
+        }
+        Ok(())
     }
 
     /// Takes the open transaction out of the batch if nothing of it was sent, since it may yet be rolled back.

@@ -82,6 +82,7 @@ impl Stream<'_> {
                 Err(error) if error.is_data() => self.stop(&dotted(&name), &error.to_string())?,
                 made => reader = made?.map(Arc::new),
             }
+            Box::pin(self.store_deferrals()).await?;
         }
 
         // A table that is not captured may still cascade into captured ones.
