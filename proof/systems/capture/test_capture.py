@@ -326,6 +326,19 @@ class Capture(Case):
         self.assertEqual(self.broker.events("db.public.cards2")[0]["after"], {"id": 3, "note": "c", "old": "open"})
         self.assertNotIn("secret", str([self.broker.events(f"db.public.{it}") for it in ["cards", "cards2"]]))
 
+    def test_a_column_that_is_renamed_during_the_halt_at_its_new_table_stays_hidden(self) -> None:
+        self.db.sql("CREATE TABLE staff (id int PRIMARY KEY, ssn text)")
+        settings = capture(self.db, "staff.?")
+        self.worker.put("staff", settings, {"column.exclude.list": "public.staff.ssn"})
+        until(lambda: "hidden" in str(self.worker.rest("GET", "/staff/offsets")))
+        self.db.sql("CREATE TABLE staff2 (id int PRIMARY KEY, ssn text); INSERT INTO staff2 VALUES (1, 'secret')")
+        self.halts("staff", "would publish public.staff2.ssn")
+        self.db.sql("ALTER TABLE staff2 RENAME ssn TO tax")
+        self.worker.put("staff", settings, {"column.exclude.list": ".*ssn"})
+        self.halts("staff", "would publish public.staff2.tax")
+        self.worker.put("staff", settings, {"column.exclude.list": ".*ssn,.*tax"})
+        becomes(lambda: [event["after"] for event in self.broker.events("db.public.staff2")[:1]], [{"id": 1}])
+
     def test_a_hidden_column_that_the_log_never_has_makes_no_new_one_suspect(self) -> None:
         self.db.sql("CREATE TABLE texts (id int PRIMARY KEY, words int GENERATED ALWAYS AS (id + 1) STORED)")
         settings = {"column.exclude.list": "public.texts.words", "snapshot.mode": "no_data"}

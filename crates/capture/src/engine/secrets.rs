@@ -139,6 +139,37 @@ impl Secrets {
         Ok(())
     }
 
+    /// Holds a partition's column to what the settings hide of it in the partitioned table.
+    pub(crate) fn suspect_partition(
+        &mut self,
+        common: &Common,
+        key: &str,
+        (schema, table): &Name,
+        label: String,
+        column: &str,
+    ) -> Result<(), Error> {
+        let name = format!("{schema}.{table}.{column}");
+        if let Some(chars) = common.shown_chars_of_root(&name)? {
+            let known = self.0.entry(key.to_owned()).or_default();
+            known.entry(label).or_insert(Some(Hidden { name, chars }));
+        }
+        Ok(())
+    }
+
+    /// Notes a column that exists beside the suspects under `key`, so that it does not seem new once they are gone.
+    pub(crate) fn note_column(&mut self, key: &str, label: String) {
+        if let Some(known) = self.0.get_mut(key) {
+            known.entry(label).or_insert(None);
+        }
+    }
+
+    /// Whether the table had a column with this label, hidden or not.
+    pub(crate) fn knows(&self, key: &str, label: &str) -> bool {
+        self.0
+            .get(key)
+            .is_some_and(|columns| columns.contains_key(label))
+    }
+
     /// Whether the column with this label was hidden.
     pub(crate) fn hid(&self, key: &str, label: &str) -> bool {
         self.0
@@ -191,15 +222,7 @@ impl Common {
     ) -> Result<(), Error> {
         let [former, name] =
             [root, partition].map(|(schema, table)| format!("{schema}.{table}.{column}"));
-        // An include list may well name only the partitions, so only the exclude list and the masks hide the root's
-        // column. `allowed` is the number of its characters that events may show, and `None` for all.
-        let is_excluded = self.columns().excluded().matches(&former)?;
-        let allowed = if is_excluded {
-            Some(0)
-        } else {
-            self.masks.shown_chars(&former)?
-        };
-        let Some(allowed) = allowed else {
+        let Some(allowed) = self.shown_chars_of_root(&former)? else {
             return Ok(());
         };
 
@@ -235,6 +258,16 @@ impl Common {
 
     fn hiding_patterns(&self) -> impl Iterator<Item = &super::Patterns> {
         self.masks.patterns().chain([self.columns().excluded()])
+    }
+
+    /// Returns how many characters of a partitioned table's column its partitions may show; `None` for all.
+    fn shown_chars_of_root(&self, column: &str) -> Result<Option<usize>, Error> {
+        // An include list may well name only the partitions, so only the exclude list and the masks count.
+        if self.columns().excluded().matches(column)? {
+            Ok(Some(0))
+        } else {
+            self.masks.shown_chars(column)
+        }
     }
 
     /// Returns how many characters of `SCHEMA.TABLE.COLUMN` events show; `None` if they show all.

@@ -6,6 +6,7 @@
 //!
 //! Nothing tells that `AS SELECT` has made a table, so each new table is checked as a copy. That happens twice: when
 //! the catalog first shows it, and when the stream does, which may have columns that were dropped or renamed since.
+//! A failed check remembers its suspects, and the task stores them before it halts, since they may be renamed next.
 //!
 //! A *hidden* column is one that the settings mask, truncate or exclude. The settings go by names, so a rename could
 //! publish it. `Secrets::check` remembers a table's columns under a key, and fails if more of one would be published
@@ -16,7 +17,7 @@
 use std::collections::BTreeSet;
 
 use klamm_connect_api::data::{Map, Value};
-use klamm_connect_api::{Error, SourceRecord, SourceTaskContext};
+use klamm_connect_api::{Error, Outbox, SourceRecord, SourceTaskContext};
 use postgres_protocol::escape::escape_literal;
 
 use super::catalog::{name_in, qualified};
@@ -96,6 +97,20 @@ pub(super) async fn layouts(
     connection.query(&query).await?.iter().map(layout).collect()
 }
 
+/// Waits until the offsets of `records` are stored, and returns the error that halts the task. A failed task's open
+/// transaction is aborted, so sending is not enough.
+pub(super) async fn store_before_halt(
+    outbox: &mut Outbox,
+    records: Vec<SourceRecord>,
+    halt: Error,
+) -> Error {
+    // Both fail only if the task is stopping.
+    if outbox.send(records).await.is_ok() {
+        drop(outbox.store().await);
+    }
+    halt
+}
+
 impl Hidden {
     pub(super) async fn load(
         capture: &Capture,
@@ -134,10 +149,12 @@ impl Hidden {
         let mut live = BTreeSet::new();
         let mut ids = BTreeSet::new();
         let mut columns = Vec::new();
+        let mut checked = Ok(());
         for layout in layouts {
             let (schema, table) = &layout.name;
             if capture.includes(schema, table)? {
-                self.check(capture, &layout.name, layout)?;
+                // The tables after a failed one are checked too, so that their columns are remembered.
+                checked = checked.and(self.check(capture, &layout.name, layout));
                 live.extend(keys(layout.id, &layout.name));
                 ids.insert(layout.id);
                 columns.extend(
@@ -148,6 +165,7 @@ impl Hidden {
                 );
             }
         }
+        checked?;
 
         // A stream that is behind still has the changes of dropped tables, so their ids are kept up to a limit.
         // Beyond it they count as new again, which only makes their check stricter.
@@ -185,41 +203,58 @@ impl Hidden {
             .map(|(_, column)| (column.to_owned(), column));
 
         let is_new = self.state.is_new(layout.id);
-        // A new partition has the columns of its table, and is held to that table below.
-        if is_new && layout.root.is_none() {
-            self.state
-                .secrets
-                .suspect_copy(common, &named, by_name.clone())?;
+        let has_passed = !is_new && self.state.passed.is_some();
+        let secrets = &mut self.state.secrets;
+        let is_first_sight = !secrets.has(&numbered);
+
+        // Suspects are remembered by their numbers, which follow a rename during the halt.
+        let mut checked = Ok(());
+        if let Some(root) = &layout.root {
+            // The partition's own topic must not show a column that the settings hide in its table.
+            for (number, column) in columns.clone() {
+                checked = checked.and(common.check_partition(root, name, column));
+                if !has_passed {
+                    secrets.suspect_partition(common, &numbered, root, number, column)?;
+                }
+            }
+        } else if is_new {
+            // A table that replaces another is held to that one's columns below.
+            let mut unknown = Vec::from_iter(columns.clone());
+            unknown.retain(|(_, column)| !secrets.knows(&named, column));
+            secrets.suspect_copy(common, &numbered, unknown)?;
         }
+        if is_first_sight {
+            for (number, _) in columns.clone() {
+                secrets.note_column(&numbered, number);
+            }
+        }
+
         // The user may reveal a column that still exists under its name, as all of today's columns do.
-        self.state
-            .secrets
-            .check(common, &numbered, name, columns, |_| true)?;
-        self.state
-            .secrets
-            .check(common, &named, name, by_name, |_| true)?;
-        if is_new {
-            self.state.pass(layout.id);
-            self.state.unstreamed.insert(layout.id);
+        checked = checked.and(secrets.check(common, &numbered, name, columns, |_| true));
+        if checked.is_ok() {
+            secrets.check(common, &named, name, by_name, |_| true)?;
+        } else if !is_first_sight || secrets.has(&named) {
+            // These columns have not been cleared against the former ones, so the stream must not start from them.
+            return checked;
         }
 
         // The stream's entry starts from today's columns, so that a rename before the table's first change is noticed.
-        if !self.state.secrets.has(&streamed) {
-            self.state.secrets.inherit(&named, &streamed);
+        if !secrets.has(&streamed) {
             // The stream never has the unsent columns. They would seem to have vanished, which looks like a rename,
             // so they are dropped from its entry.
-            self.state.secrets.relabel(
-                &streamed,
-                &Vec::from_iter(layout.unsent.iter().map(|column| (column.clone(), None))),
-            );
+            let mut names = Vec::new();
+            for (number, column) in &layout.columns {
+                let is_sent = !layout.unsent.contains(column);
+                names.push((number.to_string(), is_sent.then(|| column.clone())));
+            }
+            secrets.inherit(&numbered, &streamed);
+            secrets.relabel(&streamed, &names);
         }
+        checked?;
 
-        let Some(root) = &layout.root else {
-            return Ok(());
-        };
-        // The partition's own topic must not show a column that the settings hide in its table.
-        for (_, column) in &layout.columns {
-            common.check_partition(root, name, column)?;
+        if is_new {
+            self.state.pass(layout.id);
+            self.state.unstreamed.insert(layout.id);
         }
         Ok(())
     }
@@ -298,7 +333,7 @@ impl Hidden {
     }
 
     /// Applies the rules for a new table to the columns that only the stream has, which `check` cannot see. A
-    /// partition fails here. Another table's suspects go into the stream's entry, which the caller checks next.
+    /// partition fails here. The suspects go into the stream's entry, which the caller checks next.
     fn guard_former_columns(
         &mut self,
         capture: &Capture,
@@ -311,21 +346,37 @@ impl Hidden {
             .map(|column| column.name.as_str())
             .filter(|column| today.is_none_or(|layout| !layout.has_column(column)));
 
+        let [_, streamed, _] = keys(relation.id, &relation.name);
+        let common = &capture.common;
+        let secrets = &mut self.state.secrets;
+        let is_first_sight = !secrets.has(&streamed);
+
+        let mut checked = Ok(());
         if let Some(root) = today.and_then(|layout| layout.root.as_ref()) {
             for column in former {
-                capture
-                    .common
-                    .check_partition(root, &relation.name, column)?;
+                checked = checked.and(common.check_partition(root, &relation.name, column));
+                secrets.suspect_partition(common, &streamed, root, column.to_owned(), column)?;
             }
-            return Ok(());
+        } else {
+            // Nothing tells whether a dropped table was a partition, so it counts as a possible copy too.
+            let by_name = Vec::from_iter(former.map(|column| (column.to_owned(), column)));
+            secrets.suspect_copy(common, &streamed, by_name)?;
         }
 
-        // Nothing tells whether a dropped table was a partition, so it counts as a possible copy too.
-        let [_, streamed, _] = keys(relation.id, &relation.name);
-        let by_name = former.map(|column| (column.to_owned(), column));
-        self.state
-            .secrets
-            .suspect_copy(&capture.common, &streamed, by_name)
+        if is_first_sight {
+            for column in &relation.columns {
+                secrets.note_column(&streamed, column.name.clone());
+            }
+        } else if let Some(layout) = today {
+            // A later column may be a suspect under its new name, so a snapshot after a halt must not find it known.
+            for (_, column) in &layout.columns {
+                let is_later = relation.columns.iter().all(|sent| sent.name != *column);
+                if is_later && !secrets.hid(&streamed, column) {
+                    secrets.relabel(&streamed, &[(column.clone(), None)]);
+                }
+            }
+        }
+        checked
     }
 }
 
@@ -506,6 +557,60 @@ mod tests {
         };
         hidden.check_snapshot(&capture, &dropped).unwrap();
         assert_eq!(hidden.state.secrets, before);
+    }
+
+    /// Returns the state of a task that has halted at these new tables and was restarted.
+    fn halted_at(capture: &Capture, tables: &[Layout]) -> Hidden {
+        let mut hidden = Hidden::default();
+        hidden.check_all(capture, &[users()]).unwrap();
+        assert!(hidden.check_all(capture, tables).unwrap_err().is_halt());
+        hidden.state = CheckedTables::from_offset(&hidden.state.to_offset()).unwrap();
+        hidden
+    }
+
+    #[test]
+    fn a_suspect_may_be_hidden_or_dropped_during_the_halt_but_not_renamed() {
+        let capture = hiding("public.users.ssn");
+        for root in [None, Some(users().name)] {
+            let copy = |columns: &str| Layout {
+                root: root.clone(),
+                ..layout(3, "copy", columns)
+            };
+            let tables = [layout(2, "first", "id ssn"), copy("id ssn")];
+
+            let mut hidden = halted_at(&capture, &tables);
+            let renamed = hidden.check_all(&capture, &[copy("id tax")]);
+            assert!(renamed.unwrap_err().to_string().contains("public.copy.tax"));
+            hidden
+                .check_all(&hiding("public.users.ssn,.*tax"), &[copy("id tax")])
+                .unwrap();
+
+            let mut hidden = halted_at(&capture, &tables);
+            hidden.check_all(&capture, &[copy("id")]).unwrap();
+            hidden.check_snapshot(&capture, &copy("id")).unwrap();
+
+            // The log has a change from between a rename and the drop.
+            let mut relation = with_ssn(&copy("id"));
+            relation.columns[1].name = "tax".to_owned();
+            let logged = hidden.check_streamed(&capture, &relation, Some(&copy("id")));
+            assert!(logged.unwrap_err().to_string().contains("public.copy.tax"));
+        }
+    }
+
+    #[test]
+    fn a_snapshot_after_a_halt_is_held_to_the_streams_suspect() {
+        let capture = hiding("public.users.ssn,.*card");
+        for columns in ["id tax", "id tax card"] {
+            let today = layout(2, "copy", columns);
+            let mut hidden = Hidden::default();
+            hidden.check_all(&capture, &[users()]).unwrap();
+            hidden
+                .check_streamed(&capture, &with_ssn(&today), Some(&today))
+                .unwrap_err();
+
+            let checked = hidden.check_snapshot(&capture, &today);
+            assert!(checked.unwrap_err().to_string().contains("public.copy.tax"));
+        }
     }
 
     #[test]

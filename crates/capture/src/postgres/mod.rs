@@ -193,8 +193,19 @@ async fn run(
     let watched = watch::SharedWatch::new(identity, hidden, rewrites);
     let is_stalled = AtomicBool::new(false);
     let changes = Changes::new(capture, &watched, resume, Chunks::new(capture, backlog));
-    tokio::select! {
-        ended = Stream::new(changes, connection, outbox, slot_lsn).run(version, &is_stalled) => ended,
+    let mut stream = Stream::new(changes, connection, outbox, slot_lsn);
+    let ended = tokio::select! {
+        ended = stream.run(version, &is_stalled) => ended,
         error = watch::run(capture, &watched, &is_stalled) => Err(error),
+    };
+
+    let hides_columns = watched.lock().hidden.is_needed(capture);
+    match ended {
+        Err(halt) if halt.is_halt() && hides_columns => {
+            // The stream's connections close first, since they would hold up a shutdown of the server.
+            let (mut outbox, records) = stream.into_unsent();
+            Err(hidden::store_before_halt(&mut outbox, records, halt).await)
+        }
+        ended => ended,
     }
 }

@@ -60,11 +60,13 @@ pub(super) async fn take_alone(
         let only_table = None;
         let published = catalog::published(&mut connection, capture, only_table).await?;
         let ids = Vec::from_iter(published.iter().map(|table| table.relation.id));
-        hidden.check_all(
-            capture,
-            &hidden::layouts(&mut connection, capture, &ids).await?,
-        )?;
-        outbox.send(Vec::from_iter(hidden.record(capture))).await?;
+        let layouts = hidden::layouts(&mut connection, capture, &ids).await?;
+        let checked = hidden.check_all(capture, &layouts);
+        let seen = Vec::from_iter(hidden.record(capture));
+        if let Err(halt) = checked {
+            return Err(hidden::store_before_halt(outbox, seen, halt).await);
+        }
+        outbox.send(seen).await?;
     }
 
     // There is no slot, so the events have the position 0, and no stored identity is needed.

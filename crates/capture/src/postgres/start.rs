@@ -149,11 +149,15 @@ pub(super) async fn run(
     if hidden.is_needed(capture) {
         let ids = prepared.published_ids();
         let layouts = hidden::layouts(connection, capture, &ids).await?;
-        hidden.check_all(capture, &layouts)?;
+        let mut checked = hidden.check_all(capture, &layouts);
         if snapshot.is_some() {
             for layout in &layouts {
-                hidden.check_snapshot(capture, layout)?;
+                checked = checked.and_then(|()| hidden.check_snapshot(capture, layout));
             }
+        }
+        if let Err(halt) = checked {
+            let seen = Vec::from_iter(hidden.record(capture));
+            return Err(hidden::store_before_halt(outbox, seen, halt).await);
         }
         records.extend(hidden.record(capture));
     }

@@ -11,7 +11,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use klamm_connect_api::{Error, Outbox};
+use klamm_connect_api::{Error, Outbox, SourceRecord};
 use postgres_protocol::escape::escape_identifier;
 
 use super::changes::Changes;
@@ -56,7 +56,7 @@ impl<'c> Stream<'c> {
     }
 
     /// Keeps `is_stalled` true while the worker takes no records, so that the stream is not read.
-    pub(super) async fn run(mut self, version: u32, is_stalled: &AtomicBool) -> Result<(), Error> {
+    pub(super) async fn run(&mut self, version: u32, is_stalled: &AtomicBool) -> Result<(), Error> {
         self.start(version).await?;
 
         let mut ticks = interval(STATUS_INTERVAL);
@@ -117,6 +117,14 @@ impl<'c> Stream<'c> {
             }
             active = Instant::now();
         }
+    }
+
+    /// Returns the outbox and the records that it has yet to get. The state of the hidden columns comes last, since it
+    /// must not be ahead of the stored position.
+    pub(super) fn into_unsent(mut self) -> (Outbox, Vec<SourceRecord>) {
+        let mut records = self.changes.batch.take();
+        records.extend(self.changes.shared.lock().hidden.record(self.capture));
+        (self.outbox, records)
     }
 
     async fn start(&mut self, version: u32) -> Result<(), Error> {
