@@ -323,6 +323,7 @@ impl Starting {
 
         if broker.roles().broker {
             start_broker_tasks(&broker, registration.clone());
+            registration::replay_unfencing(&broker).await;
         }
         // The watch reports this node's sick disks, stuck threads and lost connections to the controller.
         watch::start(&broker, opened.metadata_dir.clone());

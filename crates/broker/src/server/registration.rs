@@ -437,6 +437,22 @@ enum Wish {
     ShutDown,
 }
 
+/// Waits until the broker's own metadata has it as unfenced. The answer to a heartbeat says so earlier, and clients that
+/// asked in between would find neither this broker nor its leaders.
+///
+/// The wait is bounded, since the broker may have been fenced again, or the controller may be gone.
+pub(super) async fn replay_unfencing(broker: &Broker) {
+    let is_unfenced = |image: &MetadataImage| {
+        let registered = image.cluster.broker(broker.node_id());
+        registered.is_some_and(|own| own.epoch == broker.epoch() && !own.fenced)
+    };
+
+    let deadline = Instant::now() + session(broker) / 3;
+    while !is_unfenced(&broker.image()) && Instant::now() < deadline {
+        broker.wait_for_image(is_unfenced).await;
+    }
+}
+
 /// Heartbeats until an answer is as wanted. Returns false if the broker's epoch is stale, since no
 /// answer can then be as wanted.
 async fn heartbeat_until(

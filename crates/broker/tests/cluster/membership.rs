@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
 
 use klamm_harness::in_process::{CONTROLLER, Cluster, Role, requests};
 use klamm_harness::waiting::{PATIENCE, equal, until};
@@ -222,6 +223,20 @@ fn a_broker_that_is_unregistered_while_it_starts_registers_again() {
     drop(heartbeats);
     cluster.node(3).ready();
     until("it is alive", || cluster.alive(2) == [2, 3]);
+}
+
+#[test]
+fn a_broker_whose_metadata_comes_late_names_itself_in_its_first_answer() {
+    let mut cluster = Cluster::new(SPLIT, &[]);
+    cluster.start_all(&[1, 2]);
+    cluster.intercept(1, CONTROLLER, |request| {
+        if let Ok((ApiKey::Fetch, _)) = header::decode_request(&mut Reader::new(request)) {
+            std::thread::sleep(Duration::from_millis(150));
+        }
+    });
+
+    cluster.start_all(&[3]);
+    assert_eq!(cluster.alive(3), [2, 3]);
 }
 
 #[test]
