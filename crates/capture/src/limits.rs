@@ -67,3 +67,5 @@ pub(crate) const SPOOL_PAGE_ROWS: usize = 10_000;
 pub(crate) const COPY_GAPS_MAX: usize = 2000;
 /// How often a copy lists MongoDB's collections, to find new and dropped ones.
 pub(crate) const MONGODB_COPY_LIST_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a halt waits for the worker to store what the task knows of hidden columns.
+pub(crate) const HALT_STORE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -58,7 +58,7 @@ pub(crate) use self::signal::Signal;
 pub(crate) use self::signal_topic::{CHANNELS_RULE, CONSUMER_RULE, TopicSignal, TopicSignals};
 #[cfg(any(feature = "postgres", feature = "mysql"))]
 pub(crate) use self::spool::Spools;
-pub(crate) use self::start::store_first_position;
+pub(crate) use self::start::store_position;
 pub(crate) use self::table::{Change, Column, Ids, Op, Table};
 pub(crate) use self::topics::{Taken, Topics};
 pub(crate) use self::window::Window;

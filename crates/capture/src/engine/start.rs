@@ -2,7 +2,7 @@
 //!
 //! A task that was killed without a stored position starts again at a later one. If it had already
 //! sent rows, the rows deleted between the two positions would stay in the topics permanently.
-//! PostgreSQL needs no such wait, since its slot keeps the position.
+//! PostgreSQL needs no such wait, since its slot keeps the position. MySQL also waits for its deferred checks.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -13,10 +13,7 @@ use klamm_connect_api::{Error, Outbox, Warnings};
 const QUIET_WAIT: Duration = Duration::from_secs(5);
 
 /// Waits until the position that was sent last is stored.
-pub(crate) async fn store_first_position(
-    outbox: &mut Outbox,
-    warnings: &Warnings,
-) -> Result<(), Error> {
+pub(crate) async fn store_position(outbox: &mut Outbox, warnings: &Warnings) -> Result<(), Error> {
     const SUBJECT: &str = "first position";
     let mut storing = pin!(outbox.store());
     if let Ok(stored) = tokio::time::timeout(QUIET_WAIT, &mut storing).await {
@@ -25,7 +22,7 @@ pub(crate) async fn store_first_position(
 
     warnings.set(
         SUBJECT,
-        "the task sends no rows until the worker has stored its first offset",
+        "the task sends no rows until the worker has stored its offset",
     );
     storing.await.inspect(|()| warnings.clear(SUBJECT))
 }

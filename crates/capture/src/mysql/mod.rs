@@ -53,7 +53,7 @@ use self::position::Position;
 use self::settings::{Capture, SnapshotMode, halt};
 use self::snapshot::Snapshot;
 use self::stream::Stream;
-use crate::engine::{ALL_TABLES, Backlog, stall, store_first_position, with_former_names};
+use crate::engine::{ALL_TABLES, Backlog, stall, store_position, with_former_names};
 
 pub(crate) fn plugins() -> [Plugin; 3] {
     [
@@ -396,7 +396,7 @@ async fn begin(
     .await?;
     // The position is stored before any row is sent. Otherwise a restart would choose a later one, and miss the
     // deletes in between.
-    store_first_position(outbox, &capture.warnings).await?;
+    store_position(outbox, &capture.warnings).await?;
     if has_rows {
         snapshot.read(database, &mut position, outbox).await?;
     }

@@ -25,7 +25,7 @@ use super::connection::Connection;
 use super::pgoutput::{Relation, Row, malformed};
 use super::settings::Capture;
 use crate::engine::{Name, Secrets, pack, unpack};
-use crate::limits::DROPPED_TABLES_MAX;
+use crate::limits::{DROPPED_TABLES_MAX, HALT_STORE_TIMEOUT};
 
 /// `klamm database resync --restart` keeps the offset of this name.
 const PART: &str = "columns";
@@ -104,10 +104,13 @@ pub(super) async fn store_before_halt(
     records: Vec<SourceRecord>,
     halt: Error,
 ) -> Error {
-    // Both fail only if the task is stopping.
-    if outbox.send(records).await.is_ok() {
-        drop(outbox.store().await);
-    }
+    let storing = async {
+        outbox.send(records).await?;
+        outbox.store().await
+    };
+
+    // Storing fails only if the task is stopping. A worker that takes no records must not hide the halt.
+    drop(tokio::time::timeout(HALT_STORE_TIMEOUT, storing).await);
     halt
 }
 

@@ -45,7 +45,7 @@ use super::failure::{CANNOT_RESUME, Failure};
 use super::server::{Primary, Server};
 use super::{choice, is_set_to};
 use crate::engine::{
-    Backlog, Coverage, NO_TOMBSTONES, Output, Requests, TopicSignals, store_first_position,
+    Backlog, Coverage, NO_TOMBSTONES, Output, Requests, TopicSignals, store_position,
 };
 use crate::limits::MONGODB_RECONNECTS_MAX;
 use crate::names::topic_name;
@@ -362,7 +362,7 @@ impl Task<'_> {
         // miss the deletes in between.
         if std::mem::replace(&mut self.position, position).is_new() {
             self.send(Vec::new()).await?;
-            store_first_position(&mut self.outbox, &self.warnings).await?;
+            store_position(&mut self.outbox, &self.warnings).await?;
         }
 
         // `copy` skips the collections that are already copied. `obey_settings` queues the snapshots that the

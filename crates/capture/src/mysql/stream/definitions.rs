@@ -17,7 +17,7 @@ use klamm_connect_api::Error;
 use tokio::time::Instant;
 
 use super::Stream;
-use crate::engine::{Name, store_first_position};
+use crate::engine::{Name, store_position};
 use crate::limits::READ_AHEAD_BYTES_MAX;
 use crate::mysql::binlog::TableMap;
 use crate::mysql::database::DENIED;
@@ -256,7 +256,7 @@ impl Stream<'_> {
     pub(super) async fn store_deferrals(&mut self) -> Result<(), Error> {
         if std::mem::take(&mut self.checks.has_new_deferral) {
             self.flush_before_held().await?;
-            store_first_position(&mut self.outbox, &self.capture.warnings).await?;
+            store_position(&mut self.outbox, &self.capture.warnings).await?;
         }
         Ok(())
     }
