@@ -57,7 +57,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         .collect();
     // The sorts are stable. So the busiest topics are kept, and among equally busy ones those with a writer or
     // reader.
-    shown.sort_by_key(|topic| !connected.contains(&*topic.name));
+    shown.sort_by_cached_key(|topic| !connected.contains(&*topic.name));
     shown.sort_by_cached_key(|topic| rate(&sample, &topic.name) <= 0.0);
     let total = shown.len();
     if total > MAP_TOPICS_MAX {

@@ -89,7 +89,7 @@ impl DatabaseCopy {
                 iceberg: connector(name, Role::Iceberg),
             })
         }));
-        copies.sort_by(|a, b| a.name.cmp(&b.name));
+        copies.sort_by_cached_key(|copy| copy.name.clone());
         copies
     }
 

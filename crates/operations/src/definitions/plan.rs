@@ -271,8 +271,8 @@ impl Plan {
     fn acls(&mut self, have: &BTreeSet<AclEntry>, want: &BTreeSet<AclEntry>) {
         let mut new: Vec<_> = want.difference(have).collect();
         let mut unnamed: Vec<_> = have.difference(want).collect();
-        new.sort_by_key(|acl| !acl.denies());
-        unnamed.sort_by_key(|acl| acl.denies());
+        new.sort_by_cached_key(|acl| !acl.denies());
+        unnamed.sort_by_cached_key(|acl| acl.denies());
 
         self.changes
             .extend(new.into_iter().cloned().map(Change::CreateAcl));
