@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use klamm_client::unstable::{Fetch, FetchFrom};
 use klamm_client::{Admin, ErrorCode, Topic, TopicPartition, Uuid};
-use klamm_operations::IntoMap;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -62,7 +61,7 @@ pub(crate) async fn topics(admin: &Admin) -> Result<BTreeMap<Arc<str>, Arc<Topic
         .await?
         .into_iter()
         .map(|topic| (topic.name.clone(), topic))
-        .into_map())
+        .collect())
 }
 
 /// Returns the settings with these names, or all settings, of each topic. `take` extracts the part

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) use klamm_connect_api::config::{HIDDEN, Secrets};
-use klamm_operations::IntoMap;
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use reqwest::{Method, StatusCode, Url};
@@ -294,7 +293,7 @@ fn secrets(config: &Value, definitions: &Value) -> Secrets {
         .into_iter()
         .flatten()
         .map(|(name, value)| (name.clone(), text(value).into()));
-    Secrets::of(&settings.into_map(), |name| {
+    Secrets::of(&settings.collect(), |name| {
         items(definitions)
             .iter()
             .any(|definition| definition["name"] == name && definition["type"] == "PASSWORD")

@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 
 use klamm_client::unstable::{Fetch, FetchFrom, FetchedPartition};
-use klamm_operations::IntoMap;
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::describe_producers_response::ProducerState;
 use klamm_records::{Codec, MirrorAction, MirrorWrite};
@@ -82,7 +81,7 @@ impl<'r> FetchSession<'r> {
         let ids = cursors
             .iter()
             .map(|cursor| (cursor.route.source.topic_id, cursor.route.name().partition));
-        let by_id = ids.zip(0..).into_map();
+        let by_id: BTreeMap<_, _> = ids.zip(0..).collect();
         Self {
             cursors,
             by_id,

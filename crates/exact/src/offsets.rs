@@ -11,7 +11,6 @@ use std::convert::Infallible;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use klamm_client::{GroupOffset, TopicPartition};
-use klamm_operations::IntoMap;
 use klamm_protocol::Uuid;
 use tokio::time::{Instant, sleep};
 
@@ -71,7 +70,7 @@ impl Mirror {
         all.filter_map(|(route, standing)| {
             Some((route.name().clone(), (route.copy, standing.end_offset?)))
         })
-        .into_map()
+        .collect()
     }
 
     /// Lists the source's groups, and updates `groups` and the mirror's share groups. A broker's failure is

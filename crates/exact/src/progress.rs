@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use klamm_client::{GroupOffset, TopicPartition};
 use klamm_metadata::mirror_progress::{GROUP_PREFIX, Recorded, SILENCE_MS_MAX};
-use klamm_operations::IntoMap;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -434,7 +433,7 @@ impl Mirror {
         Ok(offsets
             .into_iter()
             .filter_map(|(name, offset)| Some((name, Recorded::parse(&offset.metadata)?)))
-            .into_map())
+            .collect())
     }
 
     fn progress_group(&self) -> String {

@@ -18,7 +18,6 @@ use std::time::Duration;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use klamm_metadata::mirror_state::{MirrorRole, MirrorState};
-use klamm_operations::IntoMap;
 use klamm_records::MirrorAction;
 use tokio::time::{Instant, sleep};
 
@@ -243,7 +242,7 @@ impl Mirror {
             .into_iter()
             .zip(offsets)
             .map(|(view, (name, offsets))| (name, (view, offsets.end)))
-            .into_map())
+            .collect())
     }
 
     /// Copies the group offsets a last time, and then lowers those on the target that lie beyond `ends`. Returns

@@ -12,7 +12,6 @@ use futures_util::future::LocalBoxFuture;
 use klamm_client::TopicPartition;
 use klamm_metadata::mirror_progress::{Recorded, SILENCE_MS_MAX};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
-use klamm_operations::IntoMap;
 
 use super::Mirror;
 use super::batches::Run;
@@ -227,7 +226,7 @@ impl Mirror {
                 .filter_map(|copy| {
                     Some((copy.name.clone(), known(&readings.copy_ends, &copy.name)?))
                 })
-                .into_map(),
+                .collect(),
             source_error,
             ..Report::default()
         };
@@ -516,7 +515,7 @@ impl Mirror {
         let active = on_target.iter().filter(|group| group.has_members);
         let active: Vec<_> = active.map(|group| group.name.clone()).collect();
         let copies = on_target.into_iter().filter(reads_copies);
-        let mut copies = copies.map(|group| (group.name.clone(), group)).into_map();
+        let mut copies: BTreeMap<_, _> = copies.map(|group| (group.name.clone(), group)).collect();
 
         // A share group has no committed offsets, so only its gaps tell whether it reads a copied topic.
         for source in sources

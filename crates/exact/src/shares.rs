@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use klamm_client::{AdminError, ErrorCode, TopicPartition};
-use klamm_operations::IntoMap;
 use klamm_operations::shares::{self, Carried, Destination, PartitionState, States};
 use tokio::time::sleep;
 
@@ -178,7 +177,7 @@ impl Mirror {
         *seen = sources
             .into_iter()
             .map(|(partition, state)| (partition, state.carried()))
-            .into_map();
+            .collect();
         Ok(())
     }
 
@@ -223,7 +222,7 @@ impl Mirror {
             let gap = Gap::of(&source, copies.get(&partition), end_of(&partition)?);
             Some((partition, gap))
         });
-        Ok(gaps.into_map())
+        Ok(gaps.collect())
     }
 }
 

@@ -11,7 +11,6 @@ use klamm_client::{
 };
 use klamm_metadata::mirror_progress::SILENCE_MS_MAX;
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState};
-use klamm_operations::IntoMap;
 use klamm_protocol::Uuid;
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -359,7 +358,7 @@ pub(super) async fn describe(
             .context("the topic's settings cannot be read");
         (
             result.resource_name.into_owned(),
-            checked.map(|()| configs.into_map()),
+            checked.map(|()| configs.collect()),
         )
     };
     let mut described = BTreeMap::new();

@@ -11,7 +11,6 @@ use std::ops::Range;
 
 use klamm_client::NewTopic;
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
-use klamm_operations::IntoMap;
 use klamm_records::MirrorAction;
 
 use super::Mirror;
@@ -67,7 +66,7 @@ impl Mirror {
             .filter(|tail| tail.common_end < tail.offsets.end);
         let ends: Ends = cut
             .map(|tail| (tail.view.name.clone(), (tail.view.clone(), tail.common_end)))
-            .into_map();
+            .collect();
         if !ends.is_empty() {
             self.pull_back_offsets(&surveys.target.brokers, &ends)
                 .await?;

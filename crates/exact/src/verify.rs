@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, stream};
 use klamm_client::TopicPartition;
-use klamm_operations::IntoMap;
 use klamm_records::AnyBatch;
 
 use super::compare::{Reader, RemoteLog, are_same};
@@ -346,10 +345,10 @@ impl Mirror {
             .target
             .groups(&surveys.target.brokers, /* require_stable */ false)
             .await?;
-        let copies = copies
+        let copies: BTreeMap<_, _> = copies
             .into_iter()
             .map(|group| (group.name, group.offsets))
-            .into_map();
+            .collect();
 
         let groups = self
             .source

@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use crate::lag::GroupLag;
 use crate::nodes::{self, Answers, ClientTraffic, Counters, Traffic};
 use crate::offsets::{self, Offsets};
-use crate::{Error, IntoMap, Operation, time};
+use crate::{Error, Operation, time};
 
 /// A broker that hangs delays a sample by this much.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(4);
@@ -185,10 +185,10 @@ impl Sample {
                 ))
             }));
 
-            let directories = disks
+            let directories: BTreeMap<_, _> = disks
                 .into_iter()
                 .filter_map(|(id, answer)| Some((id, answer.ok()?)))
-                .into_map();
+                .collect();
             let ends = ends.unwrap_or_default();
             let groups = groups.unwrap_or_default();
             Ok(Self {
@@ -416,7 +416,7 @@ fn rates<T, K: Ord, const N: usize>(
 
     // Counters that were reset in between, as by a restart, have no earlier values.
     let before = if earlier.since_ms == later.since_ms {
-        earlier.rows.iter().map(&counts).into_map()
+        earlier.rows.iter().map(&counts).collect()
     } else {
         BTreeMap::new()
     };
@@ -427,7 +427,7 @@ fn rates<T, K: Ord, const N: usize>(
             std::array::from_fn(|i| new[i].checked_sub(old[i]).unwrap_or(new[i]) as f64 / seconds),
         )
     });
-    Some(rates.into_map())
+    Some(rates.collect())
 }
 
 fn add<T: std::ops::AddAssign + Default>(sum: &mut Option<T>, part: Option<T>) {

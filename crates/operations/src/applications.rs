@@ -2,6 +2,7 @@
 //!
 //! Public futures are boxed and never inlined, so that their machine code exists only once.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -16,7 +17,7 @@ use crate::error::all;
 use crate::offsets::{Offsets, look_up};
 use crate::schedules::Inbox;
 use crate::topic_rules::check_deletion;
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// How long the group may take to turn into a classic one.
 const CONVERSION_TIME_MAX: Duration = Duration::from_secs(60);
@@ -214,9 +215,9 @@ impl Reset {
             )?;
 
             let starts = self.starts.iter();
-            let starts = starts
+            let starts: BTreeMap<_, _> = starts
                 .map(|(partition, offset)| (partition.clone(), GroupOffset::new(*offset)))
-                .into_map();
+                .collect();
             all(
                 admin
                     .alter_group_offsets(&self.application, &starts)

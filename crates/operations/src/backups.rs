@@ -13,7 +13,7 @@ use klamm_protocol::ErrorCode;
 use klamm_records::{BatchBuilder, DecompressLimits, NewRecord};
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// The topic of the reports.
 pub const TOPIC: &str = backup_report::TOPIC;
@@ -246,10 +246,10 @@ async fn find_topic(admin: &Admin) -> Result<Option<std::sync::Arc<Topic>>, Erro
 }
 
 async fn create_topic(admin: &Admin) -> Result<std::sync::Arc<Topic>, Error> {
-    let configs = SETTINGS
+    let configs: BTreeMap<_, _> = SETTINGS
         .iter()
         .map(|(name, value)| (name.to_string(), value.to_string()))
-        .into_map();
+        .collect();
     let topic = NewTopic {
         partitions: Some(1),
         configs,

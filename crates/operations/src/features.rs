@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use klamm_client::{Admin, FeatureUpgrade};
 
+use crate::Operation;
 use crate::error::all;
 use crate::restart::versions_request;
-use crate::{IntoMap, Operation};
 
 /// A feature of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,10 +97,10 @@ pub fn change<'a>(
     validate_only: bool,
 ) -> Operation<'a, ()> {
     Box::pin(async move {
-        let levels = levels
+        let levels: BTreeMap<_, _> = levels
             .iter()
             .map(|(name, level)| (name.clone(), (*level, direction)))
-            .into_map();
+            .collect();
         all(
             admin.update_features(&levels, validate_only).await?,
             String::clone,

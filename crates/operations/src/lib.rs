@@ -25,7 +25,6 @@ mod error;
 pub mod features;
 pub mod hanging;
 pub mod health;
-mod into_map;
 pub mod lag;
 pub mod migration;
 pub mod mirrors;
@@ -53,8 +52,6 @@ pub mod units;
 use std::pin::Pin;
 
 pub use self::error::Error;
-#[doc(hidden)]
-pub use self::into_map::IntoMap;
 
 /// A call to a cluster, which does nothing until it is awaited.
 ///

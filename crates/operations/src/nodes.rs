@@ -15,7 +15,7 @@ use klamm_protocol::extensions::{DescribeNodeRequest, facts};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::{IntoMap, Operation};
+use crate::Operation;
 
 /// A node that hangs must not hold up the answers of the others.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
@@ -300,7 +300,7 @@ pub(crate) async fn ask_all<T: DeserializeOwned>(
             (id, ask(admin, Some(id), id, name).await)
         }
     });
-    Ok(join_all(answers).await.into_iter().into_map())
+    Ok(join_all(answers).await.into_iter().collect())
 }
 
 pub(crate) async fn ask<T: DeserializeOwned>(

@@ -9,7 +9,7 @@ use klamm_client::{Admin, GroupOffset, IsolationLevel, OffsetSpec, Outcomes, Top
 
 use crate::error::all;
 use crate::shares::{self, PROTOCOL_TYPE as SHARE};
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// An offset for each partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
@@ -46,17 +46,17 @@ pub(crate) async fn known(
     partitions: Vec<TopicPartition>,
     spec: OffsetSpec,
 ) -> Result<Offsets, Error> {
-    let specs = partitions
+    let specs: BTreeMap<_, _> = partitions
         .into_iter()
         .map(|partition| (partition, spec))
-        .into_map();
+        .collect();
     let listed = admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
         .await?;
     Ok(listed
         .into_iter()
         .filter_map(|(partition, listed)| Some((partition, listed.ok()?.offset?)))
-        .into_map())
+        .collect())
 }
 
 /// A group whose offsets are looked at or changed.

@@ -13,8 +13,6 @@ use klamm_client::Admin;
 use klamm_protocol::messages::MetadataRequest;
 use klamm_protocol::messages::metadata_request::MetadataRequestTopic;
 
-use crate::IntoMap;
-
 /// A broker that is silent or far behind delays a command by this much.
 const PATIENCE: Duration = Duration::from_secs(3);
 const LOOK: Duration = Duration::from_millis(10);
@@ -78,9 +76,9 @@ async fn by_one(
     while let Ok(response) = connection.call(request).await {
         let is_shown = response.topics.iter().all(|topic| {
             let partitions = topic.partitions.iter();
-            let replicas = partitions
+            let replicas: BTreeMap<_, _> = partitions
                 .map(|partition| (partition.partition_index, partition.replica_nodes.to_vec()))
-                .into_map();
+                .collect();
             has_change(topic.name.as_deref().unwrap_or_default(), &replicas)
         });
         if is_shown {

@@ -15,7 +15,7 @@ use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use crate::error::all;
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// Values by the name of their setting or clause.
 type Settings = BTreeMap<String, String>;
@@ -117,7 +117,7 @@ pub fn check_deletion<'a>(admin: &'a Admin, topics: &'a [String]) -> Operation<'
 /// several topics asks this first, since neither a partition nor a protected topic can be taken back.
 pub(crate) async fn check_together(admin: &Admin, topics: Vec<NewTopic>) -> Result<(), Error> {
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let described = admin.describe_topics(names).await?.into_iter().into_map();
+    let described: BTreeMap<_, _> = admin.describe_topics(names).await?.into_iter().collect();
 
     let mut missing = Vec::new();
     let mut growing = BTreeMap::new();
@@ -180,7 +180,7 @@ pub fn stored(admin: &Admin) -> Operation<'_, Settings> {
         Ok(entries
             .filter(|entry| is_clause(&entry.name))
             .filter_map(|entry| Some((entry.name, entry.value?)))
-            .into_map())
+            .collect())
     })
 }
 
@@ -269,5 +269,5 @@ pub(crate) async fn layouts(admin: &Admin) -> Result<BTreeMap<String, TopicFacts
         };
         (layout.name.clone(), layout)
     });
-    Ok(layouts.into_map())
+    Ok(layouts.collect())
 }

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use futures_util::TryStreamExt;
 use klamm_client::TopicPartition;
-use klamm_operations::IntoMap;
 use klamm_operations::offsets::GroupOffsets;
 use klamm_operations::shares::{self, PartitionState};
 use klamm_records::{AnyBatch, BatchHeader, any_batches};
@@ -90,7 +89,7 @@ impl Restore {
                 .map(|(led, span)| (led.name.clone(), span.offsets.end));
             comparison
                 .differences
-                .extend(self.compare_groups(&ends.into_map()).await?);
+                .extend(self.compare_groups(&ends.collect()).await?);
             Ok(comparison)
         })
     }

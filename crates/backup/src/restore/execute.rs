@@ -18,7 +18,6 @@ use klamm_client::{
 };
 use klamm_exact::{PINNED, resets};
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole};
-use klamm_operations::IntoMap;
 use klamm_operations::definitions::Cluster;
 use klamm_operations::shares::{self, Destination};
 use klamm_protocol::messages::describe_producers_response::ProducerState;
@@ -184,7 +183,7 @@ impl Restore {
                     .iter()
                     .map(|led| led.name.clone())
                     .zip(appends.ends)
-                    .into_map())
+                    .collect())
             };
 
             let result = attempt.await;
@@ -262,7 +261,7 @@ impl Restore {
                     })
             });
 
-            let offsets = offsets.into_map();
+            let offsets: BTreeMap<_, _> = offsets.collect();
             let commit = async || {
                 let outcomes = self.admin.alter_group_offsets(name, &offsets).await?;
                 let what = format!("the offsets of group {name}, which must have no members, for");
@@ -327,11 +326,11 @@ impl Restore {
     ) -> Result<(), Error> {
         let partitions = self.partitions(targets).await?;
         let mut appends = Appends::probe(&self.admin, &partitions, PROMOTING_EPOCH).await?;
-        let numbers = partitions
+        let numbers: BTreeMap<_, _> = partitions
             .iter()
             .map(|led| led.name.clone())
             .zip(0..)
-            .into_map();
+            .collect();
 
         for (name, described) in self
             .admin

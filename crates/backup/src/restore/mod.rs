@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_client::{Admin, NewTopic};
 use klamm_config::setting::Scope;
 use klamm_metadata::mirror_state::{MIRROR_STATE, MirrorRole, MirrorState, RESTORE_PEER};
-use klamm_operations::IntoMap;
 use klamm_operations::definitions::{self, Settings};
 use klamm_operations::time::now_ms;
 use serde::Serialize;
@@ -607,5 +606,5 @@ async fn states(admin: &Admin, topics: &[&str]) -> Result<BTreeMap<String, Mirro
     Ok(states
         .into_iter()
         .filter_map(|(name, state)| Some((name, state.ok()??)))
-        .into_map())
+        .collect())
 }

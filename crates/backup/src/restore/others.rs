@@ -1,10 +1,9 @@
 //! Plans the parts other than topics. A restore only adds, and changes nothing that the cluster
 //! already has.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::unstable::offers;
-use klamm_operations::IntoMap;
 use klamm_operations::definitions::{self, Change, Cluster, Definitions};
 use klamm_protocol::ApiKey;
 
@@ -24,9 +23,9 @@ impl Restore {
             .topics
             .iter()
             .filter(|topic| topic.step != Step::Done);
-        let names = open
+        let names: BTreeMap<_, _> = open
             .map(|topic| (topic.source.clone(), topic.name.clone()))
-            .into_map();
+            .collect();
 
         let listed = self
             .admin

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::TryStreamExt;
 use klamm_client::Admin;
-use klamm_operations::IntoMap;
 use klamm_operations::definitions::{self, Cluster, Definitions, Schemas, Version, is_same_schema};
 use klamm_records::{AnyBatch, DecompressLimits, any_batches};
 use klamm_registry::unstable::{Replayed, StoredVersion, subject};
@@ -134,10 +133,10 @@ fn with_references<'v>(
     mut due: Vec<&'v StoredVersion>,
     all: &'v [StoredVersion],
 ) -> Vec<&'v StoredVersion> {
-    let by_name = all
+    let by_name: BTreeMap<_, _> = all
         .iter()
         .map(|version| ((version.subject.clone(), version.number), version))
-        .into_map();
+        .collect();
 
     let mut found = BTreeMap::new();
     while let Some(version) = due.pop() {

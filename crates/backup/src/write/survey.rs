@@ -10,9 +10,9 @@ use futures_util::future::join_all;
 use klamm_client::{Admin, ErrorCode, TopicPartition};
 use klamm_exact::PINNED;
 use klamm_metadata::mirror_state::MIRROR_STATE;
+use klamm_operations::backups;
 use klamm_operations::definitions::{self, Definitions};
 use klamm_operations::doctor::word;
-use klamm_operations::{IntoMap, backups};
 use tokio::time::{Instant, timeout};
 
 use super::cut;
@@ -190,7 +190,7 @@ async fn read_topics(
             },
         )
     });
-    Ok(surveyed.into_map())
+    Ok(surveyed.collect())
 }
 
 /// Notes the selected topics and the transactions that this user may not see. A list of topics leaves those out

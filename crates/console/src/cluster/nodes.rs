@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use klamm_client::Admin;
-use klamm_operations::IntoMap;
 use klamm_operations::copies::{self, Survey};
 use klamm_operations::nodes::{self, Answers, ClientTraffic, Condition, Counters};
 
@@ -57,7 +56,7 @@ impl Nodes {
             flaw_counts: flaws
                 .iter()
                 .filter_map(|(id, answer)| Some((*id, answer.known()?.flaw_count)))
-                .into_map(),
+                .collect(),
             ..Self::default()
         };
 

@@ -1,7 +1,8 @@
 //! Offsets of partitions.
 
+use std::collections::BTreeMap;
+
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, Topic, TopicPartition};
-use klamm_operations::IntoMap;
 pub(crate) use klamm_operations::offsets::Offsets;
 
 use crate::limits::CALL_PARTITIONS_MAX;
@@ -27,10 +28,10 @@ pub(crate) async fn list_offsets(
 ) -> Result<Offsets> {
     let mut offsets = Offsets::new();
     for chunk in partitions.chunks(CALL_PARTITIONS_MAX) {
-        let specs = chunk
+        let specs: BTreeMap<_, _> = chunk
             .iter()
             .map(|partition| (partition.clone(), spec))
-            .into_map();
+            .collect();
         let listed = admin
             .list_offsets(&specs, IsolationLevel::ReadUncommitted)
             .await?;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_client::{AclOperation, Admin, LogDir, OffsetSpec, Topic, TopicPartition, Uuid};
-use klamm_operations::IntoMap;
 use klamm_operations::health::{self, Expectations};
 use klamm_operations::lag::Position;
 use klamm_operations::offsets::GroupOffsets;
@@ -257,7 +256,7 @@ impl Sample {
         ) {
             tracing::debug!("the console's sample lacks the ages of unread records");
         }
-        self.groups = sampled.into_iter().into_map();
+        self.groups = sampled.into_iter().collect();
     }
 
     fn derive_rates(&mut self, before: &Self) {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_operations::IntoMap;
 use klamm_reader::Content;
 use klamm_serdes::Payload;
 use klamm_serdes::unstable::{FieldTags, Holders, Position};
@@ -59,7 +58,7 @@ impl Marks {
                     .collect(),
             )
         };
-        let tagged = masks.hidden_tags().map(of_tag).into_map();
+        let tagged: BTreeMap<_, _> = masks.hidden_tags().map(of_tag).collect();
         Self {
             bytes: fields(schema.holders_of_bytes()),
             tagged,

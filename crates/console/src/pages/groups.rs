@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{GroupDescription, GroupMember, OffsetSpec, TopicPartition};
+use klamm_operations::nodes;
 use klamm_operations::offsets::GroupOffsets;
-use klamm_operations::{IntoMap, nodes};
 use maud::{Markup, html};
 
 use super::{browser, done};
@@ -226,7 +226,7 @@ async fn positions<'g>(
     let mut all: BTreeMap<_, Vec<&str>> = progress
         .keys()
         .map(|name| (name.clone(), Vec::new()))
-        .into_map();
+        .collect();
     for member in &group.members {
         for name in &member.assignment {
             all.entry(name.clone()).or_default().push(&member.client_id);

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use klamm_client::{ClusterNode, Partition, Topic};
-use klamm_operations::IntoMap;
 use klamm_operations::health::Faults;
 use maud::{Markup, Render, html};
 
@@ -79,7 +78,7 @@ impl Render for Health {
 impl Census {
     pub(super) fn new(topics: &[Arc<Topic>], nodes: &[ClusterNode], sample: &Sample) -> Self {
         let mut census = Self {
-            replicas: nodes.iter().map(|node| (node.broker.id, 0)).into_map(),
+            replicas: nodes.iter().map(|node| (node.broker.id, 0)).collect(),
             ..Self::default()
         };
         for (topic, partition) in topics.iter().flat_map(|topic| {

@@ -9,7 +9,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{Header, Record, Topic};
-use klamm_operations::IntoMap;
 use maud::{Markup, html};
 use tokio::time::Instant;
 
@@ -260,10 +259,10 @@ async fn details(
     topic: &str,
     rows: &[Row],
 ) -> Result<(BTreeMap<LetterPosition, Details>, CopySearch)> {
-    let mut all = rows
+    let mut all: BTreeMap<_, _> = rows
         .iter()
         .map(|row| (LetterPosition::of(row), Details::default()))
-        .into_map();
+        .collect();
 
     let mut picker = Picker::new(visit, topic)?;
     let mut reader = Reader::new(visit, topic).await?;

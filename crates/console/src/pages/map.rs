@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_operations::IntoMap;
 use maud::html;
 
 use super::facts::{self, Connector};
@@ -57,8 +56,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         .collect();
     // The sorts are stable. So the busiest topics are kept, and among equally busy ones those with a writer or
     // reader.
-    shown.sort_by_cached_key(|topic| !connected.contains(&*topic.name));
-    shown.sort_by_cached_key(|topic| rate(&sample, &topic.name) <= 0.0);
+    shown.sort_by_key(|topic| !connected.contains(&*topic.name));
+    shown.sort_by_key(|topic| rate(&sample, &topic.name) <= 0.0);
     let total = shown.len();
     if total > MAP_TOPICS_MAX {
         shown.sort_by_cached_key(|topic| {
@@ -126,7 +125,7 @@ fn writers<'a>(
             .map(|(_, topic)| (&**topic, rate(sample, topic)));
         parties.insert(
             ("source", &source.name),
-            (connector("Source", source), topics.into_map()),
+            (connector("Source", source), topics.collect()),
         );
     }
 
@@ -221,7 +220,7 @@ fn readers<'a>(sample: &'a Sample, connectors: &[Connector]) -> Vec<Party<'a>> {
                 .lags
                 .keys()
                 .map(|topic| (&**topic, group.rates.get(topic).copied().unwrap_or(0.0)))
-                .into_map(),
+                .collect(),
         )
     });
     parties.collect()

@@ -22,7 +22,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .list_transactions(&TransactionFilter::default())
         .await?;
     all.retain(|listed| visit.fields.selects(&listed.transactional_id));
-    all.sort_by_cached_key(|listed| listed.state != OPEN);
+    all.sort_by_key(|listed| listed.state != OPEN);
 
     let table = Listing::new(visit, &all)
         .column(Long("Transactional id"), |listed| link("transactions", &listed.transactional_id))

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use klamm_client::{Consumer, Event, Records, StartAt, Topic, TopicPartition};
-use klamm_operations::IntoMap;
 use tokio::time::Instant;
 
 use super::query::{Query, read_cursor, write_cursor};
@@ -188,9 +187,9 @@ impl Search {
         };
         let lacking = || self.lanes.iter().filter(|(_, lane)| lane.lacks(wanted));
         let size_max = (self.read_max - self.found.records_read).div_ceil(lacking().count());
-        let mut windows = lacking()
+        let mut windows: BTreeMap<_, _> = lacking()
             .map(|(partition, lane)| (partition.clone(), lane.window(self.is_backward, size_max)))
-            .into_map();
+            .collect();
 
         self.consumer.assign(
             windows

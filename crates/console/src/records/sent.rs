@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use klamm_client::{AclOperation, IsolationLevel, OffsetSpec, Records, TopicPartition};
-use klamm_operations::IntoMap;
 use klamm_operations::offsets::look_up;
 use klamm_reader::{Ranges, Scan};
 
@@ -126,7 +125,7 @@ impl CopySearch {
             };
             Some((name, start..end))
         });
-        Ok((ranges.into_map(), searched.len() == self.starts.len()))
+        Ok((ranges.collect(), searched.len() == self.starts.len()))
     }
 
     /// Returns whether the batch could be read.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use klamm_client::{Admin, OffsetSpec};
 use klamm_connect_api::config::Settings;
-use klamm_operations::IntoMap;
 use klamm_operations::time::{format_time, now_ms};
 use tokio::time::{Instant, sleep};
 
@@ -299,7 +298,7 @@ async fn check_topic(admin: &Admin, topic: &str, options: &RebuildOptions) -> Re
     let extent = Extent {
         starts: topic::offsets(admin, topic, OffsetSpec::Earliest).await?,
         ends: topic::offsets(admin, topic, OffsetSpec::Latest).await?,
-        wanted: options.from.iter().copied().into_map(),
+        wanted: options.from.iter().copied().collect(),
     };
     extent.check_has_records(topic)?;
 

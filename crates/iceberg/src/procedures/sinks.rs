@@ -1,7 +1,8 @@
 //! The connectors of all tables, and which of them a name means.
 
+use std::collections::BTreeMap;
+
 use klamm_connect_api::config::Settings;
-use klamm_operations::IntoMap;
 use klamm_operations::tables::{self, Table};
 use serde_json::Value;
 
@@ -65,11 +66,11 @@ impl Sinks {
         let mut sinks = Vec::new();
         for status in tables::of_connectors(answer) {
             let config = answer[&status.connector]["info"]["config"].as_object();
-            let settings = config
+            let settings: BTreeMap<_, _> = config
                 .into_iter()
                 .flatten()
                 .filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())))
-                .into_map();
+                .collect();
             sinks.push(Sink { status, settings });
         }
         Self(sinks)

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use klamm_client::{Admin, ConfigResource, IsolationLevel, OffsetSpec, Refusal, TopicPartition};
-use klamm_operations::IntoMap;
 use klamm_operations::offsets::look_up;
 
 use super::Error;
@@ -66,7 +65,7 @@ pub(super) async fn offsets(
     Ok(partitions
         .iter()
         .map(|name| (name.partition, found.get(name).copied().unwrap_or(0)))
-        .into_map())
+        .collect())
 }
 
 fn refused(item: String, refusal: Refusal) -> Error {

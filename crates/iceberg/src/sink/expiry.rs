@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use klamm_connect_api::{SinkRecord, SinkTaskContext};
-use klamm_operations::IntoMap;
 
 use crate::limits::{CHECK_INTERVAL, PAUSE_MIN, TOMBSTONE_AGE};
 use crate::table::Target;
@@ -57,9 +56,9 @@ impl Expiry {
             },
         };
 
-        let partitions = partitions
+        let partitions: BTreeMap<_, _> = partitions
             .map(|partition| (partition, reading(partition)))
-            .into_map();
+            .collect();
         let now = Instant::now();
         Self {
             partitions,

@@ -21,7 +21,6 @@ use klamm_connect_api::config::{self, Config, ConfigDef, Report};
 use klamm_connect_api::{
     Error, Plugin, Problem, SinkConnector, SinkConnectorContext, TopicPartition,
 };
-use klamm_operations::IntoMap;
 
 use self::settings::Settings;
 pub use self::settings::table_name;
@@ -68,7 +67,7 @@ impl SinkConnector for Connector {
             table.manifests()?;
             unmet::settings(settings, table)
         };
-        let unmet = for_each_table(&config, topics.into_map(), check).await?;
+        let unmet = for_each_table(&config, topics.collect(), check).await?;
         Ok(unmet.into_iter().flatten().map(Problem::error).collect())
     }
 
@@ -118,7 +117,7 @@ impl SinkConnector for Connector {
     async fn reset_offsets(settings: &config::Settings) -> Result<(), Error> {
         let config = Config::new(Self::config(), settings.clone())?;
         let topics = named_topics(&config)?.into_iter().map(|topic| (topic, ()));
-        for_each_table(&config, topics.into_map(), |_, target, ()| {
+        for_each_table(&config, topics.collect(), |_, target, ()| {
             change_mark(target, &|mark| mark.offsets.clear())
         })
         .await

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use klamm_columns::plan;
 use klamm_connect_api::Error;
-use klamm_operations::IntoMap;
 
 use crate::format::metadata::Metadata;
 use crate::format::schema::{Field, Type};
@@ -72,7 +71,7 @@ pub(crate) fn stored(metadata: &Metadata) -> Needs {
     let properties = metadata.properties.iter();
     properties
         .filter_map(|(name, of)| Some((name.strip_prefix(PREFIX)?.to_owned(), of.clone())))
-        .into_map()
+        .collect()
 }
 
 /// Returns the needs as items of the setting `columns`.

@@ -11,7 +11,6 @@
 use std::collections::BTreeMap;
 
 use klamm_connect_api::{Error, SinkRecord, SinkTaskContext, TopicPartition};
-use klamm_operations::IntoMap;
 
 use crate::limits::WITNESS_DISTANCE_MAX;
 use crate::table::mark::{Mark, Offsets, Witness};
@@ -188,7 +187,7 @@ pub(super) async fn check_epochs(
         let epoch = mark.witnesses.get(&partition.partition)?.leader_epoch?;
         Some((partition, epoch))
     };
-    let epochs = partitions.into_iter().filter_map(epoch).into_map();
+    let epochs: BTreeMap<_, _> = partitions.into_iter().filter_map(epoch).collect();
     let ends = context.epoch_ends(epochs.clone()).await?;
 
     for (partition, &end) in &ends {
@@ -209,7 +208,7 @@ pub(super) async fn check_epochs(
             epochs
                 .into_iter()
                 .map(|(partition, epoch)| (partition, epoch + 1))
-                .into_map(),
+                .collect(),
         )
         .await?;
 
@@ -217,7 +216,7 @@ pub(super) async fn check_epochs(
         .into_iter()
         .filter(|(partition, _)| followed.contains_key(partition))
         .map(|(partition, end)| (partition.partition, end))
-        .into_map())
+        .collect())
 }
 
 pub(super) fn witness(record: &SinkRecord) -> Witness {

@@ -10,7 +10,6 @@ use klamm_columns::plan::DROPS;
 use klamm_config::RemoteConfig;
 use klamm_connect_api::Error;
 use klamm_connect_api::config::{self, Config, ConfigDef, Harm, NameRule, Setting};
-use klamm_operations::IntoMap;
 
 use crate::catalog::{self, Catalog, TableName};
 use crate::format::metadata::Properties;
@@ -197,7 +196,7 @@ impl Settings {
 
         let copy = Destination::new(config)?;
         let settings = Self {
-            catalog: catalog.into_map(),
+            catalog: catalog.collect(),
             remote: klamm_remote::settings(config.settings().clone())
                 .map_err(|error| Error::config(error.reason()))?,
             table: config.get("table")?,
@@ -219,7 +218,7 @@ impl Settings {
             }),
             evolves: config.get("schema.evolve")?,
             partitioning: declared::partitioning(&text("partition.by")?)?,
-            given_properties: config.with_prefix("table.property.").into_iter().into_map(),
+            given_properties: config.with_prefix("table.property.").into_iter().collect(),
             location: filled("table.location")?,
             start_offsets: start_offsets(&text("start.offsets")?)?,
             accepted_starts: config.get(ACCEPTED_STARTS)?,

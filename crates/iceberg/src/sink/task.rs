@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use klamm_connect_api::config::Config;
 use klamm_connect_api::{Error, Offsets, SinkRecord, SinkTask, SinkTaskContext, TopicPartition};
-use klamm_operations::IntoMap;
 use serde_json::json;
 use tokio::sync::Semaphore;
 
@@ -109,7 +108,7 @@ impl SinkTask for Task {
                 .iter()
                 .map(|(partition, offset)| (feed.partition(*partition), *offset))
         });
-        Ok(each.into_map())
+        Ok(each.collect())
     }
 }
 

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use klamm_connect_api::Error;
-use klamm_operations::IntoMap;
 use serde::{Deserialize, Serialize};
 
 use super::Target;
@@ -89,7 +88,7 @@ impl Mark {
         topics
             .filter(|topic| *topic == own_topic || ancestry.len() == 1)
             .filter_map(held)
-            .into_map()
+            .collect()
     }
 
     /// Whether the current snapshot, whose ancestry this is, has the records before the mark.

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use klamm_connect_api::Error;
-use klamm_operations::IntoMap;
 use serde_json::json;
 
 use super::Table;
@@ -216,7 +215,7 @@ impl Draft {
         [("operation".to_owned(), operation.to_owned())]
             .into_iter()
             .chain(numbers)
-            .into_map()
+            .collect()
     }
 }
 

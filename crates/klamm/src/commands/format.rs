@@ -7,7 +7,6 @@ use klamm_broker::environment::{Random, SystemRandom};
 use klamm_broker::{FormatOptions, FormattedDirectory, InitialController, InitialControllers};
 use klamm_config::load::{Options, load};
 use klamm_node::{process, random_uuid};
-use klamm_operations::IntoMap;
 use klamm_security::InitialUser;
 use serde_json::{Value, json};
 
@@ -114,7 +113,7 @@ impl Format {
                 .unwrap_or_else(|| random_uuid().to_string()),
             controllers: self.controllers(),
             release_version: self.release_version.clone(),
-            features: self.feature.iter().cloned().into_map(),
+            features: self.feature.iter().cloned().collect(),
             ignore_formatted: self.ignore_formatted,
         }
     }

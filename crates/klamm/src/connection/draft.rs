@@ -7,7 +7,6 @@ use std::fmt::Write;
 use std::path::{self, Path};
 
 use klamm_client::{AdminConfig, ClientConfig};
-use klamm_operations::IntoMap;
 use klamm_security::jaas::{self, LoginModule};
 
 use super::client_file::{ClientFile, pass_over};
@@ -35,7 +34,7 @@ impl Draft {
         Ok(Self {
             settings: lines
                 .map(|line| (line.key.clone(), line.value.clone()))
-                .into_map(),
+                .collect(),
         })
     }
 

@@ -268,7 +268,7 @@ async fn describe(
 
     let mut described = all_done(outcomes)?;
     // The default of all brokers has the empty name, and is printed last.
-    described.sort_by_cached_key(|(resource, _)| resource.name.is_empty());
+    described.sort_by_key(|(resource, _)| resource.name.is_empty());
     for (ConfigResource { name, .. }, mut entries) in described {
         let own = match kind {
             ResourceType::Topic => ConfigSource::DynamicTopic,
@@ -279,7 +279,7 @@ async fn describe(
             ResourceType::Group => ConfigSource::Group,
         };
         entries.retain(|entry| with_all || entry.source == own);
-        entries.sort_by_cached_key(|entry| entry.name.clone());
+        entries.sort_by(|one, other| one.name.cmp(&other.name));
 
         let head = match name.as_str() {
             "" => format!("Default configs for {}s in the cluster are:", entity.kind),

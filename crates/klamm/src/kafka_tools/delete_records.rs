@@ -18,7 +18,7 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
 
     print(["Executing records delete operation"])?;
     let mut outcomes = admin.delete_records(&before).await?;
-    outcomes.sort_by_cached_key(|(partition, _)| partition.clone());
+    outcomes.sort_by_key(|(partition, _)| partition.clone());
 
     print(["Records delete operation completed:"])?;
     print(outcomes.iter().map(|(partition, outcome)| match outcome {

@@ -56,7 +56,7 @@ fn chosen(flags: &Flags) -> Result<Option<Vec<TopicPartition>>, Failure> {
 }
 
 fn report(kind: &str, mut outcomes: Outcomes<TopicPartition, ()>) -> Result<(), Failure> {
-    outcomes.sort_by_cached_key(|(partition, _)| partition.clone());
+    outcomes.sort_by_key(|(partition, _)| partition.clone());
     let mut elected = Vec::new();
     let mut needless = Vec::new();
     let mut errors = Vec::new();

@@ -8,7 +8,7 @@ use klamm_metadata::features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, FEATURES, Feature, GROUP_VERSION, KRAFT_VERSION,
     SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
 };
-use klamm_operations::{Error, IntoMap, features};
+use klamm_operations::{Error, features};
 use klamm_protocol::VersionRange;
 
 use super::cluster::{serving, versions_of};
@@ -166,12 +166,12 @@ async fn change(flags: &Flags, verb: &str) -> Result<(), Failure> {
     let refused: BTreeMap<String, Refusal> =
         match features::change(&admin, &levels, direction, is_dry_run).await {
             Ok(()) => BTreeMap::new(),
-            Err(Error::Refused(refused)) => refused.into_iter().into_map(),
+            Err(Error::Refused(refused)) => refused.into_iter().collect(),
             // A refusal of the whole request is reported for each feature.
             Err(Error::Admin(AdminError::Refused { refusal, .. })) => levels
                 .keys()
                 .map(|name| (name.clone(), refusal.clone()))
-                .into_map(),
+                .collect(),
             Err(error) => return Err(error.into()),
         };
 

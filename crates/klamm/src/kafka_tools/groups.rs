@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_client::{
     Admin, GroupDescription, GroupListing, GroupMember, IsolationLevel, OffsetSpec, TopicPartition,
 };
-use klamm_operations::IntoMap;
 use klamm_operations::offsets::look_up;
 
 use super::flags::Flags;
@@ -160,7 +159,7 @@ async fn offsets(admin: &Admin, group: &GroupDescription) -> Result<Vec<String>,
     let mut owners: BTreeMap<&TopicPartition, Option<&GroupMember>> = committed
         .keys()
         .map(|partition| (partition, None))
-        .into_map();
+        .collect();
     for member in &group.members {
         owners.extend(
             member

@@ -58,7 +58,7 @@ fn as_json(directory: LogDir, topics: &[String]) -> Value {
                 .iter()
                 .any(|topic| **topic == *replica.partition.topic)
     });
-    replicas.sort_by_cached_key(|replica| replica.partition.clone());
+    replicas.sort_by_key(|replica| replica.partition.clone());
 
     let entry = |replica: &LogDirReplica| {
         json!({

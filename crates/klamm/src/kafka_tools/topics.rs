@@ -7,7 +7,6 @@ use klamm_client::{
     Admin, ConfigEntry, ConfigResource, ErrorCode, NewPartitions, NewTopic, Outcomes,
     PartitionDescription, Reassignment, Topic,
 };
-use klamm_operations::IntoMap;
 use klamm_text::pattern::Pattern;
 
 use super::flags::Flags;
@@ -64,12 +63,12 @@ async fn create(admin: &Admin, flags: &Flags) -> Result<(), Failure> {
         name: name.to_owned(),
         partitions: flags.number("partitions")?,
         replication_factor: flags.number("replication-factor")?,
-        assignment: (0..).zip(assignment(flags)?.unwrap_or_default()).into_map(),
+        assignment: (0..).zip(assignment(flags)?.unwrap_or_default()).collect(),
         configs: flags
             .pairs(&["config"])?
             .into_iter()
             .map(|(name, value)| (name, value.trim().to_owned()))
-            .into_map(),
+            .collect(),
     };
 
     print(name.contains(['.', '_']).then_some(COLLISION))?;
@@ -130,7 +129,7 @@ async fn on_existing(admin: &Admin, flags: &Flags, action: &str) -> Result<(), F
             all_done(
                 admin
                     .create_partitions(
-                        &topics.iter().map(grown).into_map(),
+                        &topics.iter().map(grown).collect(),
                         /* validate_only */ false,
                     )
                     .await?,
@@ -195,13 +194,13 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
         .iter()
         .map(|topic| ConfigResource::topic(&*topic.name))
         .collect();
-    let configs = all_done(
+    let configs: BTreeMap<_, _> = all_done(
         admin
             .describe_configs(&resources, /* include_documentation */ false)
             .await?,
     )?
     .into_iter()
-    .into_map();
+    .collect();
 
     let mut partitions: BTreeMap<Arc<str>, Vec<_>> = BTreeMap::new();
     for partition in admin

@@ -165,7 +165,7 @@ impl Variables {
             )
             .collect();
         // The map keeps the last value of a name, so the `KAFKA_CFG_*` variables come first.
-        all.sort_by_cached_key(|(name, _)| !name.starts_with("KAFKA_CFG_"));
+        all.sort_by_key(|(name, _)| !name.starts_with("KAFKA_CFG_"));
 
         let made = |(name, value): (&String, String)| {
             Some((

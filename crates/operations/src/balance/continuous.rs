@@ -24,7 +24,7 @@ use super::bounds::{DRAIN_LOOK, LOOK, PLACED_BY_HAND_TIME, TRAFFIC_WATCH_MIN};
 use super::execution::{Order, Overseer, carry_out, finish_leftovers};
 use super::traffic::Meter;
 use super::{Options, Picture, Plan, Reason, State, Step, Work, drain};
-use crate::{Error, IntoMap};
+use crate::Error;
 
 /// The broker that a balancer runs beside.
 pub trait Host: Send + Sync {
@@ -224,7 +224,7 @@ impl Memory {
         let away = picture.brokers_that(State::is_away).into_iter();
         self.away_since = away
             .map(|id| (id, self.away_since.get(&id).copied().unwrap_or(now)))
-            .into_map();
+            .collect();
         // A broker that is fenced or unregistered for this long is lost, and its replicas are rebuilt. -1 is never.
         let patience = config.klamm_balance_rebuild_after_ms;
         let lost = self
@@ -330,7 +330,7 @@ impl Memory {
             .notes
             .iter()
             .map(|note| (note.clone(), self.notes.contains_key(note)))
-            .into_map();
+            .collect();
         due
     }
 }

@@ -165,7 +165,7 @@ impl Picture {
         let is_silent = described.is_none();
         let mut online = described.unwrap_or_default();
         online.retain(|directory| directory.state.is_ok());
-        online.sort_by_cached_key(|directory| directory.path.clone());
+        online.sort_by(|one, other| one.path.cmp(&other.path));
 
         for (index, directory) in online.iter().enumerate() {
             for listed in &directory.replicas {

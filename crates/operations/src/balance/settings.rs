@@ -9,7 +9,7 @@ use klamm_metadata::broker_modes::{DRAINING, MAINTENANCE};
 use super::bounds::DISK_PERCENT_MAX;
 use super::modes;
 use crate::error::all;
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 const EXCLUDED_BROKERS: &str = "klamm.balance.excluded.brokers";
 
@@ -136,5 +136,5 @@ pub(super) async fn of_cluster(admin: &Admin) -> Result<BTreeMap<String, String>
     let own = entries.filter(|entry| entry.name.starts_with("klamm.balance."));
     Ok(own
         .filter_map(|entry| Some((entry.name, entry.value?)))
-        .into_map())
+        .collect())
 }

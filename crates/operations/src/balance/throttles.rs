@@ -19,8 +19,8 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use tokio::time::{Instant, sleep};
 
 use super::Step;
+use crate::Error;
 use crate::error::all;
-use crate::{Error, IntoMap};
 
 const MARK: &str = "2147483647:2147483647";
 /// The names of the balancer's rates with commas between them, or [`NO_RATES`].
@@ -343,9 +343,9 @@ async fn rates(admin: &Admin) -> Result<Vec<Rates>, Error> {
         let set = entries
             .into_iter()
             .filter(|entry| entry.is_set() && is_wanted(&entry.name));
-        let values = set
+        let values: BTreeMap<_, _> = set
             .filter_map(|entry| Some((entry.name, entry.value?)))
-            .into_map();
+            .collect();
         Rates {
             holder,
             values,

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Copies, Flaw, Round, Survey, alter, of_brokers, survey};
 use crate::nodes::Answer;
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// The time between two questions to the brokers.
 const LOOK: Duration = Duration::from_millis(500);
@@ -143,11 +143,8 @@ impl Started {
         progress: &mut (dyn FnMut(Progress) + Send),
     ) -> Result<(), Error> {
         // The brokers that still read, each with the time of its last answer.
-        let mut reading: BTreeMap<i32, Instant> = self
-            .before
-            .keys()
-            .map(|id| (*id, Instant::now()))
-            .into_map();
+        let mut reading: BTreeMap<i32, Instant> =
+            self.before.keys().map(|id| (*id, Instant::now())).collect();
         let mut latest = BTreeMap::<i32, Round>::new();
 
         while !reading.is_empty() {

@@ -10,8 +10,8 @@ use klamm_protocol::extensions::facts;
 use serde::Deserialize;
 
 use super::Requests;
+use crate::Operation;
 use crate::nodes::{Answers, ask_all};
-use crate::{IntoMap, Operation};
 
 /// The name for all topics that the user may not see. No topic can have it.
 pub(super) const HIDDEN: &str = "(hidden)";
@@ -126,11 +126,11 @@ impl Counters {
         // `rest` begins as the growth of all bytes. Less the growth of each present topic, it is the new bytes of
         // deleted topics. The growth of `deleted_topics` would not do, since a deletion adds a topic's old bytes too.
         let mut rest = self.all_bytes().with(earlier.all_bytes(), less);
-        let before = earlier
+        let before: BTreeMap<_, _> = earlier
             .topics
             .iter()
             .map(|topic| (&topic.topic, topic))
-            .into_map();
+            .collect();
         for topic in &mut self.topics {
             let before = before.get(&topic.topic);
             let batches_before = before.map_or(0.0, |before| before.batches);
@@ -197,9 +197,9 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
             .await?
             .brokers
             .into_iter();
-        let rack_of = nodes
+        let rack_of: BTreeMap<_, _> = nodes
             .filter_map(|node| Some((node.broker.id, node.broker.rack?)))
-            .into_map();
+            .collect();
         let racks = rack_of.values().collect::<BTreeSet<_>>().len();
         let is_strange = |rack: &String| !rack_of.values().any(|known| known == rack);
         let strange_racks = named_racks.into_iter().filter(is_strange).collect();
@@ -224,10 +224,10 @@ pub fn measure(admin: &Admin, time: Duration) -> Operation<'_, Measurement> {
             .iter()
             .map(|topic| (topic.name.to_string(), topic.partitions.len()));
         Ok(Measurement {
-            partition_counts: partition_counts.into_map(),
+            partition_counts: partition_counts.collect(),
             brokers,
             racks,
-            coverage: coverage.into_map(),
+            coverage: coverage.collect(),
             strange_racks,
             gaps,
         })

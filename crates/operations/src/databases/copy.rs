@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use super::{Engine, NAME, Settings};
-use crate::IntoMap;
 
 /// The part that a connector has in a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,7 +71,7 @@ impl DatabaseCopy {
                 Some((setting.clone(), value.as_str()?.to_owned()))
             };
             let found = Connector {
-                settings: settings.iter().filter_map(text).into_map(),
+                settings: settings.iter().filter_map(text).collect(),
                 status: answer[&name]["status"].clone(),
                 name,
             };
@@ -89,7 +88,7 @@ impl DatabaseCopy {
                 iceberg: connector(name, Role::Iceberg),
             })
         }));
-        copies.sort_by_cached_key(|copy| copy.name.clone());
+        copies.sort_by(|a, b| a.name.cmp(&b.name));
         copies
     }
 

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use super::address::{Address, Engine, decoded, encoded, with_user};
 use super::{CONDITIONS, DatabaseCopy, ID, NAME, RELEASE, Role, STARTS, Settings};
-use crate::IntoMap;
 
 /// PostgreSQL's limit for a slot's name, less the prefix.
 const NAME_BYTES_MAX: usize = 52;
@@ -255,7 +254,7 @@ fn add_setting(
 
 fn settings<'s>(pairs: impl IntoIterator<Item = (&'s str, &'s str)>) -> Settings {
     let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
-    pairs.into_iter().map(owned).into_map()
+    pairs.into_iter().map(owned).collect()
 }
 
 /// Returns the settings that a source and its sinks must agree on. The worker's own converters may be others.
@@ -371,7 +370,7 @@ fn login(family: &str, address: &Address) -> Settings {
     parts
         .into_iter()
         .filter_map(|(part, value)| Some((format!("{family}.{part}"), value.clone()?)))
-        .into_map()
+        .collect()
 }
 
 /// Returns a pattern that matches only this name.

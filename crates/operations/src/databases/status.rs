@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Connector, DatabaseCopy, Role};
-use crate::IntoMap;
 
 /// A source reports how far it has read at least every ten seconds.
 const CURRENT_LAG_MS_MAX: i64 = 30_000;
@@ -226,7 +225,7 @@ impl Connector {
         reports
             .filter_map(|report| SinkReport::deserialize(report).ok())
             .map(|report| (report.topic.clone(), report))
-            .into_map()
+            .collect()
     }
 }
 

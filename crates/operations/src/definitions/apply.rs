@@ -14,7 +14,7 @@ use super::change::name_of;
 use super::{AclEntry, Change, Cluster, Difference, Plan, has_rules, registry};
 use crate::error::all;
 use crate::shown::{Replicas, by_every_broker};
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// The topics or resources of one request. A controller takes 10,000 records at once.
 const CHANGES_MAX: usize = 20;
@@ -53,7 +53,7 @@ impl Plan {
                 Change::DeleteTopic(name) => Some((name.clone(), 0..=0)),
                 _ => None,
             });
-            let counts = counts.into_map();
+            let counts: BTreeMap<_, _> = counts.collect();
             let has_change = |name: &str, replicas: &Replicas| {
                 counts
                     .get(name)

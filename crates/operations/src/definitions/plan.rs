@@ -14,7 +14,6 @@ use super::{
     ALL_BROKERS, AclEntry, Change, Definitions, Difference, Quota, Settings, TopicDefinition,
     is_managed,
 };
-use crate::IntoMap;
 
 /// How a plan treats what the wanted definitions do not name.
 #[derive(Clone, Copy, Debug, Default)]
@@ -237,12 +236,12 @@ impl Plan {
                     .limits
                     .iter()
                     .map(|(name, limit)| (name.clone(), limit.to_string()))
-                    .into_map()
+                    .collect()
             };
             quotas
                 .iter()
                 .map(|quota| (quota.to_entity(), limits(quota)))
-                .into_map()
+                .collect()
         };
 
         let mut have = by_entity(have);
@@ -271,8 +270,8 @@ impl Plan {
     fn acls(&mut self, have: &BTreeSet<AclEntry>, want: &BTreeSet<AclEntry>) {
         let mut new: Vec<_> = want.difference(have).collect();
         let mut unnamed: Vec<_> = have.difference(want).collect();
-        new.sort_by_cached_key(|acl| !acl.denies());
-        unnamed.sort_by_cached_key(|acl| acl.denies());
+        new.sort_by_key(|acl| !acl.denies());
+        unnamed.sort_by_key(|acl| acl.denies());
 
         self.changes
             .extend(new.into_iter().cloned().map(Change::CreateAcl));

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::error::all;
 use crate::topic_rules::layouts;
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// The resources of one DescribeConfigs. Its answer has some kilobytes for each.
 const RESOURCES_MAX: usize = 500;
@@ -109,7 +109,7 @@ async fn topics(
         };
         Some((name, definition))
     });
-    Ok(topics.into_map())
+    Ok(topics.collect())
 }
 
 /// Returns an entry for each broker that serves, also for one without settings.
@@ -269,7 +269,7 @@ async fn quotas(admin: &Admin) -> Result<Vec<Quota>, Error> {
         entity: entity
             .parts()
             .map(|(kind, name)| (kind.to_owned(), name.map(str::to_owned)))
-            .into_map(),
+            .collect(),
         limits,
     });
     Ok(quotas.collect())

@@ -12,9 +12,9 @@ use tokio::time::timeout;
 
 use super::Severity::Warning;
 use super::{ANSWER_TIME_MAX, Finding, Patient, Report, end_of_options, word};
+use crate::Error;
 use crate::names::names;
 use crate::schedules::reading::Reader;
-use crate::{Error, IntoMap};
 
 const KEY_START: &[u8] = b"status-";
 const TASK_KEY_START: &str = "status-task-";
@@ -56,9 +56,9 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             Ok(Some(statuses)) => {
                 // A connector that has just been stopped or resumed may have its gaps in two statuses.
                 let open = statuses.iter().filter(|(_, status)| status.facts.gaps > 0);
-                let by_connector = open
+                let by_connector: BTreeMap<_, _> = open
                     .filter_map(|(key, status)| Some((connector_of(key)?, status)))
-                    .into_map();
+                    .collect();
                 report.findings.extend(
                     by_connector
                         .into_iter()

@@ -12,12 +12,12 @@ use tokio::time::{Instant, sleep};
 
 use super::Severity::{Notice, Warning};
 use super::{Finding, Patient, Report, end_of_options, names, shares, topic_option, word};
+use crate::Error;
 use crate::lag::{GroupLag, Position};
 use crate::nodes::{self, Event};
 use crate::offsets::{self, Offsets};
 use crate::shares::PROTOCOL_TYPE as SHARE;
 use crate::time::shown_duration;
-use crate::{Error, IntoMap};
 
 /// The time over which the nodes' events count.
 const RECENT_MS: i64 = 10 * 60_000;
@@ -266,7 +266,7 @@ pub(super) fn flapping(events: &[Event], now_ms: i64) -> BTreeMap<String, Findin
             )
         })
     });
-    findings.into_map()
+    findings.collect()
 }
 
 fn flaps(group: &str, what: &str, last: &str) -> Finding {

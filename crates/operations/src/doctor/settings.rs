@@ -12,10 +12,10 @@ use super::{
     Finding, Patient, Report, have, internal_topics, names, operations, serving, topic_option,
     wildcards,
 };
+use crate::Error;
 use crate::definitions::Settings;
 use crate::error::all;
 use crate::health::Picture;
-use crate::{Error, IntoMap};
 
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN: &str = "unclean.leader.election.enable";
@@ -63,7 +63,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
             .configs
             .into_iter()
             .filter_map(|config| Some((config.name.into_owned(), config.value?.into_owned())));
-        topics.insert(result.resource_name.into_owned(), values.into_map());
+        topics.insert(result.resource_name.into_owned(), values.collect());
     }
     if !refused.is_empty() {
         report
@@ -94,10 +94,10 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                     entries
                         .into_iter()
                         .filter_map(|entry| Some((entry.name, entry.value?)))
-                        .into_map(),
+                        .collect(),
                 )
             });
-            let brokers = brokers.into_map();
+            let brokers: BTreeMap<_, _> = brokers.collect();
             report.findings.extend(judge_brokers(picture, &brokers));
             wildcards::examine(patient, &brokers, &mut report).await;
             report

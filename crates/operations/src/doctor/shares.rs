@@ -7,12 +7,12 @@ use klamm_client::{Admin, ConfigResource, TopicPartition};
 
 use super::Severity::{Critical, Warning};
 use super::{Finding, Patient, Report, end_of_options, names, serving, topic_option, word};
+use crate::Error;
 use crate::definitions::Settings;
 use crate::error::all;
 use crate::lag::GroupLag;
 use crate::schedules::Inbox;
 use crate::shares::{self, Counts, PartitionState, States};
-use crate::{Error, IntoMap};
 
 const LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const LOSSLESS: &str = "klamm.share.dead.letters.lossless";
@@ -134,7 +134,7 @@ async fn settings(admin: &Admin, resource: ConfigResource) -> Result<Settings, E
     let entries = described.into_iter().flat_map(|(_, entries)| entries);
     Ok(entries
         .filter_map(|entry| Some((entry.name, entry.value?)))
-        .into_map())
+        .collect())
 }
 
 /// Returns whether records that no member holds take so many locks that no new record is delivered.

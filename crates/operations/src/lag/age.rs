@@ -17,7 +17,7 @@ use klamm_protocol::ErrorCode;
 use klamm_records::{AnyBatch, DecompressLimits, any_batches};
 
 use super::Position;
-use crate::{IntoMap, Operation, offsets};
+use crate::{Operation, offsets};
 
 const FETCHES_IN_FLIGHT_MAX: usize = 8;
 /// The fetches for one partition. More than one is needed only behind markers and deleted records.
@@ -65,7 +65,7 @@ pub fn with_times<'a>(
         let described = admin.describe_topics(names).await?.into_iter();
         let topics: BTreeMap<String, Arc<Topic>> = described
             .filter_map(|(name, topic)| Some((name, topic.ok()?)))
-            .into_map();
+            .collect();
 
         // Each `async move` block takes this reference, and not the map.
         let topics = &topics;

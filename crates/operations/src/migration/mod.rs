@@ -24,7 +24,7 @@ use klamm_protocol::messages::{ApiVersionsRequest, DescribeConfigsRequest};
 
 use crate::definitions::{Cluster, Definitions, Settings};
 use crate::error::all;
-use crate::{Error, IntoMap, Operation, shares};
+use crate::{Error, Operation, shares};
 
 /// The topic in which a schema registry keeps its schemas.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
@@ -403,5 +403,5 @@ async fn one_setting(
             .filter(|value| !value.is_empty())?;
         Some((result.resource_name.into_owned(), value.into_owned()))
     });
-    Ok(values.into_map())
+    Ok(values.collect())
 }

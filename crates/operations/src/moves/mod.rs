@@ -17,7 +17,7 @@ pub use self::throttles::{remove_throttles, set_directory_throttle, set_throttle
 use crate::error::all;
 use crate::placement::Assignment;
 use crate::shown::{self, Replicas};
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// Partitions in one request; the controller refuses much larger ones.
 const BATCH: usize = 1_000;
@@ -135,7 +135,7 @@ pub fn begin<'a>(admin: &'a Admin, moves: &'a Moves) -> Operation<'a, ()> {
     let targets = moves
         .iter()
         .map(|(partition, planned)| (partition.clone(), planned.after.clone()));
-    let outcomes = assign(admin, targets.into_map());
+    let outcomes = assign(admin, targets.collect());
     Box::pin(async move { all(outcomes.await?, ToString::to_string).map(drop) })
 }
 
@@ -155,7 +155,7 @@ async fn alter_in_batches(
 ) -> Result<Outcomes<TopicPartition, ()>, Error> {
     let mut outcomes = Outcomes::new();
     for batch in targets.chunks(BATCH) {
-        let batch = batch.iter().cloned().into_map();
+        let batch: BTreeMap<_, _> = batch.iter().cloned().collect();
         outcomes.extend(admin.alter_partition_reassignments(&batch).await?);
     }
     Ok(outcomes)

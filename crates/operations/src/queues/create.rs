@@ -24,7 +24,7 @@ use crate::schedules::reading::{find_topic, partitions_of};
 use crate::schedules::{self, NewInbox};
 use crate::shares::{self, Carried, Destination};
 use crate::topic_rules::check_together;
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 const LOOK: Duration = Duration::from_millis(100);
 const LOOKS_MAX: u32 = 100;
@@ -169,7 +169,7 @@ fn owned(settings: &[(&str, &str)]) -> Settings {
     let pairs = settings
         .iter()
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    pairs.into_map()
+    pairs.collect()
 }
 
 /// Creates the parts that are missing, and sets the given settings. It can be repeated. Returns a sentence for each

@@ -13,7 +13,7 @@ use crate::offsets::look_up;
 use crate::schedules::reading::{find_topic, partitions_of};
 use crate::schedules::{self, Schedule, State};
 use crate::shares::{self, Counts, PartitionState, States};
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// A queue at one moment.
 #[derive(Clone, Debug)]
@@ -139,7 +139,7 @@ async fn unbegun(admin: &Admin, topic: &Topic) -> Result<States, Error> {
         };
         (partition, state)
     });
-    Ok(states.into_map())
+    Ok(states.collect())
 }
 
 fn problems_of(states: &States) -> Vec<String> {

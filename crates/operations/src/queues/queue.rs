@@ -10,7 +10,7 @@ use klamm_client::{Admin, ConfigResource, ConfigSource, Topic};
 use crate::error::all;
 use crate::schedules::reading::find_topic;
 use crate::schedules::{Inbox, TOPIC_NAME_BYTES_MAX};
-use crate::{Error, IntoMap, Operation, shares};
+use crate::{Error, Operation, shares};
 
 /// Values by the name of their setting.
 pub(super) type Settings = BTreeMap<String, String>;
@@ -137,5 +137,5 @@ pub(super) async fn own_settings(
     });
     Ok(own
         .filter_map(|entry| Some((entry.name, entry.value?)))
-        .into_map())
+        .collect())
 }

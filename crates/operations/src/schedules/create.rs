@@ -20,7 +20,7 @@ use super::reading::{find_inbox, find_topic, partitions_of, totals};
 use crate::error::all;
 use crate::offsets::look_up;
 use crate::topic_rules::check_together;
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 pub(crate) const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// A running scheduler looks its topics up within this time.
@@ -265,7 +265,7 @@ pub(crate) fn group_settings() -> BTreeMap<String, String> {
         .iter()
         .chain([&QUICK_FAIL_OVER])
         .map(owned)
-        .into_map()
+        .collect()
 }
 
 fn owned((name, value): &(&str, &str)) -> (String, String) {
@@ -485,7 +485,7 @@ async fn own_settings(admin: &Admin, topic: &str) -> Result<BTreeMap<String, Str
     });
     Ok(wanted
         .filter_map(|entry| Some((entry.name, entry.value?)))
-        .into_map())
+        .collect())
 }
 
 /// Returns the settings that the topic does not have; none if its settings cannot be seen.

@@ -14,7 +14,7 @@ use super::reading::{find_inbox, partitions_of, totals};
 use super::{Inbox, check};
 use crate::lag::age::age_ms;
 use crate::offsets::look_up;
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// An inbox is late if a record is overdue, or unread, for longer. A standby takes over within half of it.
 const LATENESS_MS_MAX: i64 = 10_000;
@@ -238,5 +238,5 @@ pub(super) async fn committed_offsets(
     Ok(offsets
         .into_iter()
         .map(|(partition, committed)| (partition, committed.offset))
-        .into_map())
+        .collect())
 }

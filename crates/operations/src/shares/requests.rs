@@ -24,7 +24,7 @@ use tokio::time::sleep;
 
 use super::state::{Carried, PartitionState, Range, Standing};
 use crate::error::all;
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// How often a request is sent while leaders or coordinators move. The pause doubles each time.
 const ATTEMPTS_MAX: u32 = 5;
@@ -192,7 +192,7 @@ async fn read_once(
         .await?
         .into_iter()
         .flatten()
-        .into_map();
+        .collect();
     if !others.is_empty() {
         states.extend(estimate(admin, group, &others).await?);
     }
@@ -293,10 +293,10 @@ async fn estimate(
     partitions: &[TopicPartition],
 ) -> Result<States, Error> {
     // The ends come first, so that a lag of 0 covers all records below them.
-    let specs = partitions
+    let specs: BTreeMap<_, _> = partitions
         .iter()
         .map(|name| (name.clone(), OffsetSpec::Latest))
-        .into_map();
+        .collect();
     let ends = admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
         .await?;
@@ -307,7 +307,7 @@ async fn estimate(
         let state = estimated(*summaries.get(&name)?, end.offset?)?;
         Some((name, state))
     });
-    Ok(states.into_map())
+    Ok(states.collect())
 }
 
 fn estimated(summary: ShareGroupOffset, end_offset: i64) -> Option<PartitionState> {
@@ -344,7 +344,7 @@ async fn write_once(
                 destination.state.start_offset(),
             )
         });
-        let starts = starts.into_map();
+        let starts: BTreeMap<_, _> = starts.collect();
         let outcomes = admin.alter_share_group_offsets(group, &starts).await?;
         return all(outcomes, ToString::to_string).map(|_| false);
     }

@@ -16,7 +16,7 @@ use klamm_protocol::{Request, Uuid};
 
 pub use self::undeletion::Undeletion;
 use crate::nodes::{Answer, Answers};
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// A broker reads the size of each file, and must not hold up the answers of the others for longer.
 const LISTING_TIME_MAX: Duration = Duration::from_secs(10);
@@ -90,7 +90,7 @@ pub fn list(admin: &Admin, includes_expiring: bool) -> Operation<'_, Answers<Tra
                 (id, ask(admin, id, includes_expiring).await)
             }
         });
-        Ok(join_all(answers).await.into_iter().into_map())
+        Ok(join_all(answers).await.into_iter().collect())
     })
 }
 
@@ -147,9 +147,7 @@ async fn brokers(admin: &Admin) -> Result<BTreeMap<i32, bool>, Error> {
     // A client can connect only to the brokers that its metadata names.
     admin.describe_topics([""; 0]).await?;
     let nodes = nodes.into_iter();
-    Ok(nodes
-        .map(|node| (node.broker.id, node.is_fenced))
-        .into_map())
+    Ok(nodes.map(|node| (node.broker.id, node.is_fenced)).collect())
 }
 
 /// These requests wait for the disk, so they must not hold up others on a shared connection.

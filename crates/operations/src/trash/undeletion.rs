@@ -28,7 +28,7 @@ use super::leaders::{Choice, choose};
 use super::{DeletedTopic, brokers, call, check};
 use crate::names::names;
 use crate::queues::Queue;
-use crate::{Error, IntoMap, Operation};
+use crate::{Error, Operation};
 
 /// How long a broker may need to learn of the deletion, or to load a coordinator.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(30);
@@ -147,7 +147,7 @@ impl Undeletion {
             let copies: BTreeMap<i32, Option<&HeldCopy>> = holds
                 .iter()
                 .map(|(id, hold)| (*id, copy_of(hold, index)))
-                .into_map();
+                .collect();
 
             let isr = match choose(former, &copies) {
                 Choice::Complete(isr) => isr,
@@ -255,7 +255,7 @@ impl Undeletion {
                 groups: self.groups.clone(),
             };
             let ids = self.groups.iter().map(|group| group.group_id.to_string());
-            let mut left = ids.map(|id| (id, ErrorCode::NOT_COORDINATOR)).into_map();
+            let mut left: BTreeMap<_, _> = ids.map(|id| (id, ErrorCode::NOT_COORDINATOR)).collect();
 
             // No coordinator is looked up: each broker gets all groups that are left, and takes those that it
             // coordinates. The other brokers' `NOT_COORDINATOR` must not hide the coordinator's own error.

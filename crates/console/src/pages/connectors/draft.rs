@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use klamm_operations::IntoMap;
 use serde_json::{Value, json};
 
 use crate::address::Fields;
@@ -54,7 +53,7 @@ impl Draft {
             typed: shown.clone(),
             base: fingerprint(&json!(shown)),
             name: Some(name.to_owned()),
-            stored: stored.into_map(),
+            stored: stored.collect(),
             shown,
             ..Self::default()
         }
@@ -67,7 +66,7 @@ impl Draft {
             .filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value)));
         let typed: Settings = own
             .map(|(name, value)| (name.to_owned(), unified(value)))
-            .into_map();
+            .collect();
         if typed.is_empty() {
             return self;
         }

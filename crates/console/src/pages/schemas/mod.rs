@@ -59,7 +59,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         .collect();
 
     // Each subject costs two calls, so only those of this page are asked about.
-    names.sort_by_cached_key(|name| name.to_lowercase());
+    names.sort_by_key(|name| name.to_lowercase());
     // The order has to be that of the `Listing` below, for which `-name` means descending.
     if visit.fields.get("sort") == "-name" {
         names.reverse();

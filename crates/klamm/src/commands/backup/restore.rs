@@ -2,7 +2,6 @@
 
 use clap::Args;
 use klamm_backup::{Moment, Plan, RestoreOptions, Step};
-use klamm_operations::IntoMap;
 use klamm_operations::time::format_time;
 use klamm_operations::units::shown_bytes;
 
@@ -164,7 +163,7 @@ impl Restore {
             .or(self.point.map(Moment::Point))
             .unwrap_or_default();
 
-        options.settings = self.set.iter().cloned().into_map();
+        options.settings = self.set.iter().cloned().collect();
         options.replication_factor = self.replication_factor;
         options.is_partial = self.partial;
         options.skips_groups = self.no_groups;

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use klamm_net::SecuritySettings;
 use klamm_net::tls::{Chain, Judge};
-use klamm_operations::IntoMap;
 use klamm_security::ssl_principal::PrincipalRules;
 use klamm_text::properties;
 use klamm_text::providers::Providers;
@@ -180,7 +179,7 @@ fn read_settings(path: &Path, listener: Option<&str>) -> Result<SecuritySettings
     let file: BTreeMap<String, String> = file
         .into_iter()
         .map(|property| (property.key, property.value))
-        .into_map();
+        .collect();
     // The file's `config.providers` resolve variables such as `${file:..}`. A value without any resolves to `None`.
     let providers = Providers::new(|name| file.get(name).map(String::as_str));
 

@@ -61,7 +61,7 @@ impl Describe {
         for (resource, mut entries) in described {
             self.check_names(&resource, &entries)?;
             entries.retain(|entry| self.is_wanted(&resource, entry));
-            entries.sort_by_cached_key(|entry| entry.name.clone());
+            entries.sort_by(|a, b| a.name.cmp(&b.name));
             self.print(&mut output, &resource, &entries)?;
         }
         output.flush()

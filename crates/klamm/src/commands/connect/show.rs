@@ -2,7 +2,6 @@
 
 use clap::Args;
 use klamm_connect::config::Secrets;
-use klamm_operations::IntoMap;
 use klamm_operations::tables::problem;
 use serde_json::{Value, json};
 
@@ -168,7 +167,7 @@ impl Describe {
             .into_iter()
             .flatten()
             .map(|(name, value)| (name.clone(), cell(value)));
-        Secrets::of(&settings.into_map(), |name| {
+        Secrets::of(&settings.collect(), |name| {
             items(&defined)
                 .iter()
                 .any(|definition| definition["name"] == name && definition["type"] == "PASSWORD")

@@ -1,5 +1,6 @@
 //! `klamm connect` and `klamm connect run`: a distributed and a standalone worker.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -7,7 +8,6 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use klamm_connect::config::{Config, ConfigDef, Settings};
 use klamm_connect::{NewConnector, Plugins, Progress, Worker, read_properties};
-use klamm_operations::IntoMap;
 
 use crate::connection::{BOOTSTRAP_VARIABLE, with_ports};
 use crate::logging;
@@ -159,7 +159,7 @@ impl WorkerOptions {
         let variable = std::env::var(BOOTSTRAP_VARIABLE)
             .ok()
             .filter(|list| !list.is_empty());
-        let mut settings = variable.as_deref().into_iter().map(servers).into_map();
+        let mut settings: BTreeMap<_, _> = variable.as_deref().into_iter().map(servers).collect();
 
         for (name, value) in read(&self.command_config)?
             .into_iter()

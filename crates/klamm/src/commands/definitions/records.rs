@@ -3,13 +3,12 @@
 //! A topic gets them only if it has never had a record. Its offsets say so, even after retention, so nothing else has
 //! to be stored.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{
     Admin, ErrorCode, Header, IsolationLevel, OffsetSpec, Producer, ProducerConfig, ProducerRecord,
     TopicPartition,
 };
-use klamm_operations::IntoMap;
 use klamm_operations::definitions::{Cluster, File, FirstRecord};
 use klamm_registry::Serializer;
 use serde_json::Value;
@@ -108,7 +107,7 @@ async fn offsets_used(admin: &Admin, topic: &str) -> Result<Option<u64>, Failure
         return Ok(None);
     };
     let ends = (0..count).map(|index| (TopicPartition::new(topic, index), OffsetSpec::Latest));
-    let ends = ends.into_map();
+    let ends: BTreeMap<_, _> = ends.collect();
 
     let mut sum = 0;
     let listed = admin.list_offsets(&ends, IsolationLevel::ReadUncommitted);

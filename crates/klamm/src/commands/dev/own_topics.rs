@@ -8,7 +8,6 @@ use klamm_client::{
     Uuid,
 };
 use klamm_connect::config::Settings;
-use klamm_operations::IntoMap;
 use klamm_operations::migration::SCHEMAS_TOPIC;
 
 use crate::terminal::failure::note;
@@ -73,7 +72,7 @@ impl<'a> OwnTopics<'a> {
                 }
                 Err(_) => None,
             });
-        Ok(ids.into_map())
+        Ok(ids.collect())
     }
 
     /// Returns a topic that is gone, or is another one than `before`.

@@ -12,7 +12,6 @@ use klamm_client::{
 };
 use klamm_connect::Worker;
 use klamm_connect::config::Settings;
-use klamm_operations::IntoMap;
 use klamm_operations::time::now_ms;
 use klamm_registry::{Client, Schema, SchemaType, Serializer};
 use serde_json::json;
@@ -134,7 +133,7 @@ impl Sample {
             configs: settings
                 .iter()
                 .map(|(name, value)| (name.to_string(), value.to_string()))
-                .into_map(),
+                .collect(),
             ..NewTopic::new(name)
         };
 
@@ -210,7 +209,7 @@ fn connector(folder: &Path) -> Settings {
     settings
         .into_iter()
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .into_map()
+        .collect()
 }
 
 fn what() -> String {

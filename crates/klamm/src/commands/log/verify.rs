@@ -16,7 +16,6 @@ use klamm_log::remote::{
     RemoteStore, SegmentReader, StoreError, parse_segment_folder, partition_folder,
 };
 use klamm_metadata::TopicIdPartition;
-use klamm_operations::IntoMap;
 use klamm_operations::units::shown_bytes;
 use klamm_replica::tier::{Catalog, RemoteLog};
 use serde_json::json;
@@ -198,7 +197,7 @@ async fn offsets(
         found
             .into_iter()
             .map(|(name, at)| (name, at.offset.unwrap_or(0)))
-            .into_map()
+            .collect()
     })
 }
 

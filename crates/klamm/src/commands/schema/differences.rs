@@ -143,7 +143,7 @@ fn of_protobuf(old: &str, new: &str, found: &mut Vec<Difference>) {
             }),
     );
     // The sort is stable, so each block lists its removed statements before its added ones.
-    found.sort_by_cached_key(|difference| difference.path.clone());
+    found.sort_by(|one, other| one.path.cmp(&other.path));
 }
 
 /// Returns each line of a file as a registry keeps it, with the names of the blocks around it.

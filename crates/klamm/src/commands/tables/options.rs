@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use klamm_connect::config::Settings;
 use klamm_iceberg::unstable::{DEFAULT_TABLE, cleanup_policy, partition_count};
-use klamm_operations::IntoMap;
 use klamm_operations::tables::CONNECTOR_CLASS;
 use klamm_text::{encoding, properties};
 
@@ -397,7 +396,7 @@ pub(super) fn read_settings(path: &Path) -> Result<Settings, Failure> {
         .context(failed)?
         .into_iter()
         .map(|property| (property.key, property.value))
-        .into_map())
+        .collect())
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use clap::Args;
 use klamm_client::{CreatedTopic, NewTopic, Refusal, ResourceType};
 use klamm_config::setting::Scope;
-use klamm_operations::{IntoMap, shown, units};
+use klamm_operations::{shown, units};
 use klamm_protocol::ErrorCode;
 
 use crate::commands::config::resource::warn_of_no_effect;
@@ -113,8 +113,8 @@ impl Create {
             name: name.to_owned(),
             partitions: self.partitions,
             replication_factor: self.replication_factor,
-            assignment: (0..).zip(assignment).into_map(),
-            configs: self.config.iter().map(without_unit).into_map(),
+            assignment: (0..).zip(assignment).collect(),
+            configs: self.config.iter().map(without_unit).collect(),
         }
     }
 

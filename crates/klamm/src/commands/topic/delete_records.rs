@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use clap::Args;
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::IntoMap;
 use klamm_operations::offsets::look_up;
 use serde_json::{Value, json};
 
@@ -145,7 +144,7 @@ impl DeleteRecords {
         match self.before {
             Some(Before::Offset(offset)) => Ok(partitions
                 .map(|partition| (partition, Some(offset)))
-                .into_map()),
+                .collect()),
             Some(Before::Time(ms)) => {
                 // If no record is that young, all are deleted. The ends are read first, so that a record that is
                 // written after the lookup by time stays.
@@ -154,7 +153,7 @@ impl DeleteRecords {
                 offsets.extend(young.into_iter().filter(|(_, offset)| offset.is_some()));
                 Ok(offsets)
             }
-            _ => Ok(partitions.map(|partition| (partition, None)).into_map()),
+            _ => Ok(partitions.map(|partition| (partition, None)).collect()),
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use klamm_client::{Admin, AdminError, Outcomes, TopicPartition};
 use klamm_operations::moves::UnderWay;
 use klamm_operations::placement::Assignment;
-use klamm_operations::{Error, IntoMap, moves};
+use klamm_operations::{Error, moves};
 
 use super::stop::Stop;
 use super::{PLAN, directories, plural, replicas};
@@ -263,7 +263,7 @@ fn reasons(outcomes: Outcomes<TopicPartition, ()>) -> Reasons {
     outcomes
         .into_iter()
         .filter_map(|(partition, outcome)| Some((partition, message(&outcome.err()?))))
-        .into_map()
+        .collect()
 }
 
 fn refusal(head: &str, reasons: &Reasons) -> Stop {

@@ -116,7 +116,7 @@ pub(super) async fn start(
 async fn ask_once(admin: &Admin, open: &mut Directories) -> Result<(), Failure> {
     for (&broker, targets) in open.iter_mut() {
         let mut outcomes = admin.alter_replica_log_dirs(broker, targets).await?;
-        outcomes.sort_by_cached_key(|(partition, _)| partition.clone());
+        outcomes.sort_by_key(|(partition, _)| partition.clone());
 
         for (partition, outcome) in outcomes {
             match outcome {

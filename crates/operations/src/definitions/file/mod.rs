@@ -17,7 +17,6 @@ use klamm_config::topic_rules::split;
 
 pub use self::records::FirstRecord;
 use super::{ALL_BROKERS, Definitions, Settings};
-use crate::IntoMap;
 use crate::databases::CopyDefinition;
 
 const PROTECT_RECORDS: &str = "protect-records";
@@ -53,7 +52,7 @@ impl File {
         let rules: Option<Settings> = defaults.map(|defaults| {
             defaults
                 .extract_if(.., |name, _| split(name).is_some())
-                .into_map()
+                .collect()
         });
         Self {
             definitions,

@@ -9,7 +9,6 @@ use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 use serde::de::IgnoredAny;
 
 use super::{FileError, Result};
-use crate::IntoMap;
 
 const DEPTH_MAX: usize = 32;
 /// The bytes that anchors and aliases may copy in all. Nested aliases double them with every line.
@@ -320,6 +319,6 @@ impl Node {
         Ok(entries
             .iter()
             .map(|(key, value)| (key.as_str(), value))
-            .into_map())
+            .collect())
     }
 }

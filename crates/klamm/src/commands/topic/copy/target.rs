@@ -11,7 +11,7 @@ use klamm_client::{
     TopicPartition,
 };
 use klamm_config::setting::Scope;
-use klamm_operations::{IntoMap, shown, units};
+use klamm_operations::{shown, units};
 use klamm_reader::Boundary;
 
 use super::Side;
@@ -295,7 +295,7 @@ async fn settings(side: &Side) -> Result<Result<Settings, Refusal>, Failure> {
         entries
             .into_iter()
             .map(|entry| (entry.name.clone(), entry))
-            .into_map()
+            .collect()
     }))
 }
 
