@@ -24,7 +24,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: apt-get update && apt-get install -y --no-install-recommends python3-venv rpm libdeflate-tools
+      - run: apt-get update && apt-get install -y --no-install-recommends python3-venv rpm
       - run: rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-musl
       - run: rustup component add llvm-tools
       - run: deploy/release.py

@@ -6,8 +6,6 @@ under each of TAGS.
 
 import hashlib
 import json
-import shutil
-import subprocess
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -76,7 +74,7 @@ ACCOUNTS = {
 def image(release: Release, binary: Binary) -> Path:
     blobs = Blobs()
     plain = [files.tar(tree, release.time) for tree in (system(release, binary), klamm(release, binary))]
-    layers = [blobs.add(f"{OCI}.layer.v1.tar+gzip", compressed(layer, release)) for layer in plain]
+    layers = [blobs.add(f"{OCI}.layer.v1.tar+gzip", files.compressed(layer, release.level)) for layer in plain]
     for_oci, for_docker = [], []
     for kind in TAGS:
         tag = kind.name.format(version=release.version)
@@ -93,14 +91,6 @@ def image(release: Release, binary: Binary) -> Path:
     path = release.out / f"klamm-{release.version}-image-{binary.architecture}.tar"
     path.write_bytes(files.tar(blobs.tree | indexes, release.time))
     return path
-
-
-def compressed(layer: bytes, release: Release) -> bytes:
-    """Every node pulls the image, and libdeflate's gzip is 3 % smaller than zlib's in the same time."""
-    libdeflate = shutil.which("libdeflate-gzip")
-    if release.is_fast or not libdeflate:
-        return files.compressed(layer, release.level)
-    return subprocess.run([libdeflate, "-12", "-c"], input=layer, check=True, stdout=subprocess.PIPE).stdout
 
 
 def system(release: Release, binary: Binary) -> Tree:

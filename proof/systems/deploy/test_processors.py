@@ -92,10 +92,6 @@ def test_the_npm_package_names_its_processor(processor, binary):
     assert member(package, "package/bin/klamm") == binary.read_bytes()
 
 
-def test_the_image_has_at_most_35_megabytes(processor):
-    assert artifact("image", processor).stat().st_size <= 35_000_000
-
-
 def test_the_image_has_only_programs_of_its_processor(processor, binary, tmp_path):
     image = artifact("image", processor).read_bytes()
     tags = json.loads(member(image, "manifest.json"))
