@@ -1,4 +1,5 @@
 # Runs the parts of .ci/long that have waited longest, and commits their verdicts to proof/verdicts.md.
+# It also checks the dependencies for security advisories.
 name: long
 
 on:
@@ -13,6 +14,19 @@ permissions:
 concurrency: long
 
 jobs:
+  advisories:
+    runs-on: ubuntu-24.04
+    container: rust:1.95-bookworm
+    permissions:
+      contents: read
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/prepare
+        with:
+          cache: advisories
+      - run: .ci/licences --advisories
+
   oldest:
     runs-on: ubuntu-24.04
     container:
