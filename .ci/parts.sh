@@ -1,22 +1,40 @@
 # shellcheck shell=bash
-# Sourced by .ci/long: chooses parts, runs them, and stores their verdicts. A part is a function.
+# Sourced by .ci/long: chooses parts, runs them, and stores their verdicts. A part is a function PRODUCT/NAME.
 # The table is $KLAMM_VERDICTS, or proof/verdicts.md.
 verdicts=${KLAMM_VERDICTS:-proof/verdicts.md}
 
-# Prints what is tested, as `0.3.0 (fd11d00f)`. The table itself does not count as a change.
-tested_version() {
-  local number commit length lengths=''
-  number=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
-  commit=$(git rev-parse --short=8 HEAD)
-  [[ -z $(git status --porcelain -- . ':!proof/verdicts.md') ]] || commit+=', changed'
+# The variables that shorten a part.
+length_variables=(CHURN_SECONDS FIRE_SECONDS FUZZ_SECONDS LONG_LIFE_MINUTES SEEDS_PERCENT)
 
-  # A shortened run must not look like a whole one.
-  for length in CHURN_SECONDS FIRE_SECONDS FUZZ_SECONDS LONG_LIFE_MINUTES SEEDS_PERCENT; do
+# source_commit COMMIT: prints the last commit up to this one that changed more than the table. Otherwise committing a
+# failure would make a new version that has never failed.
+source_commit() { git log -1 --abbrev=8 --format=%h "$1" -- . ':!proof/verdicts.md'; }
+
+is_clean() { [[ -z $(git status --porcelain --untracked-files=normal -- . ':!proof/verdicts.md') ]]; }
+
+# Prints the version of the sources, as `0.3.0 (fd11d00f)`.
+tested_sources() {
+  local commit
+  commit=$(source_commit HEAD)
+  is_clean || commit+=', changed'
+  echo "$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) ($commit)"
+}
+
+tested_version() {
+  local length lengths=''
+  # A shortened run must not look like a complete one.
+  for length in "${length_variables[@]}"; do
     [[ -z ${!length:-} ]] || lengths+=", $length=${!length}"
   done
 
-  # Some parts check the binary and others the sources, so both are named.
-  echo "$number ($commit)${KLAMM_BINARY:+ with $("$KLAMM_BINARY" --version)}$lengths"
+  # Some parts check the binary and others the sources, so both are reported.
+  echo "$(tested_sources)${KLAMM_BINARY:+ with $("$KLAMM_BINARY" --version)}$lengths"
+}
+
+# store_verdict PART VERDICT SECONDS
+store_verdict() {
+  .ci/verdicts "$verdicts" store "$1" "$2" "$version" "$3"
+  printf '%-34s %-15s %7d\n' "$@" >>"$this_run/verdicts"
 }
 
 # run_part PART: stores its verdict at once, so that a run that is interrupted keeps those that it has.
@@ -36,8 +54,42 @@ run_part() {
   wait "$running" || verdict=FAILED failures=$((failures + 1))
   running=
 
-  .ci/verdicts "$verdicts" store "$1" $verdict "$version" $((SECONDS - began))
-  printf '%-18s %-7s %7d\n' "$1" $verdict $((SECONDS - began)) >>"$this_run/verdicts"
+  if [[ $verdict == passed && -n $(.ci/verdicts "$verdicts" failed "$sources" "$1") ]]; then
+    verdict='passed on rerun'
+  fi
+  store_verdict "$1" "$verdict" $((SECONDS - began))
+}
+
+# Exits unless everything that the parts will check comes from one commit.
+require_one_commit() {
+  local variable reported pattern='\(([0-9a-f]{7,40})\)'
+  is_clean || refuse 'the work tree has uncommitted changes; a release verdict is for one commit'
+  for variable in "${length_variables[@]}" KLAMM_ARTIFACTS KLAMM_STREAMS_EXAMPLES; do
+    [[ -z ${!variable:-} ]] || refuse "unset $variable; a release is checked at full length, with its own builds"
+  done
+
+  [[ -n ${KLAMM_BINARY:-} ]] || return 0
+  reported=$("$KLAMM_BINARY" --version) || refuse "cannot run $KLAMM_BINARY"
+  [[ $reported =~ $pattern && $(source_commit "${BASH_REMATCH[1]}" 2>/dev/null) == "$(source_commit HEAD)" ]] ||
+    refuse "$KLAMM_BINARY is $reported; build it from $(source_commit HEAD)"
+}
+
+# run_release PART..: passes only if all of them pass now, and none has ever failed on this commit.
+run_release() {
+  local began=$SECONDS verdict=passed part failed
+  .ci/verdicts "$verdicts" store release unfinished "$version" ''
+  for part; do
+    run_part "$part"
+    [[ $(tested_version) == "$version" ]] || refuse "the sources or the binary changed during $part; there is no verdict"
+  done
+
+  failed=$(.ci/verdicts "$verdicts" failed "$sources" "$@")
+  if [[ -n $failed ]]; then
+    printf '\nthese parts failed on %s, in this run or an earlier one:\n%s\n' "$sources" "$failed"
+    verdict=FAILED
+    failures=$(wc -l <<<"$failed")
+  fi
+  store_verdict release $verdict $((SECONDS - began))
 }
 
 # run_oldest MINUTES: runs the parts that have waited longest, until the next one would not end in time.
@@ -63,12 +115,14 @@ commit_verdicts() {
 
 refuse() { echo "$1" >&2 && exit 2; }
 
-# run_parts ARGUMENT..: acts on the command line of .ci/long, for the functions that the array `parts` names.
+# run_parts ARGUMENT..: acts on the command line of .ci/long. The array `release_parts` has the parts of `release`.
 run_parts() {
-  local minutes='' commits=false chosen=() part
+  local minutes='' commits=false lists=false is_release=false parts chosen=() matches part
+  mapfile -t parts < <(compgen -A function | grep / | LC_ALL=C sort)
   while (($#)); do
     case $1 in
-      --list) printf '%s\n' "${parts[@]:?}" && return ;;
+      release) is_release=true ;;
+      --list) lists=true ;;
       --commit) commits=true ;;
       --oldest)
         [[ ${2:-} =~ ^[0-9]+$ ]] || refuse '--oldest needs a number of minutes'
@@ -76,34 +130,52 @@ run_parts() {
         shift
         ;;
       *)
-        printf '%s\n' "${parts[@]}" | grep -qxFe "$1" || refuse "there is no part $1; the parts are: ${parts[*]}"
-        chosen+=("$1")
+        matches=()
+        for part in "${parts[@]}"; do
+          [[ $part != "$1" && $part != "$1"/* ]] || matches+=("$part")
+        done
+        ((${#matches[@]})) || refuse "there is no part or product $1; .ci/long --list prints the parts"
+        chosen+=("${matches[@]}")
         ;;
     esac
     shift
   done
+  if $is_release; then
+    ((${#chosen[@]} == 0)) || refuse 'release chooses the parts itself'
+    chosen=("${release_parts[@]:?}")
+  fi
   [[ -z $minutes || ${#chosen[@]} == 0 ]] || refuse '--oldest chooses the parts itself'
   [[ $commits == false || -z ${KLAMM_VERDICTS:-} ]] || refuse '--commit is for proof/verdicts.md, and not for KLAMM_VERDICTS'
+
+  ((${#chosen[@]})) || chosen=("${parts[@]}")
+  if $lists; then
+    printf '%s\n' "${chosen[@]}"
+    return
+  fi
+  ! $is_release || require_one_commit
 
   this_run=$(mktemp -d)
   running=
   trap '[[ -z $running ]] || kill -- "-$running"; rm -r "$this_run"' EXIT
   trap 'exit 130' INT
   trap 'exit 143' TERM HUP
+  sources=$(tested_sources)
   version=$(tested_version)
   failures=0
-  .ci/verdicts "$verdicts" keep "${parts[@]}"
+  .ci/verdicts "$verdicts" keep release "${parts[@]}"
 
-  if [[ -n $minutes ]]; then
+  if $is_release; then
+    run_release "${chosen[@]}"
+  elif [[ -n $minutes ]]; then
     run_oldest "$minutes"
   else
-    for part in "${chosen[@]:-${parts[@]}}"; do
+    for part in "${chosen[@]}"; do
       run_part "$part"
     done
   fi
 
   ! $commits || commit_verdicts
-  printf '\n%-18s %-7s %7s\n' part verdict seconds
+  printf '\n%-34s %-15s %7s\n' part verdict seconds
   cat "$this_run/verdicts"
   echo "$failures failed at $version; $verdicts has the latest verdict of every part"
   ((failures == 0))

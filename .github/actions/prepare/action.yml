@@ -17,7 +17,7 @@ runs:
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
-    # Keeps the downloaded and compiled dependencies, and none of Klamm's own crates. `.ci/long fresh` proves that the
+    # Keeps the downloaded and compiled dependencies, and none of Klamm's own crates. `.ci/long workspace/fresh-clone` proves that the
     # build needs no cache.
     - uses: Swatinem/rust-cache@v2
       with:

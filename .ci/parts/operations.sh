@@ -1,0 +1,41 @@
+# shellcheck shell=bash
+# Backups, migration, balancing and the other tools for operators.
+# shellcheck source=.ci/builds.sh
+source .ci/builds.sh
+
+# A backup in MinIO is restored, Apache Kafka is migrated, and a broker is drained under load.
+operations/restore-migrate-drain() {
+  debian curl procps
+  debian_for mvn:maven
+  conda_for minio:minio-server
+  system_python
+  build_klamm
+  KLAMM=$klamm step python3 -m harness short.test_clusters
+}
+
+# Restores of whole clusters and single topics after kills and failures of the store, and their speed and memory.
+operations/backup() {
+  debian curl faketime openssl procps time
+  debian_for mvn:maven
+  conda_for minio:minio-server
+  system_python
+  build_optimised
+  KLAMM=$optimised step python3 -m harness backup
+}
+
+# The doctor, top, export, apply and the questions on real nodes, and the move from Apache Kafka 3.9 and 4.4.
+operations/doctor-and-migration() {
+  debian curl openssl
+  debian_for mvn:maven
+  system_python
+  build_klamm
+  KLAMM=$klamm step python3 -m harness operating
+}
+
+# The planner's properties, and a cluster that grows and shrinks under load.
+operations/balancing() {
+  debian kcat procps
+  build_klamm
+  step some_tests cargo test --locked --package klamm-operations --lib balance -- --include-ignored
+  KLAMM=$klamm step python3 -m operating.grow_and_shrink
+}
