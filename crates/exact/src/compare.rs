@@ -89,13 +89,19 @@ pub(super) fn are_same(a: &AnyBatch<'_>, b: &AnyBatch<'_>) -> Result<Option<bool
     if let (AnyBatch::V2(a), AnyBatch::V2(b)) = (a, b) {
         let a = a.header();
         let b = b.header();
-        // An empty batch is left by compaction or fills a gap in a copy, so it proves nothing.
-        if a.count == 0
-            || b.count == 0
-            || a.last_offset() < b.base_offset
-            || b.last_offset() < a.base_offset
-        {
+        if a.last_offset() < b.base_offset || b.last_offset() < a.base_offset {
             return Ok(None);
+        }
+
+        // An empty batch proves nothing if compaction has left it, which keeps its offsets, or if
+        // it fills a gap in a copy, where it has one offset. Any other replaces lost records.
+        if a.count == 0 || b.count == 0 {
+            let replaces = |empty: &BatchHeader, other: &BatchHeader| {
+                let has_same_offsets = empty.base_offset == other.base_offset
+                    && empty.last_offset_delta == other.last_offset_delta;
+                other.count > 0 && empty.last_offset_delta > 0 && !has_same_offsets
+            };
+            return Ok((replaces(a, b) || replaces(b, a)).then_some(false));
         }
 
         let kept_by_compaction = |header: &BatchHeader| {
@@ -229,6 +235,9 @@ mod tests {
             ("ab-", 0, "-bc", Some(true)),
             ("a--", 0, "--c", None),
             ("abc", 0, "---", None),
+            ("abc", 1, "-", None),
+            ("abc", 0, "-----", Some(false)),
+            ("-----", 2, "c", Some(false)),
             ("abc", 3, "abc", None),
             ("abc", 0, "-bx", Some(false)),
             ("abc", 0, "ab", Some(false)),

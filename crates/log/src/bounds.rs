@@ -123,3 +123,6 @@ pub(crate) const REASON_BYTES_MAX: u64 = 4096;
 
 /// The replicas that do not exist yet and have a preferred directory.
 pub(crate) const PREFERRED_DIRECTORIES_MAX: usize = 100_000;
+
+/// A batch header has 31 bits for the distance between its first and last offset.
+pub(crate) const BATCH_OFFSETS_MAX: i64 = i32::MAX as i64;

@@ -151,6 +151,9 @@ impl MetadataPublisher {
             .condition()
             .set_refused_partitions(self.unopened.values().cloned().collect());
 
+        self.skip_lost_ends(&image, &delta.changed_partitions, &hosted)
+            .await;
+
         // Replicas in a failed directory are dropped before any of them can be given a leadership.
         offline_directories::leave_replicas(&self.replicas, &*self.dependents, &mut hosted);
         let coordinating = self.follow_leaders(&image, &delta.changed_partitions, &hosted);
@@ -450,6 +453,46 @@ impl MetadataPublisher {
         wanted
     }
 
+    /// Whether the image has this incarnation of the broker.
+    fn is_registered_in(&self, image: &MetadataImage) -> bool {
+        let node = self.replicas.node();
+        let own = image.cluster.broker(node.node_id());
+        own.is_some_and(|own| own.incarnation_id == node.incarnation_id())
+    }
+
+    /// Moves the logs that this broker is about to lead past their lost offsets. The first append
+    /// would do that too, but until then a consumer at one of those offsets would be out of range.
+    async fn skip_lost_ends(
+        &self,
+        image: &MetadataImage,
+        changed: &BTreeSet<TopicIdPartition>,
+        hosted: &HostedTopics,
+    ) {
+        if !self.is_registered_in(image) {
+            return;
+        }
+
+        let node = self.replicas.node();
+        let all = (!self.is_registered).then(|| everything(image).changed_partitions);
+        for (id, topic, local) in with_topics(image, hosted, all.as_ref().unwrap_or(changed)) {
+            let (Some(local), Some(state)) = (local, topic.partition(id.partition)) else {
+                continue;
+            };
+            if state.leader != node.node_id() || !local.must_skip_lost_end() {
+                continue;
+            }
+
+            // Another fetch from the former leader would truncate the log again.
+            self.replicas.fetchers().leave(key_of(local));
+            let partition = local.clone();
+            let leader_epoch = state.leader_epoch;
+            let skip = move || partition.skip_lost_end(leader_epoch);
+            if let Ok(Some(loss)) = node.environment().blocking(skip).await {
+                repair::tell_of_loss(&self.replicas, local, &loss);
+            }
+        }
+    }
+
     /// Applies the leaders and ISRs of the changed partitions, and starts or stops their fetchers.
     /// Returns the changes that the coordinators must learn of.
     fn follow_leaders(
@@ -459,8 +502,7 @@ impl MetadataPublisher {
         hosted: &HostedTopics,
     ) -> Vec<LeadershipChange> {
         let mut coordinating = Vec::new();
-        let own = image.cluster.broker(self.replicas.node().node_id());
-        if own.is_none_or(|own| own.incarnation_id != self.replicas.node().incarnation_id()) {
+        if !self.is_registered_in(image) {
             // The image predates this incarnation's registration, so its leaderships are stale. The
             // first image with the registration is applied to all partitions.
             self.is_registered = false;

@@ -9,6 +9,7 @@ mod franz_go;
 mod hanging_fetchers;
 mod membership;
 mod pipelines;
+mod power_cut;
 mod producers;
 mod replicated;
 mod replication;

@@ -94,11 +94,11 @@ impl LogDirs {
             tracing::error!("cannot write the topic id: {error}");
         }
 
-        // The log has lost committed records at its end, and has no source for them. It goes on behind their offsets,
-        // or a group that has committed those would skip new records. The listener learns of the missing offsets.
+        // The log has lost committed records at its end, and no leader will send them again. They
+        // become a hole, so that the repair looks for them in tiered storage.
         if claim.is_alone && !claim.is_mirrored && replica.log.is_short() {
             if let Err(error) = replica.log.pass_lost_end(now_ms) {
-                tracing::warn!("{partition}: new records get the offsets of lost ones: {error}");
+                tracing::warn!("{partition}: cannot start a repair of the log end: {error}");
             }
             self.flaw_listener.tell();
         }

@@ -144,7 +144,7 @@ pub enum AppendError {
 
 impl Log {
     /// Appends batches that passed validation, giving them offsets from the log end on. All or none are
-    /// appended. Several batches are written with one call.
+    /// appended. Several batches are written with one call. Lost offsets are never reused.
     pub fn append_as_leader(
         &self,
         batches: &[AcceptedBatch<'_>],
@@ -157,6 +157,7 @@ impl Log {
             return Ok(duplicate);
         }
 
+        self.skip_lost_offsets_locked(&mut state, how.leader_epoch, how.now_ms)?;
         let batches = Batches::stamped(batches, self.log_end_offset(), how.leader_epoch)?;
         let segment_bytes = self.config.load().segment_bytes;
         if batches.bytes > segment_bytes {
@@ -255,7 +256,7 @@ impl Log {
         result.ok_or(AppendError::Empty)
     }
 
-    fn lock_for_append(
+    pub(super) fn lock_for_append(
         &self,
         leader_epoch: i32,
     ) -> Result<parking_lot::MutexGuard<'_, LockedState>, AppendError> {
@@ -299,7 +300,7 @@ impl Log {
 
     /// Writes batches at the log end. Everything that can refuse them comes before the write, and
     /// readers see them only after their state is complete.
-    fn append(
+    pub(super) fn append(
         &self,
         state: &mut LockedState,
         batches: &Batches<'_>,

@@ -240,6 +240,16 @@ impl Flaws {
         self.list.lock().clone()
     }
 
+    /// Returns the offset after the last lost one, or 0. Every append of a leader calls it.
+    pub(super) fn loss_end(&self) -> i64 {
+        if self.is_empty() {
+            return 0;
+        }
+        let list = self.list.lock();
+        let ends = list.of_kind(FlawKind::is_loss).map(|loss| loss.offsets.end);
+        ends.max().unwrap_or(0)
+    }
+
     /// Returns whether `change` has changed anything.
     fn change(&self, change: impl FnOnce(&mut FlawList)) -> bool {
         let mut list = self.list.lock();
@@ -366,8 +376,7 @@ impl Log {
         self.change_flaws(&self.lock(), |flaws| flaws.add(flaw))
     }
 
-    /// Turns the lost end of an only replica into a hole, so that new records do not get those offsets. A group that
-    /// has committed them would skip the new records.
+    /// Turns the lost end of an only replica into a hole, which tiered storage may still fill.
     pub(crate) fn pass_lost_end(&self, now_ms: i64) -> Result<(), StorageError> {
         // The lock comes first, so that no append passes the lost end after it was looked at.
         let mut state = self.lock();

@@ -25,6 +25,7 @@ mod inventory;
 mod join;
 mod journaled;
 mod listing;
+mod lost_end;
 mod neighbours;
 mod offsets;
 mod open;

@@ -219,7 +219,7 @@ impl Log {
         if offset < self.local_log_start_offset() {
             return Some(self.local_log_start_offset());
         }
-        // A leader that has lost its end has given those offsets to new records, so a loss alone proves nothing.
+        // Release 0.3.0 gave lost offsets to new records, so a loss alone proves nothing.
         let flaws = self.flaws().into_iter();
         let mut holes = flaws.filter(|flaw| flaw.kind.is_hole() && flaw.offsets.contains(&offset));
         holes.next().map(|hole| hole.offsets.end)

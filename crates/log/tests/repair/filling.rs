@@ -65,11 +65,21 @@ fn without_epochs(bytes: &[u8]) -> Vec<(i64, &[u8])> {
 
 #[test]
 fn any_damage_to_a_stopped_copy_gives_no_wrong_record_and_is_repaired() {
+    damage_and_repair(90);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_any_damage_to_a_stopped_copy_gives_no_wrong_record_and_is_repaired() {
+    damage_and_repair(600);
+}
+
+fn damage_and_repair(seed_count: u64) {
     let source = Node::filled();
     let (all, aborted) = source.consume();
     assert_eq!(aborted.len(), 2);
 
-    for seed in 0..600 {
+    for seed in 0..seed_count {
         let mut random = Random::new(seed);
         let node = Node::filled();
         let is_clean = seed % 3 == 0;

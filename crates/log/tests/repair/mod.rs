@@ -2,6 +2,7 @@
 
 mod checks;
 mod filling;
+mod lost_end;
 mod missing;
 
 use std::path::{Path, PathBuf};

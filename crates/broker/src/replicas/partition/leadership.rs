@@ -124,6 +124,26 @@ impl Partition {
         **self.leadership.load()
     }
 
+    /// Whether this replica has lost offsets to skip before it begins to lead. A mirror copies the
+    /// lost records again instead.
+    pub(crate) fn must_skip_lost_end(&self) -> bool {
+        self.log().has_lost_end()
+            && !self.leadership().is_here
+            && !self.mirror_role().is_some_and(MirrorRole::is_mirrored)
+    }
+
+    /// Moves the log end past the lost offsets, before this broker leads in `leader_epoch`. Returns
+    /// the loss if it is new. Waits for the disk.
+    pub(crate) fn skip_lost_end(&self, leader_epoch: i32) -> Option<Flaw> {
+        // The lock excludes a late response of the former leader.
+        let _leader = self.leader.lock();
+        let log = self.log.load();
+        let loss = log.settle_end();
+        self.note_outcome(&log.skip_lost_offsets(leader_epoch, self.environment.clock.now_ms()));
+        self.check_log();
+        loss
+    }
+
     /// Applies the partition's state from the metadata. A state of an older leader epoch is
     /// ignored.
     pub(crate) fn follow(
