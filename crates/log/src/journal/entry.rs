@@ -145,7 +145,12 @@ pub(super) fn has_later_write(rest: &[u8], generations: &RangeInclusive<u64>) ->
         from.get(..length_of(from)?)
     };
 
-    let pairs = (0..rest.len())
+    // Most of a file is preallocated zeros. No entry begins there, because its length is never zero.
+    let zeros = [0; 4096];
+    let blocks = rest.rchunks(zeros.len());
+    let unused_bytes = blocks.take_while(|block| *block == zeros).count() * zeros.len();
+
+    let pairs = (0..rest.len() - unused_bytes)
         .filter_map(|at| entry_at(at).and_then(|entry| Some((entry, entry_at(at + entry.len())?))));
     pairs
         .filter(|(_, next)| next[KIND_AT] & BEGINS_WRITE != 0)

@@ -475,7 +475,10 @@ impl File for SimulatedFile {
 
     fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         self.run(Operation::Write, |machine, verdict| {
-            let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+            let mut bytes = Vec::new();
+            for part in parts {
+                bytes.extend_from_slice(part);
+            }
 
             let grows = (position + bytes.len() as u64).saturating_sub(machine.nodes.size(self.id));
             let room = machine

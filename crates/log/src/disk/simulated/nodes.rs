@@ -162,7 +162,7 @@ impl Nodes {
         let start = position as usize;
         let end = start + bytes.len();
         if content.live.len() < end {
-            content.live.resize(end, 0);
+            set_length(&mut content.live, end);
         }
         content.live[start..end].copy_from_slice(bytes);
         content
@@ -177,7 +177,7 @@ impl Nodes {
         };
         let first = content.live.len().min(size as usize) / block;
         let last = content.live.len().max(size as usize) / block;
-        content.live.resize(size as usize, 0);
+        set_length(&mut content.live, size as usize);
         content.unsynced_blocks.extend(first..=last);
     }
 
@@ -197,7 +197,7 @@ impl Nodes {
         };
 
         let size = content.live.len();
-        content.durable.resize(size, 0);
+        set_length(&mut content.durable, size);
         for at in std::mem::take(&mut content.unsynced_blocks) {
             let range = (at * block).min(size)..((at + 1) * block).min(size);
             content.durable[range.clone()].copy_from_slice(&content.live[range]);
@@ -354,7 +354,7 @@ impl Content {
         let size = (short + random.below(blocks + 1) as usize * block).min(long);
 
         let mut kept = std::mem::take(&mut self.durable);
-        kept.resize(size, 0);
+        set_length(&mut kept, size);
         for at in std::mem::take(&mut self.unsynced_blocks) {
             let range = (at * block).min(size)..((at + 1) * block).min(size).min(self.live.len());
             if random.coin() && !range.is_empty() {
@@ -365,4 +365,11 @@ impl Content {
         self.live.clone_from(&kept);
         self.durable = kept;
     }
+}
+
+/// Truncates a file's content or extends it with zeros. In an unoptimised build, `Vec::resize`
+/// makes several calls for each byte.
+fn set_length(content: &mut Vec<u8>, length: usize) {
+    content.truncate(length);
+    content.append(&mut vec![0; length - content.len()]);
 }
