@@ -6,6 +6,7 @@
 )]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,13 +15,19 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use klamm_sim::{
-    Explorer, Focus, Outcome, Plant, Scenario, Shape, Suite, Variation, Without, plants, shrunk,
-    simulate,
+    Explorer, Focus, KeptRuns, Outcome, Plant, Scenario, Shape, Suite, Variation, Without, plants,
+    shrunk, simulate,
 };
 use parking_lot::Mutex;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// A search chooses so many runs at a time, whatever the number of threads.
+const ROUND_RUNS: u64 = 8;
+
+/// The number of seeds in the suggested repair command.
+const REPAIR_SEEDS: u64 = 2000;
 
 /// Simulates a cluster with its clients and misfortunes, once for each seed.
 #[derive(Parser)]
@@ -55,12 +62,15 @@ struct Arguments {
     /// Other misfortunes from a time on, as MILLISECONDS:NUMBER.
     #[arg(long, value_delimiter = ',', value_parser = parse_variation)]
     vary: Vec<Variation>,
-    /// Run clusters with the seeds, vary the runs that reach rare states, and write the flags of the best to this file.
+    /// Run clusters with the seeds, vary the runs that reach rare states, and add the states and the best runs to this file.
     #[arg(long, value_name = "FILE")]
     explore: Option<PathBuf>,
-    /// Repeat the runs in a file that --explore has written.
+    /// Repeat the runs in a file that --explore has written, and fail if they miss one of its states.
     #[arg(long, value_name = "FILE")]
     kept: Option<PathBuf>,
+    /// With --kept, search with the seeds until the lost states are reached again, and update the file's runs.
+    #[arg(long, requires = "kept")]
+    repair: bool,
     /// A bug to plant; the seeds run until one finds it.
     #[arg(long, value_parser = parse_plant)]
     plant: Option<Plant>,
@@ -131,9 +141,9 @@ fn main() -> ExitCode {
             &CleanVerdicts::default(),
         )
     } else if let Some(file) = &arguments.explore {
-        explore(&arguments, file)
+        is_success(file, explore(&arguments, file))
     } else if let Some(file) = &arguments.kept {
-        run_kept(&arguments, file)
+        is_success(file, run_kept(&arguments, file))
     } else {
         run_clean(&arguments)
     };
@@ -257,54 +267,136 @@ fn run_clean(arguments: &Arguments) -> bool {
     failed.is_none()
 }
 
-fn explore(arguments: &Arguments, file: &Path) -> bool {
-    let explorer = Mutex::new(Explorer::default());
-    let failed = run_all(arguments.threads, arguments.seeds(), false, |number| {
-        let scenario = explorer.lock().next(number);
-        run(arguments, &scenario)
-            .map(|outcome| explorer.lock().note(&scenario, &outcome))
-            .is_some()
-    });
-    let explorer = explorer.into_inner();
-    let ((states, rare), cover) = (explorer.counts(), explorer.cover());
-    println!(
-        "{states} states were reached, of which {rare} are rare; {} runs reach them all",
-        cover.len()
-    );
-    let written = std::fs::write(
-        file,
-        cover
-            .iter()
-            .map(|scenario| scenario.flags() + "\n")
-            .collect::<String>(),
-    );
-    written
+/// Prints the error, if there is one.
+fn is_success(file: &Path, result: Result<(), Box<dyn Error>>) -> bool {
+    result
         .inspect_err(|error| eprintln!("{}: {error}", file.display()))
         .is_ok()
-        && failed.is_none()
 }
 
-fn run_kept(arguments: &Arguments, file: &Path) -> bool {
-    let text =
-        std::fs::read_to_string(file).inspect_err(|error| eprintln!("{}: {error}", file.display()));
-    let parse = |line: &str| {
-        Arguments::parse_from(["klamm-sim"].into_iter().chain(line.split_whitespace()))
+fn explore(arguments: &Arguments, file: &Path) -> Result<(), Box<dyn Error>> {
+    let (mut kept, mut explorer) = if file.exists() {
+        replay(arguments, file)?
+    } else {
+        Default::default()
     };
-    let kept: Vec<_> = text.unwrap_or_default().lines().map(parse).collect();
-    let explorer = Mutex::new(Explorer::default());
-    let failed = run_all(arguments.threads, 0..kept.len() as u64, false, |line| {
-        let flags = &kept[line as usize];
-        let scenario = flags.scenario(flags.seeds().start, None);
-        run(arguments, &scenario)
-            .map(|outcome| explorer.lock().note(&scenario, &outcome))
-            .is_some()
-    });
-    println!(
-        "{} kept runs have reached {} states",
-        kept.len(),
-        explorer.lock().counts().0
+
+    let mut have_passed = true;
+    for round in rounds(arguments.seeds()) {
+        let scenarios = Vec::from_iter(round.map(|number| explorer.next(number)));
+        have_passed &= run_and_note(arguments, &scenarios, &mut explorer);
+    }
+
+    kept.add_states(&explorer);
+    kept.choose_runs(&explorer);
+    std::fs::write(file, kept.to_string())?;
+    if !have_passed {
+        return Err("a run of the search has failed".into());
+    }
+    check_states(file, &kept, &explorer, arguments.seeds().end)
+}
+
+fn run_kept(arguments: &Arguments, file: &Path) -> Result<(), Box<dyn Error>> {
+    let (mut kept, mut explorer) = replay(arguments, file)?;
+    if !arguments.repair {
+        return check_states(file, &kept, &explorer, /* next_seed */ 0);
+    }
+
+    for round in rounds(arguments.seeds()) {
+        let lost = kept.lost_states(&explorer);
+        if lost.is_empty() {
+            break;
+        }
+        println!("seeds {round:?}: searching for {} states", lost.len());
+        let scenarios = Vec::from_iter(round.map(|number| explorer.next_towards(&lost, number)));
+        if !run_and_note(arguments, &scenarios, &mut explorer) {
+            return Err("a run of the search has failed".into());
+        }
+
+        // An interrupted search keeps what it has found.
+        if kept.lost_states(&explorer) != lost {
+            kept.choose_runs(&explorer);
+            std::fs::write(file, kept.to_string())?;
+        }
+    }
+    check_states(file, &kept, &explorer, arguments.seeds().end)
+}
+
+/// Repeats the runs of a file. A failing run is an error, so that no search replaces it.
+fn replay(arguments: &Arguments, file: &Path) -> Result<(KeptRuns, Explorer), Box<dyn Error>> {
+    let text = std::fs::read_to_string(file)?;
+    let kept = KeptRuns::parse(&text)
+        .map_err(|line| format!("`{line}` must begin with `run`, `pinned` or `state`"))?;
+
+    let mut scenarios = Vec::new();
+    for flags in kept.runs() {
+        let words = ["klamm-sim"].into_iter().chain(flags.split_whitespace());
+        let parsed = Arguments::try_parse_from(words)?;
+        scenarios.push(parsed.scenario(parsed.seeds().start, None));
+    }
+
+    let mut explorer = Explorer::default();
+    if !run_and_note(arguments, &scenarios, &mut explorer) {
+        return Err("a kept run has failed".into());
+    }
+    Ok((kept, explorer))
+}
+
+/// Fails with the lost states, and the command that searches for them from `next_seed` on.
+fn check_states(
+    file: &Path,
+    kept: &KeptRuns,
+    explorer: &Explorer,
+    next_seed: u64,
+) -> Result<(), Box<dyn Error>> {
+    let state_count = kept.state_count();
+    if state_count == 0 {
+        return Err("the file has no states; add them with --explore".into());
+    }
+    let lost = kept.lost_states(explorer);
+    if lost.is_empty() {
+        let run_count = kept.runs().count();
+        println!("{run_count} kept runs reach all {state_count} states");
+        return Ok(());
+    }
+
+    let message = format!(
+        "the runs no longer reach {} of {state_count} states:\n  {}\n\
+         To search for runs that do:\n  \
+         cargo run --profile sim -p klamm-sim -- --kept {} --repair --seeds {:?}\n\
+         If a state has become impossible, delete its line and explain why in the commit.",
+        lost.len(),
+        lost.join("\n  "),
+        file.display(),
+        next_seed..next_seed + REPAIR_SEEDS,
     );
-    !kept.is_empty() && failed.is_none()
+    Err(message.into())
+}
+
+fn rounds(seeds: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    let end = seeds.end;
+    seeds
+        .step_by(ROUND_RUNS as usize)
+        .map(move |start| start..end.min(start + ROUND_RUNS))
+}
+
+/// Returns whether all scenarios pass. The explorer gets them in the given order, so that its
+/// choices do not depend on which thread finishes first.
+fn run_and_note(arguments: &Arguments, scenarios: &[Scenario], explorer: &mut Explorer) -> bool {
+    let reached = Mutex::new(BTreeMap::new());
+    let indexes = 0..scenarios.len() as u64;
+    let failed = run_all(arguments.threads, indexes, false, |index| {
+        let Some(outcome) = run(arguments, &scenarios[index as usize]) else {
+            return false;
+        };
+        reached.lock().insert(index as usize, outcome.states);
+        true
+    });
+
+    for (index, states) in reached.into_inner() {
+        explorer.note(&scenarios[index], &states);
+    }
+    failed.is_none()
 }
 
 /// Runs the seeds; returns the first for which `run` says no, and stops with it if `is_over_then`.

@@ -2,6 +2,7 @@
 //! is worth keeping.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use klamm_metadata::MetadataImage;
 use klamm_metadata::partition::LeaderRecoveryState;
@@ -23,6 +24,39 @@ pub struct PartitionSituation {
     /// Of its replicas' brokers.
     fenced: usize,
     is_any_stopping: bool,
+}
+
+/// The state's name in the file of kept runs. Similar states share most of their words.
+impl fmt::Display for PartitionSituation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            is_internal,
+            in_sync,
+            eligible,
+            has_leader,
+            has_last_known_leader,
+            is_moving,
+            is_recovering,
+            fenced,
+            is_any_stopping,
+        } = *self;
+        write!(f, "isr={in_sync} elr={eligible} fenced={fenced}")?;
+
+        let words = [
+            (!has_leader, "leaderless"),
+            (has_last_known_leader, "last-known-leader"),
+            (is_moving, "reassigning"),
+            (is_recovering, "recovering"),
+            (is_any_stopping, "shutting-down"),
+            (is_internal, "internal"),
+        ];
+        for (applies, word) in words {
+            if applies {
+                write!(f, " {word}")?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Adds the states of an image.

@@ -19,7 +19,7 @@ fn run(seed: u64) -> Outcome {
 const REPEATED: [u64; 8] = [10, 11, 12, 13, 14, 15, 16, 17];
 
 #[test]
-#[ignore = "takes minutes; `.ci/long slow` runs it"]
+#[ignore = "takes minutes; `.ci/long workspace/ignored-tests` runs it"]
 fn a_seed_gives_the_same_trace_twice() {
     for seed in REPEATED {
         assert_eq!(run(seed), run(seed), "seed {seed}");
@@ -28,7 +28,7 @@ fn a_seed_gives_the_same_trace_twice() {
 
 /// Of clusters as well.
 #[test]
-#[ignore = "takes minutes; `.ci/long slow` runs it"]
+#[ignore = "takes minutes; `.ci/long workspace/ignored-tests` runs it"]
 fn a_cluster_gives_the_same_trace_twice() {
     for shape in [Shape::Three, Shape::Five, Shape::Separate] {
         let run = || {
@@ -47,7 +47,17 @@ fn a_cluster_gives_the_same_trace_twice() {
 /// Another process has other hash seeds, other addresses, and other times.
 #[test]
 fn a_seed_gives_the_same_trace_in_another_process() {
-    for seed in REPEATED {
+    compare_with_another_process(&REPEATED[..1]);
+}
+
+#[test]
+#[ignore = "stress: simulates each remaining suite twice"]
+fn stress_a_seed_gives_the_same_trace_in_another_process() {
+    compare_with_another_process(&REPEATED[1..]);
+}
+
+fn compare_with_another_process(seeds: &[u64]) {
+    for &seed in seeds {
         let program = env!("CARGO_BIN_EXE_klamm-sim");
         let output = Command::new(program)
             .args(["--seed", &seed.to_string()])
@@ -63,7 +73,7 @@ fn a_seed_gives_the_same_trace_in_another_process() {
 }
 
 #[test]
-#[ignore = "takes minutes; `.ci/long slow` runs it"]
+#[ignore = "takes minutes; `.ci/long workspace/ignored-tests` runs it"]
 fn nothing_goes_wrong_in_a_few_seeds() {
     for seed in 0..8 {
         let outcome = run(seed);
@@ -84,7 +94,8 @@ fn a_failing_run_gets_shorter_and_still_fails() {
         suite: Suite::Records,
         ..scenario(1)
     };
-    let (shorter, outcome) = klamm_sim::shrunk(&whole, std::time::Duration::from_secs(120));
+    // The search finishes by itself. A deadline would cut it short on a busy machine.
+    let (shorter, outcome) = klamm_sim::shrunk(&whole, std::time::Duration::from_hours(1));
     assert!(!outcome.recorded.violations.is_empty());
     assert!(shorter.without.clients.len() > 2, "{:?}", shorter.without);
     assert_eq!(simulate(&shorter), outcome, "it can be repeated");
@@ -107,4 +118,37 @@ fn a_broken_invariant_of_a_machine_fails_the_run() {
             .any(|violation| violation.contains("the leader is in sync"))
     };
     assert!((0..10).any(is_found));
+}
+
+#[test]
+fn kept_runs_fail_when_they_miss_a_stored_state() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("kept.txt");
+    let run_program = |flags: &str| {
+        let output = Command::new(env!("CARGO_BIN_EXE_klamm-sim"))
+            .current_dir(&directory)
+            .args(flags.split(' '))
+            .output()
+            .unwrap();
+        let errors = String::from_utf8(output.stderr).unwrap();
+        (output.status.code(), errors)
+    };
+
+    std::fs::write(&file, "").unwrap();
+    let (code, errors) = run_program("--kept kept.txt");
+    assert!(code == Some(1) && errors.contains("no states"), "{errors}");
+
+    let reached = "run --suite records --focus power --seed 1\nstate isr=1 elr=0 fenced=0\n";
+    std::fs::write(&file, reached).unwrap();
+    assert_eq!(run_program("--kept kept.txt"), (Some(0), String::new()));
+
+    std::fs::write(&file, format!("{reached}state isr=9 elr=0 fenced=0\n")).unwrap();
+    let (code, errors) = run_program("--kept kept.txt");
+    assert_eq!(code, Some(1));
+    for expected in [
+        "1 of 2 states:\n  isr=9 elr=0 fenced=0\n",
+        "--kept kept.txt --repair",
+    ] {
+        assert!(errors.contains(expected), "{errors}");
+    }
 }
