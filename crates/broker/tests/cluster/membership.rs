@@ -344,7 +344,10 @@ fn a_broker_that_stops_hands_its_leaderships_over() {
         (partition.leader_id, partition.error_code),
         (other, ErrorCode::NONE)
     );
-    assert_eq!(cluster.alive(other), [other]);
+
+    // A controlled shutdown waits until the other brokers know the new leaders. The fencing is a
+    // later record, which they may fetch after the broker has exited.
+    until("it is fenced", || cluster.alive(other) == [other]);
     cluster.start_all(&[leader]);
     until("it is back", || cluster.alive(other) == [2, 3]);
 }
