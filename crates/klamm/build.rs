@@ -16,13 +16,18 @@ const MERGE_IDENTICAL_FUNCTIONS: &str = "-Wl,--icf=all";
 /// of 2.9 MB. The loader of glibc knows this form since 2.36.
 const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
 
+/// An unoptimised binary has hundreds of thousands of relocations, which take half the CPU time of
+/// a short command. Optimised builds stay position-independent, for address randomisation.
+const FIXED_ADDRESSES: &str = "-no-pie";
+
 fn main() {
-    name_version();
+    name_commit();
     list_pages();
 
     let opt_level = std::env::var("OPT_LEVEL").unwrap_or_default();
     println!("cargo::rustc-env=KLAMM_OPT_LEVEL={opt_level}");
     if opt_level == "0" {
+        link_with_if_it_runs(FIXED_ADDRESSES);
         return;
     }
 
@@ -30,14 +35,18 @@ fn main() {
         println!("cargo::rustc-link-arg-bins={MERGE_IDENTICAL_FUNCTIONS}");
     }
 
-    // Only this machine's loader can be asked, so a binary for another target stays as it is.
+    link_with_if_it_runs(PACK_RELOCATIONS);
+}
+
+/// Only this machine's loader can be tested, so a binary for another target stays as it is.
+fn link_with_if_it_runs(argument: &str) {
     let is_native = std::env::var_os("TARGET") == std::env::var_os("HOST");
-    if is_native && link_probe(PACK_RELOCATIONS).is_some_and(|probe| runs(&probe)) {
-        println!("cargo::rustc-link-arg-bins={PACK_RELOCATIONS}");
+    if is_native && link_probe(argument).is_some_and(|probe| runs(&probe)) {
+        println!("cargo::rustc-link-arg-bins={argument}");
     }
 }
 
-/// Writes the table of `commands/manual.rs`: each page of the manual's summary, in its order.
+/// Writes the table of `klamm manual`: each page of the manual's summary, in its order.
 ///
 /// The folder `manual` is a link to `docs`, so that a packed crate has the pages too.
 fn list_pages() {
@@ -96,9 +105,8 @@ fn link_probe(argument: &str) -> Option<PathBuf> {
     is_linked.then(|| folder.join("probe"))
 }
 
-/// Tells the binary its version and commit. The commit is `KLAMM_COMMIT` if that is set, and
-/// otherwise git's.
-fn name_version() {
+/// Tells the binary its commit: `KLAMM_COMMIT` if that is set, and otherwise git's.
+fn name_commit() {
     println!("cargo::rerun-if-env-changed=KLAMM_COMMIT");
     let mut commit = std::env::var("KLAMM_COMMIT")
         .ok()
@@ -119,12 +127,9 @@ fn name_version() {
         }
     }
 
-    let mut version = env!("CARGO_PKG_VERSION").to_owned();
     if let Some(commit) = commit {
         println!("cargo::rustc-env=KLAMM_BUILT_FROM={commit}");
-        version = format!("{version} ({commit})");
     }
-    println!("cargo::rustc-env=KLAMM_VERSION={version}");
 }
 
 fn git(arguments: &[&str]) -> Option<String> {

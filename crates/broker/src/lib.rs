@@ -54,5 +54,5 @@ pub use server::registration::RegistrationError;
 pub use server::storage::DirectoryError;
 pub use server::{Server, StartError, start, start_with_progress, start_with_store};
 pub use tier::segment_objects;
-pub use version::{VERSION_SETTING, set_commit};
+pub use version::{VERSION_SETTING, set_commit, text as version};
 pub use worker_threads::WorkerThreads;

@@ -15,7 +15,7 @@ pub fn set_commit(commit: &'static str) {
 }
 
 /// Returns `0.4.0 (fd11d00f)`, or the number alone if the program names no commit.
-pub(crate) fn text() -> String {
+pub fn text() -> String {
     let number = env!("CARGO_PKG_VERSION");
     COMMIT.get().map_or_else(
         || number.to_owned(),

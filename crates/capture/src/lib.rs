@@ -42,6 +42,3 @@ pub fn plugins() -> Vec<Plugin> {
     ];
     by_database.into_iter().flatten().collect()
 }
-
-#[cfg(all(test, feature = "all"))]
-mod tests;

@@ -131,20 +131,22 @@ pub mod network {
     pub use klamm_net::{AsyncStream, BoxFuture, Listener, Network, Stream, TcpNetwork};
 }
 
-#[doc = include_str!("../guides/README.md")]
+// Only rustdoc reads the pages, so that an edit of the manual does not recompile this crate.
+#[cfg_attr(doc, doc = include_str!("../guides/README.md"))]
+#[cfg_attr(not(doc), allow(missing_docs))]
 pub mod guide {
-    #[doc = include_str!("../guides/producer.md")]
+    #[cfg_attr(doc, doc = include_str!("../guides/producer.md"))]
     pub mod producer {}
-    #[doc = include_str!("../guides/consumer.md")]
+    #[cfg_attr(doc, doc = include_str!("../guides/consumer.md"))]
     pub mod consumer {}
-    #[doc = include_str!("../guides/groups.md")]
+    #[cfg_attr(doc, doc = include_str!("../guides/groups.md"))]
     pub mod groups {}
-    #[doc = include_str!("../guides/transactions.md")]
+    #[cfg_attr(doc, doc = include_str!("../guides/transactions.md"))]
     pub mod transactions {}
-    #[doc = include_str!("../guides/shares.md")]
+    #[cfg_attr(doc, doc = include_str!("../guides/shares.md"))]
     pub mod shares {}
-    #[doc = include_str!("../guides/admin.md")]
+    #[cfg_attr(doc, doc = include_str!("../guides/admin.md"))]
     pub mod admin {}
-    #[doc = include_str!("../guides/from-rdkafka.md")]
+    #[cfg_attr(doc, doc = include_str!("../guides/from-rdkafka.md"))]
     pub mod from_rdkafka {}
 }

@@ -168,10 +168,10 @@ pub fn classify(name: &str) -> Name {
 
 /// Returns the setting that a name of the table, or a name for one listener, stands for.
 pub(crate) fn setting_of(name: &str) -> Option<&'static Setting> {
-    match classify(name) {
-        Name::Known(setting) | Name::OfListener(setting) => Some(setting),
-        Name::OfAuthorizer | Name::OfPlugin | Name::Removed | Name::Unknown(_) => None,
-    }
+    // `classify` would also search the whole table for a similar name.
+    table::find(Scope::Broker, name)
+        .or_else(|| listener_setting(name))
+        .or_else(|| rule_clause::is_clause(name).then_some(rule_clause::CLAUSE))
 }
 
 /// Whether Klamm acts on this setting if it is set for one listener. It does for those of TLS and

@@ -50,8 +50,7 @@ impl Connect {
         let url = Url::parse(url)
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"))?;
-        let http = klamm_http::client_builder_for(url.as_str())
-            .redirect(reqwest::redirect::Policy::none());
+        let http = klamm_http::client_builder().redirect(reqwest::redirect::Policy::none());
         Some(Self {
             http: http.timeout(CALL_TIMEOUT).build().ok()?,
             url,

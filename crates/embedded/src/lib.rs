@@ -8,7 +8,6 @@
 //! It is the real broker on threads of its own, with a temporary folder and a free port, so it works with any
 //! client and any runtime. Dropping the value ends the threads and removes the folder.
 
-mod disk;
 #[cfg(feature = "faults")]
 pub mod faults;
 mod node;
@@ -21,7 +20,9 @@ use tempfile::TempDir;
 use self::node::{Node, Port};
 use self::nodes::Nodes;
 
-#[doc = include_str!("../guides/embedded.md")]
+// Only rustdoc reads the pages, so that an edit of the manual does not recompile this crate.
+#[cfg_attr(doc, doc = include_str!("../guides/embedded.md"))]
+#[cfg_attr(not(doc), allow(missing_docs))]
 pub mod guide {}
 
 /// One broker, which is its own controller.
@@ -119,6 +120,11 @@ impl Cluster {
             ));
         }
 
+        // Only this workspace's tests queue up. A user's program may need all its clusters at once.
+        if klamm_invariants::mode() == klamm_invariants::Mode::Abort {
+            klamm_system::descriptors::admit_test();
+        }
+
         let folder = tempfile::Builder::new().prefix("klamm-").tempdir()?;
         // These are the controllers' ports. Every node's settings list them all, so they are reserved first.
         let ports = (0..count)
@@ -194,6 +200,8 @@ fn defaults(count: usize) -> Vec<String> {
         "group.streams.initial.rebalance.delay.ms=0".to_owned(),
         "controller.quorum.election.timeout.ms=200".to_owned(),
         "klamm.worker.threads=1".to_owned(),
+        // A busy test machine makes any disk look unresponsive.
+        "klamm.disk.timeout.ms=0".to_owned(),
     ];
 
     for topic in [

@@ -241,7 +241,7 @@ async fn serve(
 fn environment(threads: &Threads) -> Environment {
     Environment {
         network: Arc::new(klamm_net::TcpNetwork),
-        disk: Arc::new(crate::disk::UnsyncedDisk),
+        disk: Arc::new(klamm_node::ScratchDisk),
         clock: Arc::new(SystemClock),
         random: Arc::new(SystemRandom),
         executors: threads.0.clone(),

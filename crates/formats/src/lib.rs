@@ -1,4 +1,4 @@
-//! The formats of data that Klamm reads and writes: JSON that keeps its digits, Avro, and Parquet's columns.
+//! The formats of data that Klamm reads and writes: JSON that keeps its digits, and Avro.
 //!
 //! These items serve Klamm's own crates. They may change in any release.
 //!
@@ -13,9 +13,6 @@ pub mod footprint;
 pub mod given;
 pub mod json;
 pub mod limits;
-#[cfg(feature = "parquet")]
-#[allow(missing_docs)]
-pub mod parquet;
 
 mod error;
 mod key;

@@ -1,12 +1,18 @@
 //! HTTP clients that use the same cryptography, root certificates and resolver as the rest of Klamm.
+//!
+//! They use the proxies in the environment for all hosts except loopback.
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hyper_util::client::proxy::matcher::Matcher;
 use klamm_net::tls::{self, TlsConnector};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{HeaderMap, RETRY_AFTER};
+use reqwest::{Proxy, Url};
 
-use crate::requester::is_loopback;
+use crate::requester::proxy_for;
 
 /// Returns a builder for a client that trusts the machine's root certificates.
 ///
@@ -14,17 +20,6 @@ use crate::requester::is_loopback;
 /// `https://` fails at the handshake. The builder's own options for TLS have no effect.
 pub fn client_builder() -> reqwest::ClientBuilder {
     builder().tls_backend_preconfigured(tls::machine_config())
-}
-
-/// Returns a builder like [`client_builder`] for a client of one server. It reaches loopback without a proxy.
-pub fn client_builder_for(url: &str) -> reqwest::ClientBuilder {
-    let is_local =
-        reqwest::Url::parse(url).is_ok_and(|url| url.host_str().is_some_and(is_loopback));
-    if is_local {
-        client_builder().no_proxy()
-    } else {
-        client_builder()
-    }
 }
 
 /// Returns a builder like [`client_builder`] that takes further authorities and an identity. reqwest needs a
@@ -45,7 +40,27 @@ pub fn client_builder_with(tls: &TlsConnector) -> reqwest::ClientBuilder {
 }
 
 fn builder() -> reqwest::ClientBuilder {
-    reqwest::Client::builder().dns_resolver(std::sync::Arc::new(SharedResolver))
+    let proxies = Matcher::from_env();
+    reqwest::Client::builder()
+        .dns_resolver(std::sync::Arc::new(SharedResolver))
+        .proxy(Proxy::custom(move |target| proxy_url(&proxies, target)))
+}
+
+/// Returns the proxy for a target. reqwest accepts its credentials only as part of the URL.
+fn proxy_url(proxies: &Matcher, target: &Url) -> Option<Url> {
+    let proxy = proxy_for(proxies, &target.as_str().parse().ok()?)?;
+    let mut url = Url::parse(&proxy.uri().to_string()).ok()?;
+
+    if let Some(header) = proxy.basic_auth() {
+        let encoded = header.as_bytes().strip_prefix(b"Basic ")?;
+        let credentials = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;
+        let (user, password) = credentials.split_once(':')?;
+        let [user, password] =
+            [user, password].map(|part| utf8_percent_encode(part, NON_ALPHANUMERIC).to_string());
+        url.set_username(&user).ok()?;
+        url.set_password(Some(&password)).ok()?;
+    }
+    Some(url)
 }
 
 struct SharedResolver;
@@ -73,6 +88,23 @@ pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_proxy_keeps_its_credentials_and_is_not_used_for_loopback() {
+        let proxy = "http://ann:a%3A%40%2541@proxy.test:3128/";
+        let proxies = Matcher::builder().all(proxy).no("direct.test").build();
+        for (target, expected) in [
+            ("http://store.test", Some(proxy)),
+            ("https://store.test:9000", Some(proxy)),
+            ("http://direct.test", None),
+            ("http://localhost:8081", None),
+            ("https://127.0.0.2", None),
+            ("http://[::1]:8081", None),
+        ] {
+            let chosen = proxy_url(&proxies, &target.parse().unwrap());
+            assert_eq!(chosen.as_ref().map(Url::as_str), expected, "{target}");
+        }
+    }
 
     #[test]
     fn retry_after_has_seconds_or_a_date() {

@@ -341,6 +341,16 @@ async fn expiry_removes_only_the_files_that_no_snapshot_and_no_tag_needs() {
 
 #[tokio::test]
 async fn the_readers_bear_damaged_avro_and_parquet() {
+    read_damaged_files(100).await;
+}
+
+#[tokio::test]
+#[ignore = "stress: many inputs"]
+async fn stress_the_readers_bear_damaged_avro_and_parquet() {
+    read_damaged_files(500).await;
+}
+
+async fn read_damaged_files(count_per_kind: usize) {
     let (folder, (waiter, _owner)) = (tempfile::tempdir().unwrap(), Waiter::new());
     let work = move || {
         let target = create(folder.path(), waiter);
@@ -372,7 +382,7 @@ async fn the_readers_bear_damaged_avro_and_parquet() {
         let whole = paths.map(|it| table.files.read(it).unwrap());
         data.path = folder.path().join("damaged").display().to_string();
         let (mut random, mut refused) = (Random::new(1), [0; 3]);
-        for round in 0..1500 {
+        for round in 0..3 * count_per_kind {
             let (kind, mut bytes) = (round % 3, whole[round % 3].to_vec());
             for _ in 0..random.within(1..4) {
                 // Most of an Avro file is its schema, and the records are at its end.
@@ -399,7 +409,9 @@ async fn the_readers_bear_damaged_avro_and_parquet() {
             refused[kind] += usize::from(outcome.is_err());
         }
         assert!(
-            refused.iter().all(|count| (50..500).contains(count)),
+            refused
+                .iter()
+                .all(|count| (count_per_kind / 10..count_per_kind).contains(count)),
             "{refused:?}"
         );
         for length in (1..whole[1].len()).rev().take(300) {

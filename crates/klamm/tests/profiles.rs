@@ -29,9 +29,7 @@ impl User {
             words.split_at(words.iter().position(|word| *word == "klamm").unwrap());
         let mut klamm = command(&arguments[1..]);
         klamm.current_dir(self.0.path()).env("HOME", self.0.path());
-        klamm
-            .env_remove("KLAMM_CONFIG_DIR")
-            .env_remove("XDG_CONFIG_HOME");
+        klamm.env_remove("KLAMM_CONFIG_DIR");
         klamm.envs(variables.iter().map(|pair| pair.split_once('=').unwrap()));
         klamm.output().unwrap().into()
     }

@@ -25,6 +25,7 @@ mod node;
 pub mod notices;
 #[cfg(feature = "process")]
 pub mod process;
+mod scratch_disk;
 #[cfg(feature = "services")]
 pub mod services;
 #[cfg(feature = "process")]
@@ -35,3 +36,4 @@ pub use balancer::Balancer;
 pub use error::Error;
 pub use ids::random_uuid;
 pub use node::{Launch, Node};
+pub use scratch_disk::ScratchDisk;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use klamm_backlog::error::all;
 use klamm_client::{
     Admin, Consumer, ConsumerConfig, ErrorCode, Event, GroupOffset, GroupProtocol, IsolationLevel,
     OffsetSpec, TopicPartition,
@@ -13,7 +14,6 @@ use klamm_client::{
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
-use crate::error::all;
 use crate::offsets::{Offsets, look_up};
 use crate::schedules::Inbox;
 use crate::topic_rules::check_deletion;

@@ -262,7 +262,7 @@ async fn create_topic(admin: &Admin) -> Result<std::sync::Arc<Topic>, Error> {
             .as_ref()
             .is_err_and(|refusal| refusal.code != ErrorCode::TOPIC_ALREADY_EXISTS)
     });
-    crate::error::all(outcomes, |name| format!("topic {name}"))?;
+    klamm_backlog::error::all(outcomes, |name| format!("topic {name}"))?;
 
     find_topic(admin)
         .await?

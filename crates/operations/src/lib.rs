@@ -21,7 +21,6 @@ pub mod databases;
 pub mod decommissioning;
 pub mod definitions;
 pub mod doctor;
-mod error;
 pub mod features;
 pub mod hanging;
 pub mod health;
@@ -31,7 +30,6 @@ pub mod mirrors;
 pub mod moves;
 mod names;
 pub mod nodes;
-pub mod offsets;
 pub mod placement;
 pub mod policies;
 pub mod queues;
@@ -39,22 +37,11 @@ pub mod reset;
 pub mod restart;
 pub mod retention;
 pub mod rolling;
-pub mod schedules;
-pub mod shares;
 pub mod shown;
 pub mod stopping;
-pub mod tables;
-pub mod time;
 pub mod topic_rules;
 pub mod trash;
 pub mod units;
 
-use std::pin::Pin;
-
-pub use self::error::Error;
-
-/// A call to a cluster, which does nothing until it is awaited.
-///
-/// It is boxed so that its code is compiled once, here. An `async fn` is compiled again in each crate that
-/// awaits it.
-pub type Operation<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
+#[doc(inline)]
+pub use klamm_backlog::{Error, Operation, offsets, schedules, shares, tables, time};

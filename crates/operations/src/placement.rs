@@ -8,10 +8,10 @@
 
 use std::collections::BTreeMap;
 
+pub use klamm_backlog::error::TooFewBrokers;
 use klamm_client::{ClusterDescription, TopicPartition};
 
 use crate::Error;
-pub use crate::error::TooFewBrokers;
 
 /// A broker that replicas may be on.
 #[derive(Clone, Debug, PartialEq)]
@@ -77,12 +77,7 @@ pub fn place(
         let count = replicas.unwrap_or(before.len());
         let after = place_one(before, places, count, &mut load);
         if after.len() < count {
-            let partition = partition.clone();
-            return Err(TooFewBrokers {
-                partition,
-                replicas: count,
-                brokers: after.len(),
-            });
+            return Err(TooFewBrokers::new(partition.clone(), count, after.len()));
         }
 
         // A preferred leader that stays keeps that role.
@@ -110,11 +105,11 @@ pub fn spread(current: &Assignment, places: &Places) -> Result<Assignment, TooFe
     let mut planned = Assignment::new();
     for (turn, (partition, before)) in current.iter().enumerate() {
         if before.len() > ring.len() || ring.is_empty() {
-            return Err(TooFewBrokers {
-                partition: partition.clone(),
-                replicas: before.len(),
-                brokers: ring.len(),
-            });
+            return Err(TooFewBrokers::new(
+                partition.clone(),
+                before.len(),
+                ring.len(),
+            ));
         }
 
         // The next broker of the ring leads.

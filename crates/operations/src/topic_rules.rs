@@ -7,14 +7,14 @@
 
 use std::collections::BTreeMap;
 
-use klamm_client::{Admin, ConfigResource, ErrorCode, NewPartitions, NewTopic, TopicPartition};
+use klamm_backlog::error::all;
+use klamm_client::{Admin, ConfigResource, ErrorCode, TopicPartition};
 use klamm_config::Source;
 use klamm_config::topic_rules::{TopicFacts, TopicRules, by_rule, is_clause};
 use klamm_metadata::configs::ConfigResourceType;
 use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
-use crate::error::all;
 use crate::{Error, Operation};
 
 /// Values by the name of their setting or clause.
@@ -111,61 +111,6 @@ pub fn check_deletion<'a>(admin: &'a Admin, topics: &'a [String]) -> Operation<'
             Err(Error::Obstacles(refusals))
         }
     })
-}
-
-/// Fails if a rule refuses to create one of these topics, or to give one that exists its further partitions. Work on
-/// several topics asks this first, since neither a partition nor a protected topic can be taken back.
-pub(crate) async fn check_together(admin: &Admin, topics: Vec<NewTopic>) -> Result<(), Error> {
-    let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let described: BTreeMap<_, _> = admin.describe_topics(names).await?.into_iter().collect();
-
-    let mut missing = Vec::new();
-    let mut growing = BTreeMap::new();
-    for topic in topics {
-        match (described.get(&topic.name), topic.partitions) {
-            (Some(Ok(present)), Some(total)) if total > present.partitions.len() as i32 => {
-                let more = NewPartitions {
-                    total,
-                    assignment: None,
-                };
-                growing.insert(topic.name, more);
-            }
-            (Some(Ok(_)), _) => {}
-            _ => missing.push(topic),
-        }
-    }
-
-    let mut refusals = Vec::new();
-    if !missing.is_empty() {
-        let outcomes = admin
-            .create_topics(&missing, /* validate_only */ true)
-            .await?;
-        refusals.extend(
-            outcomes
-                .into_iter()
-                .filter_map(|(name, outcome)| Some((name, outcome.err()?))),
-        );
-    }
-    if !growing.is_empty() {
-        let outcomes = admin
-            .create_partitions(&growing, /* validate_only */ true)
-            .await?;
-        refusals.extend(
-            outcomes
-                .into_iter()
-                .filter_map(|(name, outcome)| Some((name, outcome.err()?))),
-        );
-    }
-
-    // Any other refusal is left to the step that meets it.
-    refusals.retain(|(_, refusal)| refusal.code == ErrorCode::POLICY_VIOLATION);
-    if refusals.is_empty() {
-        return Ok(());
-    }
-    let named = refusals
-        .into_iter()
-        .map(|(name, refusal)| (format!("topic {name}"), refusal));
-    Err(Error::Refused(named.collect()))
 }
 
 /// Returns the cluster's settings that hold its rules. A cluster that does not know rules shows none.

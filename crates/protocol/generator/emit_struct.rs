@@ -172,9 +172,10 @@ fn default_impl(out: &mut String, message: &Message, structure: &Struct) {
 fn into_static(out: &mut String, message: &Message, structure: &Struct) {
     let name = &structure.name;
     let _ = writeln!(out, "impl {name}<'_> {{\n/// The same, borrowing nothing.");
+    // Most messages are never detached, and an inline function is only compiled where it is called.
     let _ = writeln!(
         out,
-        "pub fn into_static(self) -> {name}<'static> {{\n{name} {{"
+        "#[inline]\npub fn into_static(self) -> {name}<'static> {{\n{name} {{"
     );
     for field in &structure.fields {
         let owned = owned(message, field);
@@ -234,7 +235,7 @@ fn message_impl(message: &Message, file: &[Message]) -> String {
     let _ = writeln!(
         out,
         "impl IntoStatic for {name}{elided} {{\ntype Static = {static_type};\n\
-         fn into_static(self) -> Self::Static {{\n{body}\n}}\n}}\n"
+         #[inline]\nfn into_static(self) -> Self::Static {{\n{body}\n}}\n}}\n"
     );
 
     if message.kind == Kind::Request {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use klamm_backlog::Error;
+use klamm_backlog::offsets::{Offsets, look_up};
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::Error;
-use klamm_operations::offsets::{Offsets, look_up};
 
 /// For each partition, the offsets to read.
 pub type Ranges = BTreeMap<TopicPartition, Range<i64>>;

@@ -183,7 +183,7 @@ mod tests {
     }
 
     /// Words in an order without pattern, as in text.
-    fn words() -> Vec<u8> {
+    fn words(count: usize) -> Vec<u8> {
         let words = [
             "the ",
             "consumer ",
@@ -201,17 +201,28 @@ mod tests {
             state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
             words[(state >> 16) as usize % words.len()]
         };
-        (0..40_000).map(word).collect::<String>().into_bytes()
+        (0..count).map(word).collect::<String>().into_bytes()
     }
 
     #[test]
     fn a_higher_level_makes_less_of_text() {
+        compare_levels(6_000);
+    }
+
+    #[test]
+    #[ignore = "stress: the highest levels are slow without optimisation"]
+    fn stress_a_higher_level_makes_less_of_text() {
+        compare_levels(40_000);
+    }
+
+    fn compare_levels(word_count: usize) {
+        let text = words(word_count);
         let size = |compression, level| {
             let mut out = Vec::new();
             Codec::new(compression)
                 .with_level(level)
-                .compress(&words(), &mut out);
-            assert!(inflate(compression, &out).as_ref() == Ok(&words()));
+                .compress(&text, &mut out);
+            assert!(inflate(compression, &out).as_ref() == Ok(&text));
             out.len()
         };
         for (compression, levels) in [

@@ -43,7 +43,7 @@ impl HttpConnector for Client {
             builder = builder.connect_timeout(Duration::from_secs(seconds));
         }
         if let Some(proxy) = &self.proxy {
-            builder = builder.proxy(proxy.clone());
+            builder = builder.no_proxy().proxy(proxy.clone());
         }
 
         let failed = |error: reqwest::Error| object_store::Error::Generic {

@@ -10,8 +10,8 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
+use klamm_backlog::offsets::{self, Offsets};
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::offsets::{self, Offsets};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::board::Board;

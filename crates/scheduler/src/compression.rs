@@ -3,9 +3,9 @@
 //! Streams shows records and no batches, and its producer has one codec. So a loop beside it fetches the batch of the
 //! largest recent record. At the first compressed one, Streams starts again with that codec, and the totals keep it.
 
+use klamm_backlog::schedules;
 use klamm_client::unstable::{FetchFrom, fetch_one};
 use klamm_client::{Admin, TopicPartition};
-use klamm_operations::schedules;
 use klamm_records::{BatchHeader, Compression};
 use tokio::time::sleep;
 
@@ -16,7 +16,7 @@ use crate::limits::CODEC_INTERVAL;
 const FETCH_BYTES: i32 = 1;
 
 /// Reads the codec that a scheduler has taken over earlier. The inbox may no longer have such records.
-pub(crate) async fn recall(board: &Board, admin: &Admin) -> Result<(), klamm_operations::Error> {
+pub(crate) async fn recall(board: &Board, admin: &Admin) -> Result<(), klamm_backlog::Error> {
     if !board.config.names_codec() && board.notes().codec.name.is_none() {
         let totals = schedules::totals(admin, &board.config.inbox).await?;
         board.notes().codec.name = totals.into_values().find_map(|totals| totals.compression);

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_backlog::schedules::Inbox;
+use klamm_backlog::schedules::format::MESSAGE_BYTES_MAX;
+use klamm_backlog::time;
 use klamm_client::{ConfigError, Producer, ProducerConfig};
-use klamm_operations::schedules::Inbox;
-use klamm_operations::schedules::format::MESSAGE_BYTES_MAX;
-use klamm_operations::time;
 use klamm_streams::{Environment, ProcessingGuarantee, StreamsConfig, TopologyError};
 
 use crate::limits::TICK_TIMEOUT_MS;

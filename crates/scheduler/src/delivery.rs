@@ -1,7 +1,7 @@
 //! Turns an entry into the record for the target, or into its dead letter.
 
+use klamm_backlog::schedules::format::{ACCEPTED_AT, Entry};
 use klamm_client::schedule::{DELAY_MS, DELIVER_AT, DUE_AT};
-use klamm_operations::schedules::format::{ACCEPTED_AT, Entry};
 use klamm_streams::{Headers, ProcessResult, Record};
 
 use crate::board::Target;

@@ -4,9 +4,9 @@
 
 use jiff::Timestamp;
 use jiff::fmt::temporal::Pieces;
+use klamm_backlog::schedules::format::{CANCEL_ENTRY, EntryKey, TICK};
+use klamm_backlog::time::{format_time, shown_duration};
 use klamm_client::schedule::{CANCEL, DELAY_MS, DELIVER_AT, SCHEDULE_ID};
-use klamm_operations::schedules::format::{CANCEL_ENTRY, EntryKey, TICK};
-use klamm_operations::time::{format_time, shown_duration};
 use klamm_streams::Headers;
 
 use crate::config::{Config, milliseconds};

@@ -4,7 +4,7 @@
 //! - `totals.pending` is the number of entries, and no entry has a key below `totals.next`.
 //! - The store of ids has a row for exactly the entries with an id, beside those of the outbox.
 
-use klamm_operations::schedules::format::{
+use klamm_backlog::schedules::format::{
     Entry, EntryKey, IDS, PENDING, TOTALS, TOTALS_KEY, Totals, id_key,
 };
 use klamm_streams::{

@@ -13,7 +13,7 @@
 //! # Its parts
 //! `task` handles the records of one partition on the stream thread, and `ledger` keeps its stores. `ticks`, `target`,
 //! `barrier` and `purge` run beside Streams, since they need clients of their own. The two sides meet on the `board`.
-//! The stored format, and everything that reads it, is in [`klamm_operations::schedules`].
+//! The stored format, and everything that reads it, is in [`klamm_backlog::schedules`].
 
 mod barrier;
 mod board;

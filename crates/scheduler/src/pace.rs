@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use klamm_operations::schedules::format::EntryKey;
+use klamm_backlog::schedules::format::EntryKey;
 use tokio::time::Instant;
 
 use crate::limits::{PROBLEM_LIFE, REFUSAL_PAUSE, TURN_RECORDS_MAX};

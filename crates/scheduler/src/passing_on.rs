@@ -11,8 +11,8 @@
 //! Such a removal is *owed*. It is a row in the store `ledger.ids`, whose key begins with the partition.
 //! `ledger.totals.owed` lists the partitions with such rows, and `ledger.save` stores that list.
 
+use klamm_backlog::schedules::format::{ACCEPTED_AT, ACCEPTED_BEFORE, Entry, Owed, RECEIPT};
 use klamm_client::schedule::{CANCEL, DELAY_MS, SCHEDULE_ID};
-use klamm_operations::schedules::format::{ACCEPTED_AT, ACCEPTED_BEFORE, Entry, Owed, RECEIPT};
 use klamm_streams::{Headers, ProcessError, ProcessResult, Record};
 
 use crate::board::Board;

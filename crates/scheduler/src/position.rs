@@ -9,12 +9,12 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::offsets::look_up;
+use klamm_backlog::schedules::format::Totals;
+use klamm_backlog::{Error, schedules};
 use klamm_client::{
     Admin, ErrorCode, GroupOffset, IsolationLevel, OffsetSpec, Outcomes, TopicPartition,
 };
-use klamm_operations::offsets::look_up;
-use klamm_operations::schedules::format::Totals;
-use klamm_operations::{Error, schedules};
 
 use crate::board::Board;
 use crate::own_topics::common_modulus;

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
+use klamm_backlog::offsets::look_up;
+use klamm_backlog::{Error, schedules};
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::offsets::look_up;
-use klamm_operations::{Error, schedules};
 use tokio::time::sleep;
 
 use crate::board::Board;

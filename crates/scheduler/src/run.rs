@@ -6,8 +6,8 @@
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
+use klamm_backlog::schedules;
 use klamm_client::{Admin, AdminError, ConfigError};
-use klamm_operations::schedules;
 use klamm_streams::{
     Consumed, OffsetReset, Produced, Streams, StreamsConfig, StreamsError, TimestampExtractor,
     Topology, TopologyError,
@@ -34,7 +34,7 @@ pub enum Error {
     NotPrepared(Vec<String>),
     /// The cluster refuses a look-up.
     #[error(transparent)]
-    Cluster(#[from] klamm_operations::Error),
+    Cluster(#[from] klamm_backlog::Error),
     /// Streams has failed in a way that a restart does not cure.
     #[error(transparent)]
     Streams(#[from] StreamsError),
@@ -133,7 +133,7 @@ async fn keep_running(
 
 async fn prepare(board: &Board, admin: &Admin) -> Result<(), Error> {
     let faults = match schedules::check(admin, &board.config.inbox).await {
-        Err(klamm_operations::Error::Obstacles(faults)) => faults,
+        Err(klamm_backlog::Error::Obstacles(faults)) => faults,
         checked => checked?,
     };
     if !faults.is_empty() {
@@ -142,7 +142,7 @@ async fn prepare(board: &Board, admin: &Admin) -> Result<(), Error> {
 
     own_topics::look_up(board, admin)
         .await
-        .map_err(klamm_operations::Error::from)?;
+        .map_err(klamm_backlog::Error::from)?;
     compression::recall(board, admin).await?;
     Ok(position::reconcile(board, admin).await?)
 }
@@ -274,9 +274,9 @@ fn is_passing(error: &Error) -> bool {
         AdminError::Refused { refusal, .. } => refusal.code.is_retriable(),
     };
     match error {
-        Error::Cluster(klamm_operations::Error::Admin(error))
+        Error::Cluster(klamm_backlog::Error::Admin(error))
         | Error::Streams(StreamsError::Admin(error)) => of_admin(error),
-        Error::Cluster(klamm_operations::Error::Refused(items)) => {
+        Error::Cluster(klamm_backlog::Error::Refused(items)) => {
             items.iter().all(|(_, refusal)| refusal.code.is_retriable())
         }
         // The next start counts the lost records, and must go on delivering new ones.

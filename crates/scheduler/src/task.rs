@@ -16,12 +16,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_client::Header;
-use klamm_client::schedule::DELAY_MS;
-use klamm_operations::schedules::format::{
+use klamm_backlog::schedules::format::{
     ACCEPTED_AT, Entry, RECEIPT, RECORD_BYTES_MAX, Receipt, Totals,
 };
-use klamm_operations::time::format_time;
+use klamm_backlog::time::format_time;
+use klamm_client::Header;
+use klamm_client::schedule::DELAY_MS;
 use klamm_streams::{
     ProcessError, ProcessResult, Processor, PunctuationId, PunctuationType, Record,
 };

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use klamm_backlog::schedules::format::TICK;
 use klamm_client::{Delivery, Header, Producer, ProducerRecord};
-use klamm_operations::schedules::format::TICK;
 use tokio::time::{Instant, timeout};
 
 use crate::board::{Board, Cause, Clock};

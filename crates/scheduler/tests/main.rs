@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use klamm_backlog::schedules::{self, Cancellation, Cancelled, Inbox, NewInbox, Selection, State};
+use klamm_backlog::time::now_ms;
 use klamm_client::schedule::{DELAY_MS, DELIVER_AT, DUE_AT, Schedule};
 use klamm_client::{
     Admin, AlterConfig, ConfigChange, ConfigResource, Consumer, ConsumerConfig, Event, GroupOffset,
@@ -10,10 +12,6 @@ use klamm_client::{
 };
 use klamm_embedded::Broker;
 use klamm_harness::waiting::until_async;
-use klamm_operations::schedules::{
-    self, Cancellation, Cancelled, Inbox, NewInbox, Selection, State,
-};
-use klamm_operations::time::now_ms;
 use klamm_scheduler::Config;
 
 const TARGET: &str = "mails";
@@ -539,8 +537,7 @@ async fn the_inbox_is_purged_and_deleted_state_is_no_silent_loss() {
     let purged = until_async("the inbox is purged", async || {
         let earliest = klamm_client::OffsetSpec::Earliest;
         let isolation = klamm_client::IsolationLevel::ReadUncommitted;
-        let starts =
-            klamm_operations::offsets::look_up(&queue.admin, &partition, earliest, isolation);
+        let starts = klamm_backlog::offsets::look_up(&queue.admin, &partition, earliest, isolation);
         starts.await.unwrap()[&partition[0]] != 0
     });
     queue.served_with(config, purged).await;

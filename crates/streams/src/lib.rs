@@ -64,12 +64,14 @@ pub use self::windows::{
     Window, Windowed, Windows,
 };
 
+// Only rustdoc reads the pages, so that an edit of the manual does not recompile this crate.
 /// The guides, which are also in the repository's folder `docs`.
+#[cfg_attr(not(doc), allow(missing_docs))]
 pub mod guide {
-    #[doc = include_str!("../guides/streams.md")]
+    #[cfg_attr(doc, doc = include_str!("../guides/streams.md"))]
     pub mod writing {}
-    #[doc = include_str!("../guides/streams-running.md")]
+    #[cfg_attr(doc, doc = include_str!("../guides/streams-running.md"))]
     pub mod running {}
-    #[doc = include_str!("../guides/streams-from-java.md")]
+    #[cfg_attr(doc, doc = include_str!("../guides/streams-from-java.md"))]
     pub mod from_java {}
 }

@@ -1,7 +1,10 @@
 //! The system calls that only Linux has, and a portable fallback for each.
 //!
-//! Both modules have the same functions. The fallback gives the same results, with more copies and syncs.
+//! `linux` and `portable` have the same functions. The fallback gives the same results, with more
+//! copies and syncs. [`descriptors`] is the same on all systems.
 
+#[cfg(unix)]
+pub mod descriptors;
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;
 #[cfg(any(not(target_os = "linux"), feature = "portable", test))]

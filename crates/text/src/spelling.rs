@@ -12,14 +12,15 @@ pub fn nearest<'c>(
     candidates
         .into_iter()
         .filter(|candidate| candidate.chars().count().abs_diff(length) <= far)
-        .map(|candidate| (edit_distance(name, candidate), candidate))
+        .map(|candidate| (edit_distance(name, candidate, far), candidate))
         .filter(|(distance, _)| *distance <= far)
         .min()
         .map(|(_, candidate)| candidate)
 }
 
 /// Returns how many characters must be inserted, removed or replaced to turn `a` into `b`.
-fn edit_distance(a: &str, b: &str) -> usize {
+/// A result above `limit` is only a lower bound.
+fn edit_distance(a: &str, b: &str, limit: usize) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, from) in a.chars().enumerate() {
@@ -28,6 +29,10 @@ fn edit_distance(a: &str, b: &str) -> usize {
             let replaced = diagonal + usize::from(from != *to);
             diagonal = row[j + 1];
             row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
+        }
+        // The minimum never falls from row to row, so most candidates are rejected early.
+        if row.iter().all(|distance| *distance > limit) {
+            return limit + 1;
         }
     }
     row[b.len()]
@@ -47,7 +52,8 @@ mod tests {
             ("ab", "ba", 2),
         ];
         for (a, b, expected) in cases {
-            assert_eq!(edit_distance(a, b), expected, "{a} to {b}");
+            assert_eq!(edit_distance(a, b, expected), expected, "{a} to {b}");
+            assert!((0..expected).all(|limit| edit_distance(a, b, limit) > limit));
         }
     }
 

@@ -30,7 +30,7 @@ const LIBRARIES: [(&str, &[&str]); 8] = [
     ("klamm_connect", &["klamm_connect_api"]),
     ("klamm_connect_api", &[]),
     ("klamm_registry", &["klamm_serdes"]),
-    ("klamm_operations", &[]),
+    ("klamm_operations", &["klamm_backlog"]),
     ("klamm_streams_serdes", &[]),
 ];
 

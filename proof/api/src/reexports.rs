@@ -11,6 +11,18 @@ const RENAMED: [(&str, &str); 3] = [
     ("Hash", "ScramMechanism"),
 ];
 
+/// Types that a library exports from one of its own modules: the inner path and the exported path.
+const NESTED: [(&str, &str); 2] = [
+    (
+        "klamm_backlog::error::TooFewBrokers",
+        "klamm_operations::placement::TooFewBrokers",
+    ),
+    (
+        "klamm_backlog::offsets::Progress",
+        "klamm_operations::lag::Progress",
+    ),
+];
+
 /// A crate's name and its lines.
 type Described<'a> = (&'a str, &'a BTreeSet<String>);
 
@@ -20,7 +32,7 @@ pub(crate) fn reached((library, own): Described<'_>, (inner, lines): Described<'
     let is_exported = |name: &str| {
         let name = RENAMED
             .iter()
-            .find(|(inner, _)| *inner == name)
+            .find(|(inner, _)| library == "klamm_client" && *inner == name)
             .map_or(name, |(_, outer)| outer);
         exports_all || own.contains(&format!("pub use {library}::{name}"))
     };
@@ -40,6 +52,15 @@ pub(crate) fn reached((library, own): Described<'_>, (inner, lines): Described<'
         if !path.is_empty() {
             reached.push(format!("{before}{library}::{}{after}", path.join("::")));
             names.extend(path.into_iter().map(|name| name.trim_end_matches(':')));
+        }
+    }
+    for (inner_path, exported_path) in NESTED {
+        if own.contains(&format!("pub use {exported_path}")) {
+            reached.extend(lines.iter().filter_map(|line| {
+                let (before, after) = line.split_once(inner_path)?;
+                (!after.starts_with(is_in_name)).then(|| format!("{before}{exported_path}{after}"))
+            }));
+            names.extend(inner_path.rsplit("::").next());
         }
     }
     // Implementations and shapes name their type without a path.
@@ -90,5 +111,28 @@ mod tests {
             ("klamm_y", &inner.map(str::to_owned).into()),
         );
         assert_eq!(reached, ["pub fn klamm_x::T::f()", "impl Send for T"]);
+    }
+
+    #[test]
+    fn a_nested_type_counts_only_while_its_module_exports_it() {
+        let inner = [
+            "pub struct klamm_backlog::offsets::Progress",
+            "pub struct klamm_backlog::offsets::ProgressBar",
+            "impl Send for Progress",
+        ];
+        let reached_by = |line: &str| {
+            reached(
+                ("klamm_operations", &[line.to_owned()].into()),
+                ("klamm_backlog", &inner.map(str::to_owned).into()),
+            )
+        };
+        assert_eq!(
+            reached_by("pub use klamm_operations::lag::Progress"),
+            [
+                "pub struct klamm_operations::lag::Progress",
+                "impl Send for Progress"
+            ]
+        );
+        assert!(reached_by("pub mod klamm_operations::lag").is_empty());
     }
 }

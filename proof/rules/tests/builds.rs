@@ -20,7 +20,8 @@ fn packages_with_features(selection: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_tests_of_one_crate_compile_nothing_again() {
+#[ignore = "stress: runs `cargo tree` for every package"]
+fn stress_the_tests_of_one_crate_compile_nothing_again() {
     let all = packages_with_features("--workspace");
     let mut broken = BTreeSet::new();
     // A crate's tests get these two small ones without the services. With them, each would wait for the console.
@@ -41,6 +42,33 @@ fn the_tests_of_one_crate_compile_nothing_again() {
     let rule = "each package has the features that `cargo tree --workspace -f '{p} {f}'` shows: name them in \
         proof/features, or in proof/own-features for a crate of Klamm's";
     assert_none(broken.into_iter().collect(), rule);
+}
+
+/// Otherwise the README's test command would recompile most of what its first command has built.
+#[test]
+fn the_tests_reuse_a_build_without_the_optional_connectors() {
+    let all = packages_with_features("--workspace");
+    let tree = cargo(&[
+        "tree",
+        "--workspace",
+        "--no-default-features",
+        "--prefix=none",
+        "--edges=normal,build",
+        "--format={p} {f}",
+    ]);
+    // A blank line ends each member's tree, and the binary's comes first.
+    let (binary, _) = tree.split_once("\n\n").unwrap();
+    let recompiled: BTreeSet<_> = binary
+        .lines()
+        .filter(|line| !all.contains(line.trim_end_matches("(*)").trim()))
+        .filter_map(|line| line.split(' ').next())
+        .collect();
+    let expected = ["klamm", "klamm-cli", "klamm-connectors", "klamm-verify"];
+    assert_eq!(Vec::from_iter(recompiled), expected);
+
+    for heavy in ["klamm-capture", "klamm-iceberg", "parquet", "sqlx"] {
+        assert!(!binary.contains(&format!("\n{heavy} v")), "{heavy}");
+    }
 }
 
 #[test]

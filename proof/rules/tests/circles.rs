@@ -105,7 +105,7 @@ fn no_crate_has_a_circle_between_its_folders() {
 /// The commands are checked as if their folder were a crate.
 #[test]
 fn no_commands_of_the_binary_use_each_other_in_a_circle() {
-    let folder = root().join("crates/klamm/src/commands");
+    let folder = root().join("crates/cli/src/commands");
     let mut files = sources(&folder, &folder);
     for (path, text) in &mut files {
         *text = text.replace("crate::commands::", "crate::");

@@ -54,19 +54,19 @@ const READERS: &[(&str, &str)] = &[
     ),
     ("crates/iceberg/src/catalog/rest.rs", "a catalog's reason"),
     (
-        "crates/klamm/src/commands/cluster/dev/mod.rs",
+        "crates/cli/src/commands/cluster/dev/mod.rs",
         "leaves a line out of the log of a child process",
     ),
     (
-        "crates/klamm/src/commands/cluster/dev/processes.rs",
+        "crates/cli/src/commands/cluster/dev/processes.rs",
         "waits for the line with which a child process says that it is ready",
     ),
     (
-        "crates/klamm/src/terminal/advice.rs",
+        "crates/cli/src/terminal/advice.rs",
         "rewords a released error of the client, which has only a text for an answer in HTTP",
     ),
     (
-        "crates/klamm/src/terminal/rights.rs",
+        "crates/cli/src/terminal/rights.rs",
         "adds advice to any line that has the name of one of Kafka's codes for a missing right",
     ),
     (
@@ -78,7 +78,7 @@ const READERS: &[(&str, &str)] = &[
         "the signed bytes of a certificate, which are no error",
     ),
     (
-        "crates/operations/src/tables.rs",
+        "crates/backlog/src/tables.rs",
         "shortens a trace in the format of Kafka's workers",
     ),
     (

@@ -9,6 +9,7 @@ use super::{assert_none, members, root, sources};
 const FOR_TESTS: &[&str] = &["harness", "peers", "random", "features", "own-features"];
 
 const OWN_CONVERSIONS: &str = "a comparison cannot see a fault that it shares with the pipeline";
+const SHORT_BUILD: &str = "backlog has the modules that it needs, and compiles much sooner";
 
 /// Arrows that the order would allow, and why they must not exist.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
@@ -20,6 +21,9 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("streams", "serdes", "streams-serdes joins the two"),
     ("connectors", "iceberg", "the binary composes the plug-ins"),
     ("capture", "connectors", "the binary composes the plug-ins"),
+    ("scheduler", "operations", SHORT_BUILD),
+    ("iceberg", "operations", SHORT_BUILD),
+    ("reader", "operations", SHORT_BUILD),
     ("verify", "columns", OWN_CONVERSIONS),
     ("verify", "connectors", OWN_CONVERSIONS),
     ("verify", "converters", OWN_CONVERSIONS),
@@ -28,7 +32,7 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
 ];
 
 /// The crates that run a registry's server or replay its topic. All others have the client of `serdes`.
-const WITH_REGISTRY: &[&str] = &["backup", "node", "klamm"];
+const WITH_REGISTRY: &[&str] = &["backup", "node", "cli"];
 
 struct Group {
     name: &'static str,
@@ -171,7 +175,7 @@ fn instruments_are_used_by_nobody() {
 #[test]
 fn the_commands_for_backup_and_migration_do_not_use_connect() {
     let members = members();
-    let mut commands = sources(find(&members, "klamm").unwrap());
+    let mut commands = sources(find(&members, "cli").unwrap());
     commands.retain(|path, _| {
         path.contains("/commands/backup/") || path.contains("/commands/migrate/")
     });

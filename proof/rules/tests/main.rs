@@ -14,6 +14,7 @@ mod machines;
 mod manual_pages;
 mod owners;
 mod patterns;
+mod targets;
 mod workspace;
 
 use self::workspace::{cargo, code, members, names, root, sources};

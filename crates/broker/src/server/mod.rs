@@ -51,8 +51,6 @@ pub(crate) mod registration;
 mod running;
 mod sockets;
 pub(crate) mod storage;
-#[cfg(test)]
-mod tests;
 mod watch;
 
 use self::progress::StartProgress;

@@ -248,11 +248,21 @@ fn codes_decide_between_a_retry_a_bad_record_and_a_failure() {
 
 #[tokio::test]
 async fn damaged_replies_cause_no_panic() {
+    read_damaged_replies(450).await;
+}
+
+#[tokio::test]
+#[ignore = "stress: many inputs"]
+async fn stress_damaged_replies_cause_no_panic() {
+    read_damaged_replies(3000).await;
+}
+
+async fn read_damaged_replies(count: usize) {
     let document = every_type();
     let head = [21 + document.as_bytes().len() as i32, 0, 7, 2013, 0].map(i32::to_le_bytes);
     let message = [head.as_flattened(), &[0], document.as_bytes()].concat();
     let (mut random, mut read) = (Random::new(1), 0);
-    for _ in 0..3000 {
+    for _ in 0..count {
         let mut damaged = message.clone();
         for _ in 0..2 {
             damaged[random.next_u64() as usize % message.len()] =
@@ -267,5 +277,5 @@ async fn damaged_replies_cause_no_panic() {
         ));
         read += usize::from(as_struct(&reply, None).is_ok());
     }
-    assert!(read > 100, "{read}");
+    assert!(read > count / 30, "{read}");
 }

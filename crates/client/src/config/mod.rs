@@ -162,6 +162,7 @@ fn set_in<C>(
 /// error.
 fn nearest(name: &str, candidates: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     candidates
+        .filter(|candidate| name.len().abs_diff(candidate.len()) <= candidate.len() / 3)
         .map(|candidate| (edit_distance(name, candidate), candidate))
         .filter(|(distance, candidate)| *distance <= candidate.len() / 3)
         .min()

@@ -70,7 +70,7 @@ impl FrameReader {
             Some(large) => large.spare(),
             None => {
                 if self.chunk.is_empty() {
-                    self.chunk.resize(CHUNK_BYTES, 0);
+                    self.chunk = vec![0; CHUNK_BYTES];
                 }
                 &mut self.chunk[self.end..]
             }

@@ -221,6 +221,7 @@ impl Plugin {
 #[derive(Clone, Default)]
 pub struct Plugins {
     plugins: Vec<Plugin>,
+    build_advice: Option<&'static str>,
 }
 
 impl Plugins {
@@ -241,6 +242,21 @@ impl Plugins {
     #[must_use]
     pub fn with_all(self, plugins: impl IntoIterator<Item = Plugin>) -> Self {
         plugins.into_iter().fold(self, Self::with)
+    }
+
+    /// Sets the text that tells users how to get the connectors that this build leaves out. The worker
+    /// adds it to its error for an unknown class.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_build_advice(mut self, advice: Option<&'static str>) -> Self {
+        self.build_advice = advice;
+        self
+    }
+
+    /// `None` if this build leaves out no connector.
+    #[doc(hidden)]
+    pub fn build_advice(&self) -> Option<&'static str> {
+        self.build_advice
     }
 
     /// Returns all plug-ins, sorted by class name.

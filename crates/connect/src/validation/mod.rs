@@ -127,9 +127,10 @@ pub(crate) async fn validate(
 pub(crate) fn find_connector<'a>(plugins: &'a Plugins, class: &str) -> Result<&'a Plugin, Error> {
     plugins.connector(class).ok_or_else(|| {
         let available: Vec<_> = plugins.iter().filter(|plugin| plugin.is_connector()).map(Plugin::class).collect();
+        let build_advice = plugins.build_advice().map(|advice| format!(" {advice}")).unwrap_or_default();
         Error::new(format!(
             "Failed to find any class that implements Connector and which name matches {class}, available connectors are: {}.{} \
-             {JAVA_PLUGINS}",
+             {JAVA_PLUGINS}{build_advice}",
             available.join(", "),
             missing::explanation(class)
         ))

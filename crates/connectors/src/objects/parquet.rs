@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use klamm_connect_api::data::Value;
-use klamm_formats::parquet::{Column, Values, list, write_group, wrong_type};
+use klamm_parquet::{Column, Values, list, write_group, wrong_type};
 use parquet::basic::{Compression, LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::errors::Result;
 use parquet::file::properties::WriterProperties;

@@ -267,7 +267,7 @@ impl Requester {
 }
 
 /// Returns the proxy for a target. Loopback has none, because a proxy would take it for its own machine.
-fn proxy_for(proxies: &Matcher, target: &hyper::Uri) -> Option<Intercept> {
+pub(crate) fn proxy_for(proxies: &Matcher, target: &hyper::Uri) -> Option<Intercept> {
     if target.host().is_some_and(is_loopback) {
         None
     } else {
@@ -276,7 +276,7 @@ fn proxy_for(proxies: &Matcher, target: &hyper::Uri) -> Option<Intercept> {
 }
 
 /// Whether the host of a URL is `localhost` or a loopback address.
-pub(crate) fn is_loopback(host: &str) -> bool {
+fn is_loopback(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
 }

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use klamm_formats::parquet::{Column, Values};
+use klamm_parquet::{Column, Values};
 
 use crate::format::manifest::Details;
 use crate::format::partition::prefix;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use klamm_connect_api::{Context, Error};
-use klamm_formats::parquet::{Column, Values};
+use klamm_parquet::{Column, Values};
 use parquet::basic::{ConvertedType, LogicalType, Repetition, TimeUnit};
 use parquet::column::reader::{ColumnReader, get_column_reader};
 use parquet::errors::{ParquetError, Result as Parsed};
@@ -399,7 +399,7 @@ impl Cursor {
                     $((Values::$values(values), ColumnReader::$reader(reader)) => {
                         Ok(reader.read_records(rows, Some(definitions), Some(repetitions), values)?.0)
                     })*
-                    _ => Err(klamm_formats::parquet::wrong_type()),
+                    _ => Err(klamm_parquet::wrong_type()),
                 }
             };
         }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm_formats::parquet::{Column, Values, list, map, wrong_type};
+use klamm_parquet::{Column, Values, list, map, wrong_type};
 use parquet::basic::{LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::errors::{ParquetError, Result};
 use parquet::schema::types::Type as Stored;

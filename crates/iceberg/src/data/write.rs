@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use klamm_connect_api::{Context, Error};
-use klamm_formats::parquet::{Column, write_group};
+use klamm_parquet::{Column, write_group};
 use parquet::basic::{Compression, GzipLevel, LogicalType, ZstdLevel};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;

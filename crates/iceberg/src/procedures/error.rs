@@ -12,7 +12,7 @@ pub enum Error {
     Worker(Box<dyn std::error::Error + Send + Sync>),
     /// A request to the cluster failed.
     #[error(transparent)]
-    Cluster(#[from] klamm_operations::Error),
+    Cluster(#[from] klamm_backlog::Error),
     /// The catalog or the table's store failed.
     #[error(transparent)]
     Catalog(#[from] klamm_connect_api::Error),

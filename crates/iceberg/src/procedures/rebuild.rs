@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
+use klamm_backlog::time::{format_time, now_ms};
 use klamm_client::{Admin, OffsetSpec};
 use klamm_connect_api::config::Settings;
-use klamm_operations::time::{format_time, now_ms};
 use tokio::time::{Instant, sleep};
 
 use super::connectors::{self, ConnectApi, POLL_INTERVAL, create_connector, delete_connector};

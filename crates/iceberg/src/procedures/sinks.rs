@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::tables::{self, Table};
 use klamm_connect_api::config::Settings;
-use klamm_operations::tables::{self, Table};
 use serde_json::Value;
 
 use super::{ConnectApi, Error};

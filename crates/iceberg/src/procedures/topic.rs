@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::offsets::look_up;
 use klamm_client::{Admin, ConfigResource, IsolationLevel, OffsetSpec, Refusal, TopicPartition};
-use klamm_operations::offsets::look_up;
 
 use super::Error;
 
@@ -69,5 +69,5 @@ pub(super) async fn offsets(
 }
 
 fn refused(item: String, refusal: Refusal) -> Error {
-    klamm_operations::Error::Refused(vec![(item, refusal)]).into()
+    klamm_backlog::Error::Refused(vec![(item, refusal)]).into()
 }

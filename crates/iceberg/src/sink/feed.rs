@@ -721,7 +721,7 @@ impl Feed {
         }));
     }
 
-    /// Returns the members of `klamm_operations::tables::Table` that a task knows.
+    /// Returns the members of `klamm_backlog::tables::Table` that a task knows.
     pub(super) fn facts(&self) -> Value {
         let lag = |partition: &i32| {
             Some(

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::bad_input::folder::{copy, flip};
 use crate::binary::{Broker, Run};
 
-const RECORDS: usize = 6000;
+const RECORDS: usize = 1000;
 
 /// What must be readable afterwards.
 enum Intact {
@@ -25,14 +25,18 @@ fn stopped(data: &Path) {
         data.to_str().unwrap(),
         "--set",
         "log.index.interval.bytes=1000",
-        "--set",
-        "log.segment.bytes=1048576",
+    ]);
+    broker.out(&[
+        "topic",
+        "create",
+        "t",
+        "--config=internal.segment.bytes=180000",
     ]);
     let lines: String = (0..RECORDS)
         .map(|number| format!("{number} {}\n", "x".repeat(500)))
         .collect();
     broker.out_with_input(
-        &["produce", "t", "--create", "--property", "batch.size=4000"],
+        &["produce", "t", "--property", "batch.size=4000"],
         lines.as_bytes(),
     );
     broker.stop();

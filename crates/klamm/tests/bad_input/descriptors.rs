@@ -1,9 +1,8 @@
 //! More connections than the soft limit of open files that shells and systemd give.
 
 use std::net::TcpStream;
-use std::process::Command;
 
-use crate::binary::{Broker, start_command};
+use crate::binary::{Broker, isolated, lock_many_sockets, on_real_disk, start_command};
 
 const SOFT_LIMIT: u32 = 128;
 const CONNECTIONS: usize = 300;
@@ -12,15 +11,15 @@ const CONNECTIONS: usize = 300;
 fn idle_connections_beyond_the_soft_limit_of_open_files_take_nothing_offline() {
     let data = tempfile::tempdir().unwrap();
     let start = start_command("127.0.0.1:0", &["--data", data.path().to_str().unwrap()]);
-    let mut shell = Command::new("sh");
+    let mut shell = on_real_disk(isolated("sh"));
     shell.args([
         "-c",
         &format!("ulimit -S -n {SOFT_LIMIT} && exec \"$0\" \"$@\""),
     ]);
     shell.arg(start.get_program()).args(start.get_args());
-    shell.env_remove("RUST_LOG");
     let broker = Broker::run(shell);
 
+    let _sockets = lock_many_sockets();
     let idle: Vec<TcpStream> = (0..CONNECTIONS)
         .map(|_| TcpStream::connect(&broker.address).unwrap())
         .collect();

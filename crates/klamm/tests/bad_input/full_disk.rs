@@ -6,7 +6,7 @@ use std::process::Command;
 
 use klamm_harness::waiting::until;
 
-use crate::binary::{Broker, Run};
+use crate::binary::{Broker, Run, command, on_real_disk};
 
 /// A volume of a few megabytes, unmounted when dropped.
 struct SmallVolume {
@@ -31,6 +31,13 @@ impl SmallVolume {
         Self { folder }
     }
 
+    /// Starts a broker with the default settings for free disk space.
+    fn start_broker(&self) -> Broker {
+        let mut start = on_real_disk(command(&["start", "--listen=127.0.0.1:0", "--data"]));
+        start.arg(self.path("data"));
+        Broker::run(start)
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
@@ -52,7 +59,7 @@ fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
     let volume = SmallVolume::mount();
     let ballast = volume.path("ballast");
     fs::write(&ballast, vec![1; 3 << 20]).unwrap();
-    let broker = Broker::start(&volume.path("data"));
+    let broker = volume.start_broker();
     broker.out(&["topic", "create", "t"]);
     let lines: String = (0..8000)
         .map(|number| format!("{number} {}\n", "x".repeat(1000)))
@@ -95,7 +102,7 @@ fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
         "{said}"
     );
 
-    let broker = Broker::start(&volume.path("data"));
+    let broker = volume.start_broker();
     assert_eq!(broker.warnings_of_start(), [""; 0]);
     check(&broker, count + 1);
 }
@@ -105,7 +112,7 @@ fn a_full_disk_refuses_records_and_takes_them_again_when_there_is_room() {
 #[ignore = "needs the right to mount; `.ci/run` runs it"]
 fn a_node_starts_on_a_full_disk() {
     let volume = SmallVolume::mount();
-    let broker = Broker::start(&volume.path("data"));
+    let broker = volume.start_broker();
     broker.out(&["topic", "create", "kept"]);
     broker.out_with_input(&["produce", "kept"], b"0 kept\n");
     broker.out(&[
@@ -121,7 +128,7 @@ fn a_node_starts_on_a_full_disk() {
     let rest = volume.path("rest");
     fs::write(&rest, vec![1; 16 << 20]).unwrap_err();
 
-    let broker = Broker::start(&volume.path("data"));
+    let broker = volume.start_broker();
     assert_eq!(broker.consume("kept"), ["0 0 kept"]);
     broker.out(&["topic", "delete", "big"]);
     fs::remove_file(&rest).unwrap();
@@ -135,7 +142,7 @@ fn a_node_starts_on_a_full_disk() {
 #[ignore = "needs the right to mount; `.ci/run` runs it"]
 fn a_topic_that_is_created_on_a_full_disk_works_once_there_is_room() {
     let volume = SmallVolume::mount();
-    let broker = Broker::start(&volume.path("data"));
+    let broker = volume.start_broker();
     let ballast = volume.path("ballast");
     fs::write(&ballast, vec![1; 16 << 20]).unwrap_err();
     broker.out(&["topic", "create", "late"]);
@@ -152,7 +159,7 @@ fn a_topic_that_is_created_on_a_full_disk_works_once_there_is_room() {
 #[ignore = "needs the right to mount; `.ci/run` runs it"]
 fn a_partition_that_gets_no_inode_makes_the_cluster_unhealthy() {
     let volume = SmallVolume::mount_with("size=8m,nr_inodes=200");
-    let broker = Broker::start(&volume.path("data"));
+    let broker = volume.start_broker();
     let ballast = volume.path("ballast");
     fs::create_dir(&ballast).unwrap();
     (0..)

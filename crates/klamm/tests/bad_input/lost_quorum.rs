@@ -1,12 +1,12 @@
 //! The manual's steps for a quorum that has lost its metadata, on real processes.
 
 use std::fs;
-use std::path::Path;
 
+use klamm_harness::isolation::ANY_DISK;
 use klamm_harness::process::{CLUSTER_ID, Cluster, Commands, Member, Roles, Voters};
 use klamm_harness::waiting::until;
 
-use crate::binary::{Run, command, klamm};
+use crate::binary::{Run, command, klamm, on_real_disk};
 use crate::broker::manual::blocks;
 
 const BROKER: usize = 1;
@@ -21,10 +21,13 @@ fn ask(cluster: &Cluster, arguments: &[&str]) -> Run {
 #[test]
 fn a_new_controller_gets_the_metadata_from_a_broker() {
     let folder = tempfile::tempdir().unwrap();
-    let commands = Commands::klamm(Path::new(env!("CARGO_BIN_EXE_klamm")));
+    let commands = Commands::isolated(&on_real_disk(command(&[])));
     let members = [Roles::Broker, Roles::Controller]
         .map(|roles| Member::new(commands.clone(), roles).unwrap());
     let mut cluster = Cluster::create(folder.path(), members.into(), Voters::Dynamic, &[]).unwrap();
+    for node in cluster.nodes() {
+        node.add_settings(&ANY_DISK.join("\n")).unwrap();
+    }
     cluster.format().unwrap();
     cluster.start_all().unwrap();
     until("the topic is created", || {

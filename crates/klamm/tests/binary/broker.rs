@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::process::Command;
 
+use klamm_harness::isolation::ANY_DISK;
 use klamm_harness::process::{Process, READY, Server};
 
-use super::{Run, command};
+use super::{Run, command, on_real_disk};
 
 /// A running broker, killed when dropped.
 pub(crate) struct Broker {
@@ -95,9 +96,10 @@ impl Broker {
     }
 }
 
-/// Returns the command of a broker whose groups form at once.
+/// Returns the command of a broker on the real disk, whose groups form at once.
 pub(crate) fn start_command(listen: &str, options: &[&str]) -> Command {
-    let mut start = command(&["start", "--listen", listen]);
+    let mut start = on_real_disk(command(&["start", "--listen", listen]));
+    start.args(ANY_DISK.map(|setting| format!("--set={setting}")));
     start.args(options);
     start.args(["--set", "offsets.topic.num.partitions=1"]);
     start.args(["--set", "group.initial.rebalance.delay.ms=0"]);

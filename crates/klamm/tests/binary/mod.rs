@@ -4,8 +4,19 @@ mod broker;
 
 use std::io;
 use std::process::{Command, Output, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use klamm_harness::isolation;
 
 pub(crate) use broker::{Broker, start_command};
+
+const SCRATCH_DISK: &str = "KLAMM_TEST_SCRATCH_DISK";
+
+/// Tests that open hundreds of sockets hold this lock, so that 1,024 file descriptors are enough.
+pub(crate) fn lock_many_sockets() -> MutexGuard<'static, ()> {
+    static LOCK: Mutex<()> = Mutex::new(());
+    LOCK.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// What a run left behind.
 #[derive(Debug)]
@@ -27,16 +38,23 @@ impl From<Output> for Run {
 
 /// The binary with these arguments, and an environment that does not change what it does.
 pub(crate) fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_klamm"));
+    let mut command = isolated(env!("CARGO_BIN_EXE_klamm"));
+    command.args(arguments);
     command
-        .args(arguments)
-        .env("KLAMM_CHECK_INVARIANTS", "1")
-        .env_remove("KLAMM_BOOTSTRAP")
-        .env_remove("KLAMM_PROFILE")
-        .env("KLAMM_CONFIG_DIR", "/dev/null/no-profiles")
-        .env_remove("RUST_LOG")
-        .stdin(Stdio::null());
+}
+
+/// The same for a program that runs the binary. Its nodes get a scratch disk, so neither the free
+/// space on the volume nor other processes' writes affect them.
+pub(crate) fn isolated(program: &str) -> Command {
+    let mut command = isolation::command(program);
+    command.env(SCRATCH_DISK, "1").stdin(Stdio::null());
     command
+}
+
+/// Gives a node the production disk, for tests of crashes, damaged files and full volumes.
+pub(crate) fn on_real_disk(mut node: Command) -> Command {
+    node.env_remove(SCRATCH_DISK);
+    node
 }
 
 /// Runs to the end.

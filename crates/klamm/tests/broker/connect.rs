@@ -8,13 +8,13 @@ use klamm_harness::waiting::until;
 use crate::binary::{Broker, Run, command};
 
 /// A running worker, killed when dropped.
-struct Worker {
+pub(super) struct Worker {
     _server: Server,
-    url: String,
+    pub(super) url: String,
 }
 
 impl Worker {
-    fn start(broker: &Broker, arguments: &[&str]) -> Self {
+    pub(super) fn start(broker: &Broker, arguments: &[&str]) -> Self {
         let own = [
             "-b",
             &broker.address,

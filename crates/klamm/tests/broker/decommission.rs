@@ -4,7 +4,7 @@ use std::fs;
 
 use klamm_harness::process::free_port;
 
-use super::manual::{ANY_DISK, bash, folder_with_room};
+use super::manual::bash;
 
 const SCRIPT: &str = r#"
 cluster=$(klamm random-uuid)
@@ -40,7 +40,7 @@ echo records: $(klamm consume orders --from-beginning --until-end | sort -u | wc
 "#;
 
 fn drain(balances_itself: bool) {
-    let folder = folder_with_room();
+    let folder = tempfile::tempdir().unwrap();
     let [controller, brokers @ ..] = [(); 4].map(|()| free_port().unwrap());
     for (node, port) in (1..).zip(brokers) {
         let (roles, second_listener) = match node {
@@ -58,7 +58,6 @@ fn drain(balances_itself: bool) {
             ),
             "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT".to_owned(),
             format!("klamm.balance.enable={balances_itself}\nklamm.balance.interval.ms=500"),
-            ANY_DISK.to_owned(),
         ];
         fs::write(
             folder.path().join(format!("{node}.properties")),

@@ -19,6 +19,7 @@ fn dev(data: &Path, registry_port: u16) -> Command {
     ]);
     dev.args([
         "--set=offsets.topic.num.partitions=1",
+        "--connect-set=offset.storage.partitions=1",
         &format!("--registry-port={registry_port}"),
     ]);
     // The parts must reach each other on a machine that has a proxy. This one refuses every connection.
@@ -26,7 +27,6 @@ fn dev(data: &Path, registry_port: u16) -> Command {
         "HTTP_PROXY",
         format!("http://127.0.0.1:{}", free_port().unwrap()),
     );
-    dev.env_remove("NO_PROXY").env_remove("no_proxy");
     dev.arg("--data").arg(data);
     dev
 }

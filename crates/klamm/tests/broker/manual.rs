@@ -2,13 +2,13 @@
 
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::Path;
 use std::time::Duration;
 
 use klamm_harness::process::Process;
 use rustix::process::{Pid, Signal, kill_process_group};
-use tempfile::TempDir;
+
+use crate::binary::isolated;
 
 /// Returns the blocks of a page of the manual that are in this language.
 pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
@@ -24,18 +24,15 @@ pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
 pub(super) fn bash(script: &str, folder: &Path) -> String {
     let binaries = Path::new(env!("CARGO_BIN_EXE_klamm")).parent().unwrap();
     let printed = File::create(folder.join("printed")).unwrap();
-    let mut bash = Command::new("bash");
+    let mut bash = isolated("bash");
     bash.args(["-euo", "pipefail", "-c", script])
         .current_dir(folder)
-        .process_group(0)
-        .env_remove("RUST_LOG");
+        .process_group(0);
     bash.env(
         "PATH",
         format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap()),
     );
-    bash.stdin(Stdio::null())
-        .stdout(printed.try_clone().unwrap())
-        .stderr(printed);
+    bash.stdout(printed.try_clone().unwrap()).stderr(printed);
     let mut bash = Process::spawn(&mut bash).unwrap();
     let status = bash.wait_at_most(Duration::from_secs(180)).unwrap();
 
@@ -44,26 +41,6 @@ pub(super) fn bash(script: &str, folder: &Path) -> String {
     let printed = fs::read_to_string(folder.join("printed")).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{printed}");
     printed
-}
-
-/// Lets the balancer fill a volume as far as it ever does, so that a test does not need a nearly empty one.
-pub(super) const ANY_DISK: &str = "klamm.balance.disk.max.percent=100";
-
-/// Returns a folder for nodes between which replicas move. No move fills a volume beyond 94 %.
-pub(super) fn folder_with_room() -> TempDir {
-    const FREE_PERCENT_MIN: u64 = 8;
-    const FREE_BYTES_MIN: u64 = 1 << 30;
-    let has_room = |path: &PathBuf| {
-        rustix::fs::statvfs(path).is_ok_and(|volume| {
-            volume.f_bavail * 100 >= volume.f_blocks * FREE_PERCENT_MIN
-                && volume.f_bavail * volume.f_frsize >= FREE_BYTES_MIN
-        })
-    };
-    let volume = [std::env::temp_dir(), PathBuf::from("/dev/shm")]
-        .into_iter()
-        .find(has_room);
-    tempfile::tempdir_in(volume.expect("set TMPDIR to a volume of which 8 % and 1 GiB are free"))
-        .unwrap()
 }
 
 /// Each machine is a folder. `on` runs a block there, and `stop` ends the node that it has started.
@@ -93,14 +70,10 @@ fn a_cluster_is_started_restarted_grown_mended_and_shrunk() {
             .replace("9092", &broker)
             .replace("9093", &controller)
     };
-    let folder = folder_with_room();
+    let folder = tempfile::tempdir().unwrap();
     let settings =
         local(&blocks("operations.md", "properties")[0]).replace("/var/lib/klamm", "data");
-    fs::write(
-        folder.path().join("server.properties"),
-        format!("{settings}{ANY_DISK}\n"),
-    )
-    .unwrap();
+    fs::write(folder.path().join("server.properties"), settings).unwrap();
     let blocks: Vec<_> = blocks("operations.md", "sh").iter().map(local).collect();
     let [
         ids,

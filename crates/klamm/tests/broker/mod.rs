@@ -2,6 +2,7 @@
 
 mod access;
 mod advice;
+mod backup;
 mod closed_pipe;
 mod connect;
 mod container;
@@ -13,6 +14,7 @@ mod features;
 mod groups;
 mod kafka_tools;
 pub(crate) mod manual;
+mod migrate;
 mod mirror;
 mod reading;
 pub(crate) mod registry;
@@ -21,7 +23,10 @@ mod restart;
 mod stack;
 mod stopping;
 mod streams;
+mod subjects;
+mod tables;
 mod tiered;
+mod tokens;
 mod transactions;
 mod transport;
 

@@ -7,21 +7,15 @@ use std::time::Duration;
 use klamm_harness::waiting::soon;
 use klamm_registry::{Client, Config, Error, Schema, SchemaId, SchemaType, Server};
 
-use crate::binary::{Broker, command};
+use crate::binary::Broker;
 
 /// Returns a broker with a registry inside, and the registry's URL.
 pub(crate) fn with_registry(data: &Path) -> (Broker, String) {
-    let mut start = command(&[
-        "start",
-        "--listen=127.0.0.1:0",
+    let broker = Broker::start_with(&[
         "--data",
         data.to_str().unwrap(),
-    ]);
-    start.args([
         "-sklamm.registry.listener=127.0.0.1:0",
-        "-sgroup.initial.rebalance.delay.ms=0",
     ]);
-    let broker = Broker::run(start);
     let line = broker.server.wait_for(" serves ");
     let (_, rest) = line.split_once(" serves ").unwrap();
     let url = rest.split([',', ' ']).next().unwrap().to_owned();
@@ -151,7 +145,12 @@ fn a_topic_that_would_lose_schemas_is_refused() {
     assert!(refused.contains("cleanup.policy is delete"), "{refused}");
 }
 
-/// Returns a broker that allows the short session of [`node`].
+/// The session of a node that is going to crash. If it expires early, [`register`] retries.
+const SHORT_SESSION_MS: &str = "2000";
+/// This session outlasts any stall of a busy machine.
+const LONG_SESSION_MS: &str = "30000";
+
+/// Returns a broker that allows [`SHORT_SESSION_MS`].
 fn broker_for_nodes(data: &Path) -> Broker {
     Broker::start_with(&[
         "--data",
@@ -161,13 +160,15 @@ fn broker_for_nodes(data: &Path) -> Broker {
     ])
 }
 
-async fn node(broker: &Broker) -> (Server, Client) {
+async fn node(broker: &Broker, session_ms: &str) -> (Server, Client) {
     let mut config = Config::default();
     config.set("listeners", "127.0.0.1:0").unwrap();
     config
         .set("kafkastore.bootstrap.servers", &broker.address)
         .unwrap();
-    config.set("kafkagroup.session.timeout.ms", "2000").unwrap();
+    config
+        .set("kafkagroup.session.timeout.ms", session_ms)
+        .unwrap();
     let server = Server::start(config).await.unwrap();
     let client = Client::new(&format!("http://{}", server.address())).unwrap();
     (server, client)
@@ -197,9 +198,9 @@ async fn nodes_give_each_id_once_while_their_leaders_crash() {
     let data = tempfile::tempdir().unwrap();
     let broker = broker_for_nodes(data.path());
     let mut nodes = vec![
-        node(&broker).await,
-        node(&broker).await,
-        node(&broker).await,
+        node(&broker, SHORT_SESSION_MS).await,
+        node(&broker, SHORT_SESSION_MS).await,
+        node(&broker, SHORT_SESSION_MS).await,
     ];
     // The lowest address leads.
     nodes.sort_by_key(|(server, _)| server.address().to_string());
@@ -214,7 +215,7 @@ async fn nodes_give_each_id_once_while_their_leaders_crash() {
             leader.take_if(|_| requests.len() == 15);
         }
     }
-    let (_server, fresh) = node(&broker).await;
+    let (_server, fresh) = node(&broker, LONG_SESSION_MS).await;
     assert_eq!(fresh.versions("s").await.unwrap(), Vec::from_iter(1..=40));
     for (id, schema) in given {
         assert_eq!(fresh.schema(SchemaId::Id(id)).await.unwrap(), schema);
@@ -225,7 +226,7 @@ async fn nodes_give_each_id_once_while_their_leaders_crash() {
 async fn a_node_without_its_brokers_does_not_call_a_schema_missing() {
     let data = tempfile::tempdir().unwrap();
     let broker = broker_for_nodes(data.path());
-    let (_server, client) = node(&broker).await;
+    let (_server, client) = node(&broker, LONG_SESSION_MS).await;
     let (id, schema) = register(client.clone(), 1).await;
     let unknown = client.schema(SchemaId::Id(id + 1)).await;
     assert!(
@@ -277,7 +278,7 @@ fn the_late_record_of_a_deposed_leader_is_undone_before_compaction_keeps_it() {
 async fn other_sites_pages_are_refused_and_programs_use_any_host_name() {
     let data = tempfile::tempdir().unwrap();
     let (_broker, url) = with_registry(data.path());
-    let http = klamm_http::client_builder().no_proxy().build().unwrap();
+    let http = klamm_http::client_builder().build().unwrap();
     let cases = [
         ("origin", "http://other.example", 403),
         ("user-agent", "Mozilla/5.0 Gecko/20100101", 403),

@@ -3,6 +3,11 @@
 //! `released-format-1.tar.gz` is the data folder of a node that aa740f9, the first released commit, wrote and
 //! stopped in order: two topics with every codec, a compacted topic, a group with committed offsets, settings
 //! changed at run time. The file beside it has the records as that commit printed them.
+//! The modules open the archives of later releases.
+
+mod fixture;
+mod nodes;
+mod services;
 
 use std::collections::BTreeSet;
 use std::path::Path;

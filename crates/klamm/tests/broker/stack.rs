@@ -180,7 +180,7 @@ fn the_image_applies_a_file_and_its_services_work_behind_a_mapped_port() {
     let failure = |stack: &str| {
         fs::write(&file, stack).unwrap();
         let mut start = entry(root.path(), &variables);
-        let run = Run::from(start.env_remove("KLAMM_CONNECT_URL").output().unwrap());
+        let run = Run::from(start.output().unwrap());
         assert!(run.code != 0 && !run.out.contains("started"), "{run:?}");
         run.err
     };

@@ -4,25 +4,16 @@ use std::sync::Arc;
 
 use klamm_broker::environment::{Environment, SystemClock, SystemRandom};
 use klamm_broker::{LogLevel, WorkerThreads};
-use klamm_log::disk::RealDisk;
+use klamm_log::disk::{Disk, RealDisk};
 use klamm_net::TcpNetwork;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::ScratchDisk;
 use crate::error::{Context, Error};
 
 /// Raises the limit of open files to the most that this process may have, as a JVM does. Shells and systemd
 /// set 1024, which a thousand connections use up.
 pub fn raise_open_files_limit() {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    if current != maximum
-        && let Err(error) = setrlimit(
-            Resource::Nofile,
-            Rlimit {
-                current: maximum,
-                maximum,
-            },
-        )
-    {
+    if let Err(error) = klamm_system::descriptors::raise_limit() {
         tracing::warn!("the limit of open files (ulimit -n) cannot be raised: {error}");
     }
 }
@@ -37,11 +28,21 @@ pub(super) fn start(
     let threads = Arc::new(threads);
     let environment = Environment {
         network: Arc::new(TcpNetwork),
-        disk: Arc::new(RealDisk),
+        disk: disk(),
         clock: Arc::new(SystemClock),
         random: Arc::new(SystemRandom),
         executors: threads.clone(),
         log_level,
     };
     Ok((environment, threads))
+}
+
+/// Tests of the binary can ask for a [`ScratchDisk`]. Release builds ignore that, so no environment
+/// variable can turn off their syncs.
+fn disk() -> Arc<dyn Disk> {
+    if cfg!(debug_assertions) && std::env::var_os("KLAMM_TEST_SCRATCH_DISK").is_some() {
+        Arc::new(ScratchDisk)
+    } else {
+        Arc::new(RealDisk)
+    }
 }

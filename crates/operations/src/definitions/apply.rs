@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 
+use klamm_backlog::error::all;
 use klamm_client::{
     Acl, AclFilter, AlterConfig, ConfigChange, ErrorCode, NewPartitions, NewTopic, Outcomes,
     Refusal,
@@ -12,7 +13,6 @@ use klamm_client::{
 
 use super::change::name_of;
 use super::{AclEntry, Change, Cluster, Difference, Plan, has_rules, registry};
-use crate::error::all;
 use crate::shown::{Replicas, by_every_broker};
 use crate::{Error, Operation};
 

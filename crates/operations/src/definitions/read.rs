@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_backlog::error::all;
 use klamm_client::{
     AclFilter, Admin, AdminError, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, Refusal,
     RequestError, ResourceType,
@@ -14,7 +15,6 @@ use super::change::name_of;
 use super::{
     ALL_BROKERS, AclEntry, Cluster, Definitions, Quota, Settings, TopicDefinition, registry,
 };
-use crate::error::all;
 use crate::topic_rules::layouts;
 use crate::{Error, Operation};
 

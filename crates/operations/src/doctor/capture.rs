@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::topics::Reader;
 use klamm_client::{CompactedLogError, Record, Topic};
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -14,7 +15,6 @@ use super::Severity::Warning;
 use super::{ANSWER_TIME_MAX, Finding, Patient, Report, end_of_options, word};
 use crate::Error;
 use crate::names::names;
-use crate::schedules::reading::Reader;
 
 const KEY_START: &[u8] = b"status-";
 const TASK_KEY_START: &str = "status-task-";

@@ -62,22 +62,6 @@ fn judge(schedule: &Schedule) -> Option<Finding> {
                     .run(format!("klamm schedule run {names}")),
             )
         }
-        State::Failing => {
-            let reasons = [&schedule.problems[..], &schedule.faults]
-                .concat()
-                .join("; ");
-            let finding = Finding::new(
-                Critical,
-                "inbox-failing",
-                format!("The inbox {inbox} has a problem"),
-            );
-            Some(
-                finding
-                    .because(format!("It is this: {reasons}."))
-                    .run_all(correction)
-                    .run(format!("klamm schedule describe {names}")),
-            )
-        }
         State::Late => {
             let late = shown_duration(schedule.lateness_ms.max(schedule.unread_age_ms));
             let finding = Finding::new(
@@ -91,6 +75,23 @@ fn judge(schedule: &Schedule) -> Option<Finding> {
                     .because(why)
                     .run(format!("klamm schedule describe {names}"))
                     .run("klamm transaction list"),
+            )
+        }
+        // `State::Failing`. The enum is non-exhaustive, and a new state must not pass as healthy.
+        _ => {
+            let reasons = [&schedule.problems[..], &schedule.faults]
+                .concat()
+                .join("; ");
+            let finding = Finding::new(
+                Critical,
+                "inbox-failing",
+                format!("The inbox {inbox} has a problem"),
+            );
+            Some(
+                finding
+                    .because(format!("It is this: {reasons}."))
+                    .run_all(correction)
+                    .run(format!("klamm schedule describe {names}")),
             )
         }
     }

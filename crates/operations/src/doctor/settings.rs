@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::error::all;
 use klamm_client::{ConfigResource, Topic};
 use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_protocol::messages::DescribeConfigsRequest;
@@ -14,7 +15,6 @@ use super::{
 };
 use crate::Error;
 use crate::definitions::Settings;
-use crate::error::all;
 use crate::health::Picture;
 
 const MIN_ISR: &str = "min.insync.replicas";

@@ -3,13 +3,13 @@
 //! A letter is the record that a partition's leader writes to the dead-letter topic when the group gives a record up.
 //! An unfinished record is ready for a member, running at one, waiting for its retry, or has an unwritten letter.
 
+use klamm_backlog::error::all;
 use klamm_client::{Admin, ConfigResource, TopicPartition};
 
 use super::Severity::{Critical, Warning};
 use super::{Finding, Patient, Report, end_of_options, names, serving, topic_option, word};
 use crate::Error;
 use crate::definitions::Settings;
-use crate::error::all;
 use crate::lag::GroupLag;
 use crate::schedules::Inbox;
 use crate::shares::{self, Counts, PartitionState, States};
@@ -295,13 +295,11 @@ mod tests {
     }
 
     fn states(standing: Standing, is_full: bool, problem: Option<&str>) -> States {
-        let state = PartitionState {
-            end_offset: 100,
-            ranges: vec![Range::new(0, 9, standing, 1)],
-            is_full,
-            dead_letter_problem: problem.map(str::to_owned),
-            ..PartitionState::default()
-        };
+        let mut state = PartitionState::default();
+        state.end_offset = 100;
+        state.ranges = vec![Range::new(0, 9, standing, 1)];
+        state.is_full = is_full;
+        state.dead_letter_problem = problem.map(str::to_owned);
         States::from([(TopicPartition::new("jobs", 0), state)])
     }
 

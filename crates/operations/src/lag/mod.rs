@@ -1,6 +1,6 @@
 //! How far a group is behind the ends of its partitions.
 
-pub(crate) mod age;
+mod age;
 mod groups;
 
 use std::collections::BTreeMap;
@@ -98,21 +98,4 @@ pub fn behind_ms(positions: &[Position]) -> Option<i64> {
     lagging
         .map(|position| position.behind_ms)
         .try_fold(0, |oldest, ms| Some(ms?.max(oldest)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lag_is_the_distance_to_the_end_unless_the_broker_counts_it() {
-        let lag = |offset, share_lag, end| Progress { offset, share_lag }.lag(end);
-        assert_eq!(lag(Some(5), None, Some(18)), Some(13));
-        assert_eq!(lag(Some(20), None, Some(18)), Some(0));
-        assert_eq!(lag(Some(5), Some(2), Some(18)), Some(2));
-        assert_eq!(
-            (lag(None, None, Some(18)), lag(Some(5), None, None)),
-            (None, None)
-        );
-    }
 }

@@ -13,6 +13,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use klamm_backlog::error::all;
 use klamm_client::{
     Admin, AdminError, ConfigResource, ConfigSource, ErrorCode, GroupListing, LogDir, Topic,
     TransactionFilter,
@@ -23,7 +24,6 @@ use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::{ApiVersionsRequest, DescribeConfigsRequest};
 
 use crate::definitions::{Cluster, Definitions, Settings};
-use crate::error::all;
 use crate::{Error, Operation, shares};
 
 /// The topic in which a schema registry keeps its schemas.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::error::all;
 use klamm_client::{Admin, LogDir, TopicPartition};
 
 use super::{LOOK, Progress, Watcher};
-use crate::error::all;
 use crate::{Error, Operation};
 
 /// Replicas of one broker, and a directory for each.
@@ -42,11 +42,7 @@ pub fn check_directory(broker: i32, directories: &[LogDir], path: &str) -> Resul
         .iter()
         .map(|directory| directory.path.clone())
         .collect();
-    Err(Error::NoSuchDirectory {
-        broker,
-        path: path.to_owned(),
-        known,
-    })
+    Err(Error::no_such_directory(broker, path.to_owned(), known))
 }
 
 /// Moves replicas to these directories, and waits until they are there.
@@ -97,10 +93,7 @@ async fn wait(
         // the future replica takes over, so it takes two in a row.
         let is_idle = !is_copying(&directories, moving);
         if is_idle && was_idle {
-            return Err(Error::NotMoved {
-                broker,
-                count: left,
-            });
+            return Err(Error::not_moved(broker, left));
         }
         was_idle = is_idle;
 

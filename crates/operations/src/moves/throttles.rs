@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_backlog::error::all;
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigEntry, ConfigResource, ResourceType};
 
 use super::{Moves, brokers, topics};
-use crate::error::all;
 use crate::{Error, Operation};
 
 const RATES: [&str; 2] = [

@@ -8,6 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use klamm_backlog::error::all;
+use klamm_backlog::topics::{check_together, find_topic, partitions_of};
 use klamm_client::{
     Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode, IsolationLevel, NewPartitions,
     NewTopic, OffsetSpec,
@@ -18,12 +20,9 @@ use tokio::time::sleep;
 
 use super::Queue;
 use super::queue::{LETTER_TOPIC, Settings, own_settings};
-use crate::error::all;
 use crate::offsets::look_up;
-use crate::schedules::reading::{find_topic, partitions_of};
 use crate::schedules::{self, NewInbox};
 use crate::shares::{self, Carried, Destination};
-use crate::topic_rules::check_together;
 use crate::{Error, Operation};
 
 const LOOK: Duration = Duration::from_millis(100);

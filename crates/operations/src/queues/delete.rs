@@ -7,14 +7,14 @@
 
 use std::time::Duration;
 
+use klamm_backlog::error::all;
+use klamm_backlog::topics::find_topic;
 use klamm_client::{Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 use super::Queue;
 use super::describe::workers;
 use super::queue::own_settings;
-use crate::error::all;
-use crate::schedules::reading::find_topic;
 use crate::schedules::{Inbox, count_schedulers, schedulers};
 use crate::topic_rules::check_deletion;
 use crate::{Error, Operation};

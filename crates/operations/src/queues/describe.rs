@@ -5,12 +5,12 @@
 //!
 //! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
+use klamm_backlog::age::age_ms;
+use klamm_backlog::topics::{find_topic, partitions_of};
 use klamm_client::{Admin, AdminError, ErrorCode, IsolationLevel, OffsetSpec, Topic};
 
 use super::Queue;
-use crate::lag::age::age_ms;
 use crate::offsets::look_up;
-use crate::schedules::reading::{find_topic, partitions_of};
 use crate::schedules::{self, Schedule, State};
 use crate::shares::{self, Counts, PartitionState, States};
 use crate::{Error, Operation};
@@ -132,11 +132,9 @@ async fn unbegun(admin: &Admin, topic: &Topic) -> Result<States, Error> {
     let ends = look_up(admin, &partitions, OffsetSpec::Latest, isolation).await?;
 
     let states = ends.into_iter().map(|(partition, end_offset)| {
-        let state = PartitionState {
-            start_offset: starts.get(&partition).copied().unwrap_or(0),
-            end_offset,
-            ..PartitionState::default()
-        };
+        let mut state = PartitionState::default();
+        state.start_offset = starts.get(&partition).copied().unwrap_or(0);
+        state.end_offset = end_offset;
         (partition, state)
     });
     Ok(states.collect())

@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use klamm_backlog::error::all;
+use klamm_backlog::topics::{TOPIC_NAME_BYTES_MAX, find_topic};
 use klamm_client::{Admin, ConfigResource, ConfigSource, Topic};
 
-use crate::error::all;
-use crate::schedules::reading::find_topic;
-use crate::schedules::{Inbox, TOPIC_NAME_BYTES_MAX};
+use crate::schedules::Inbox;
 use crate::{Error, Operation, shares};
 
 /// Values by the name of their setting.

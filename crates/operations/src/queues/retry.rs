@@ -6,14 +6,14 @@
 
 use std::collections::BTreeMap;
 
+use klamm_backlog::error::all;
+use klamm_backlog::topics::{Reader, find_topic};
 use klamm_client::{
     Admin, ConfigResource, Header, Producer, ProducerRecord, Record, TopicPartition,
 };
 
 use super::Queue;
 use super::queue::own_settings;
-use crate::error::all;
-use crate::schedules::reading::{Reader, find_topic};
 use crate::shares::{self, Standing};
 use crate::{Error, Operation};
 

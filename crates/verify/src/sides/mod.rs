@@ -182,5 +182,7 @@ impl fmt::Display for TableName {
 }
 
 fn lacking(what: &str) -> Error {
-    Error::config(format!("this build of Klamm has no reader for {what}"))
+    Error::config(format!(
+        "this build of Klamm has no reader for {what}; a build without --no-default-features reads PostgreSQL, MySQL, MongoDB and Iceberg"
+    ))
 }

@@ -19,6 +19,7 @@ use klamm_net::{Network, TcpNetwork};
 use tempfile::TempDir;
 
 use super::run::{Run, Threads};
+use crate::isolation::ANY_DISK;
 
 /// The listener for clients.
 pub const PLAINTEXT: &str = "PLAINTEXT";
@@ -76,7 +77,10 @@ impl Node {
     /// Returns a stopped node in a real folder.
     pub fn in_folder(folder: &Path, settings: &[&str]) -> Self {
         let log_dirs = format!("log.dirs={}", folder.display());
-        Self::new(None).with(&[&log_dirs]).with(settings)
+        Self::new(None)
+            .with(&[&log_dirs])
+            .with(&ANY_DISK)
+            .with(settings)
     }
 
     /// Returns a stopped node in a real folder that is removed with it.
@@ -88,6 +92,7 @@ impl Node {
     }
 
     fn new(disk: Option<SimulatedDisk>) -> Self {
+        klamm_system::descriptors::admit_test();
         Self {
             settings: vec![ON_LOOPBACK.to_owned()],
             network: Arc::new(TcpNetwork),

@@ -1,6 +1,6 @@
 //! What a cluster is made of, and the `server.properties` that follow. Klamm and Kafka get the same.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -22,10 +22,23 @@ pub struct Commands {
 impl Commands {
     /// Returns the commands of this binary of Klamm.
     pub fn klamm(binary: &Path) -> Self {
-        let binary = Command::new(binary);
+        Self::klamm_through(&Command::new(binary))
+    }
+
+    /// Returns the commands of a Klamm binary that gets only the variables set on `binary`.
+    pub fn isolated(binary: &Command) -> Self {
+        let mut launcher = Command::new("env");
+        launcher.arg("-i");
+        for (name, value) in binary.get_envs() {
+            launcher.args(value.map(|value| [name, value].join(OsStr::new("="))));
+        }
+        Self::klamm_through(launcher.arg(binary.get_program()))
+    }
+
+    fn klamm_through(launcher: &Command) -> Self {
         Self {
-            start: words(&binary, &["start", "--config"]),
-            format: words(&binary, &["format"]),
+            start: words(launcher, &["start", "--config"]),
+            format: words(launcher, &["format"]),
             formats_itself: true,
         }
     }

@@ -1,16 +1,18 @@
 //! Brokers with the topic `orders`, the damage that tests do to its files, and the ways to read it.
 
 use std::fs;
+use std::io::BufRead;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use klamm_client::{Producer, ProducerConfig, ProducerRecord};
+use klamm_harness::isolation::ANY_DISK;
 use klamm_harness::process::{Cluster, Commands, Member, Process, Roles, Voters};
 use klamm_harness::waiting::{equal, soon, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::binary::{Run, command};
+use crate::binary::{Run, command, on_real_disk};
 
 pub(super) const TOPIC: &str = "orders";
 /// The records that [`Site::filled`] writes. They fill two segments and begin a third.
@@ -26,7 +28,9 @@ pub(super) struct Site {
 
 /// Returns the value of the record with this number.
 pub(super) fn value(number: usize) -> String {
-    format!("{:.<VALUE_BYTES$}", mark(number))
+    let mark = mark(number);
+    let padding = ".".repeat(VALUE_BYTES - mark.len());
+    mark + &padding
 }
 
 /// Returns the start of that value.
@@ -37,9 +41,15 @@ fn mark(number: usize) -> String {
 fn position_in(file: &Path, part: &str) -> Option<usize> {
     // Retention or a repair may have removed the file since it was listed.
     let bytes = fs::read(file).ok()?;
-    bytes
-        .windows(part.len())
-        .position(|window| window == part.as_bytes())
+    let mut rest = &bytes[..];
+    let (first, others) = part.as_bytes().split_first()?;
+    // `skip_until` searches with precompiled code, so it is fast in a debug build too.
+    while rest.skip_until(*first).unwrap() > 0 {
+        if rest.starts_with(others) {
+            return Some(bytes.len() - rest.len() - 1);
+        }
+    }
+    None
 }
 
 /// Returns whether a file has the start of a record's value, unchanged.
@@ -67,7 +77,7 @@ impl Site {
         topic_settings: &[&str],
     ) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let commands = Commands::klamm(Path::new(env!("CARGO_BIN_EXE_klamm")));
+        let commands = Commands::isolated(&on_real_disk(command(&[])));
         let mut members = Member::several(&commands, Roles::Broker, broker_count).unwrap();
         members.push(Member::new(commands, Roles::Controller).unwrap());
 
@@ -75,6 +85,7 @@ impl Site {
             ("replica.high.watermark.checkpoint.interval.ms", "100"),
             ("transaction.state.log.num.partitions", "1"),
             ("auto.leader.rebalance.enable", "false"),
+            ("replica.fetch.backoff.ms", "100"),
         ];
         let cluster = Cluster::create(folder.path(), members, Voters::Static, &quick).unwrap();
         for (name, value) in settings {
@@ -88,6 +99,9 @@ impl Site {
             for node in &cluster.nodes()[..node_count] {
                 node.add_settings(&format!("{name}={value}")).unwrap();
             }
+        }
+        for node in cluster.nodes() {
+            node.add_settings(&ANY_DISK.join("\n")).unwrap();
         }
         cluster.format().unwrap();
 
@@ -237,13 +251,10 @@ impl Site {
     /// Checks that a consumer gets the records with these numbers, and no others.
     #[track_caller]
     pub(super) fn assert_serves(&self, numbers: impl IntoIterator<Item = usize>) {
-        let marks: Vec<String> = numbers.into_iter().map(mark).collect();
-        let values = self.values();
-        let served: Vec<&str> = values
-            .iter()
-            .map(|value| value.trim_end_matches('.'))
-            .collect();
-        assert_eq!(served, marks);
+        let expected: Vec<String> = numbers.into_iter().map(value).collect();
+        let served = self.values();
+        let marks = served.iter().map(|value| value.trim_end_matches('.'));
+        assert!(served == expected, "served: {:?}", Vec::from_iter(marks));
     }
 
     /// Checks that each broker, as the leader, serves all of [`RECORDS`].

@@ -1,7 +1,7 @@
 //! Topics are deleted and created again under the same names, in the middle of compaction, flushes, retention, moves
 //! and uploads. No node may end, log an error, or leave a folder behind.
 //!
-//! `KLAMM_CHURN_SECONDS` makes it go on for that long.
+//! `KLAMM_CHURN_SECONDS` makes the stress test run for that long.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,8 +16,8 @@ use klamm_operations::trash::{self, Undeletion};
 
 use super::{BROKERS, Site};
 
-const ROUNDS_MIN: usize = 8;
-const RECORDS_PER_WAVE: usize = 400;
+/// Each wave writes this many bytes, which is several segments for each partition.
+const BYTES_PER_WAVE: usize = 200_000;
 
 const SETTINGS: &[&str] = &[
     "log.cleaner.backoff.ms=5",
@@ -71,6 +71,7 @@ struct Churn<'s> {
     admin: Admin,
     name: &'static str,
     settings: &'static [&'static str],
+    records_per_wave: usize,
 }
 
 impl Churn<'_> {
@@ -110,9 +111,9 @@ impl Churn<'_> {
     }
 
     async fn write(&self, producer: &Producer) {
-        let value = "x".repeat(500);
+        let value = "x".repeat(BYTES_PER_WAVE / self.records_per_wave);
         let mut deliveries = Vec::new();
-        for number in 0..RECORDS_PER_WAVE {
+        for number in 0..self.records_per_wave {
             let key = (number % 50).to_string();
             let record = ProducerRecord::new(self.name).key(&key).value(&value);
             deliveries.push(producer.send(record).await.unwrap());
@@ -169,8 +170,26 @@ fn no_folders(site: &Site, prefix: &str) -> impl Sighting + use<> {
 }
 
 #[test]
-fn topics_come_and_go_under_all_background_work() {
+#[ignore = "stress: the races that it looks for need many rounds under load"]
+fn stress_topics_come_and_go_under_all_background_work() {
     let seconds = std::env::var("KLAMM_CHURN_SECONDS").map_or(0, |text| text.parse().unwrap());
+    churn(
+        /* rounds_min */ 8,
+        /* records_per_wave */ 400,
+        Duration::from_secs(seconds),
+    );
+}
+
+#[test]
+fn topics_are_deleted_and_recreated_under_all_background_work() {
+    churn(
+        /* rounds_min */ 2,
+        /* records_per_wave */ 16,
+        Duration::ZERO,
+    );
+}
+
+fn churn(rounds_min: usize, records_per_wave: usize, duration: Duration) {
     let mut site = Site::start(SETTINGS);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -178,10 +197,9 @@ fn topics_come_and_go_under_all_background_work() {
         .unwrap();
 
     let began = Instant::now();
-    let duration = Duration::from_secs(seconds);
     let mut missing_work = WORK.to_vec();
     let mut round = 0;
-    while round < ROUNDS_MIN || began.elapsed() < duration || !missing_work.is_empty() {
+    while round < rounds_min || began.elapsed() < duration || !missing_work.is_empty() {
         runtime.block_on(soon(async {
             let bootstrap = site.cluster.bootstrap();
             let admin = Admin::new(AdminConfig::new(&bootstrap).unwrap());
@@ -190,6 +208,7 @@ fn topics_come_and_go_under_all_background_work() {
                 admin: admin.clone(),
                 name,
                 settings,
+                records_per_wave,
             });
             join_all(churns.iter().map(|churn| churn.round(round))).await;
         }));
@@ -203,7 +222,7 @@ fn topics_come_and_go_under_all_background_work() {
         if !missing_work.is_empty() {
             let logs = site.logs();
             missing_work.retain(|line| !logs.contains(line));
-            let is_late = round > ROUNDS_MIN && began.elapsed() > duration + 3 * PATIENCE;
+            let is_late = round > rounds_min && began.elapsed() > duration + 3 * PATIENCE;
             assert!(!is_late, "no broker has logged {missing_work:?}");
         }
     }

@@ -4,13 +4,14 @@ mod churn;
 mod commands;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use klamm_harness::isolation::ANY_DISK;
 use klamm_harness::process::{Cluster, Commands, Member, Process, Roles, Voters};
 use klamm_harness::waiting::until;
 use tempfile::TempDir;
 
-use crate::binary::{Run, command};
+use crate::binary::{Run, command, on_real_disk};
 
 const BROKERS: [usize; 3] = [1, 2, 3];
 
@@ -24,23 +25,19 @@ impl Site {
     /// `FOLDER` in a setting stands for the site's folder. The nodes log at the level `info`.
     fn start(settings: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let mut commands = Commands::klamm(Path::new(env!("CARGO_BIN_EXE_klamm")));
-        let environment = ["env", "RUST_LOG=info", "KLAMM_CHECK_INVARIANTS=1"];
-        commands.start.splice(0..0, environment.map(Into::into));
+        let commands = Commands::isolated(on_real_disk(command(&[])).env("RUST_LOG", "info"));
         let mut members = Member::several(&commands, Roles::Broker, BROKERS.len()).unwrap();
         members.push(Member::new(commands, Roles::Controller).unwrap());
 
-        // A test's volume may be nearly full, and a busy machine makes any disk look slow.
         let usual = [
             ("offsets.topic.num.partitions", "3"),
             ("group.initial.rebalance.delay.ms", "0"),
             ("auto.create.topics.enable", "false"),
-            ("klamm.disk.free.bytes.min", "0"),
-            ("klamm.disk.timeout.ms", "0"),
+            ("replica.fetch.backoff.ms", "100"),
         ];
         let cluster = Cluster::create(folder.path(), members, Voters::Static, &usual).unwrap();
         let mut site = Self { cluster, folder };
-        let settings = settings.join("\n");
+        let settings = [&ANY_DISK, settings].concat().join("\n");
         let settings = settings.replace("FOLDER", site.folder.path().to_str().unwrap());
         for node in site.cluster.nodes() {
             node.add_settings(&settings).unwrap();

@@ -10,6 +10,7 @@ use klamm_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use klamm_protocol::{Writer, frame};
 
 use super::site::{ALICE, PATIENCE, PLAIN_USERS, Site};
+use crate::binary::lock_many_sockets;
 
 const GROWTH_KIB_MAX: i64 = 48 * 1024;
 
@@ -70,6 +71,7 @@ fn unfinished_and_oversized_handshakes_are_ended() {
         client_hello(60_000, 30_000),
         client_hello(0xff_ffff, 0xff_fffe),
     );
+    let _sockets = lock_many_sockets();
     let kinds = [(&[][..], 50), (&half, 200), (&huge, 10)].into_iter();
     let sockets: Vec<_> = kinds
         .flat_map(|(bytes, count)| vec![bytes; count])
@@ -85,7 +87,17 @@ fn unfinished_and_oversized_handshakes_are_ended() {
 }
 
 #[test]
-fn ten_thousand_failed_logins_leave_nothing_behind() {
+fn a_burst_of_failed_logins_gets_one_attempt_per_connection() {
+    fail_logins(1);
+}
+
+#[test]
+#[ignore = "stress: a small memory leak only shows after thousands of connections"]
+fn stress_ten_thousand_failed_logins_leave_nothing_behind() {
+    fail_logins(40);
+}
+
+fn fail_logins(rounds: usize) {
     let site = Site::new();
     let node = start(&site, "SASL_PLAINTEXT", "");
     let client = site.client(&node, &ALICE.replace("SASL_SSL", "SASL_PLAINTEXT"));
@@ -106,9 +118,10 @@ fn ten_thousand_failed_logins_leave_nothing_behind() {
     };
     frame::encode_request(&mut guess, &request, 1, 1, None).unwrap();
     let two_guesses = [handshake.as_bytes(), guess.as_bytes()].concat().repeat(2);
-    for round in 0..40 {
+    let _sockets = lock_many_sockets();
+    for round in 0..rounds {
         let sockets: Vec<_> = (0..250).map(|_| send(&address, &two_guesses)).collect();
-        if round % 20 == 10 {
+        if round % 20 == 0 {
             client.assert_round_trip(&format!("orders-{round}"), 10);
         }
         for socket in sockets {

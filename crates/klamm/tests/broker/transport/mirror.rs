@@ -11,7 +11,6 @@ use crate::binary::Run;
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
     super.users=User:ANONYMOUS;User:alice;User:CN=bob
-    offsets.topic.num.partitions=1
     group.initial.rebalance.delay.ms=0";
 
 /// Returns client settings with a prefix before each.
@@ -120,7 +119,7 @@ fn each_cluster_has_its_own_login_and_acls_are_copied_without_writes() {
 fn an_exact_mirror_is_watched_drilled_and_promoted_by_its_commands() {
     let (east, west) = (Site::new(), Site::new());
     let a = east.single_node("SASL_SSL", &format!("{PLAIN_USERS}\n{AUTHORIZER}"));
-    let b = west.single_node("SSL", "offsets.topic.num.partitions=1");
+    let b = west.single_node("SSL", "");
     let (source, target) = (east.client(&a, ALICE), west.client(&b, ""));
     let flow = "clusters=A,B\nA->B.enabled=true\n";
     west.write(

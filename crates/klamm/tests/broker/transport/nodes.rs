@@ -61,12 +61,6 @@ fn nodes_authenticate_each_other_and_strangers_stay_out() {
     // The follower is idle from now on, and has to log in again all the same. It has the last fifth of a
     // session for that, which is less than a fetch waits.
     let idle_since = Instant::now();
-    until("two sessions to pass", || {
-        idle_since.elapsed().as_secs() > 20
-    });
-    for node in [&first, &second] {
-        assert!(!node.log().contains("the session has expired"));
-    }
 
     let untrusted = start(
         &site,
@@ -90,4 +84,12 @@ fn nodes_authenticate_each_other_and_strangers_stay_out() {
         cut_off,
         "nodes with these stores could not connect to each other",
     );
+
+    drop((untrusted, unauthorized));
+    until("two sessions to pass", || {
+        idle_since.elapsed().as_secs() > 20
+    });
+    for node in [&first, &second] {
+        assert!(!node.log().contains("the session has expired"));
+    }
 }

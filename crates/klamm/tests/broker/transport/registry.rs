@@ -3,6 +3,7 @@
 use klamm_harness::process::Server;
 
 use super::site::{ALICE, PLAIN_USERS, Site, assert_does_not_start};
+use crate::binary::Run;
 
 /// Each password is `password`.
 const USERS: &str =
@@ -98,6 +99,19 @@ fn only_users_with_a_role_register_also_through_a_follower() {
         client.out("consume numbers --until-end --schema --registry-config serdes"),
         "7\n7\n7\n"
     );
+
+    // Without a trust store, the machine's root certificates apply.
+    site.run("cert dev other");
+    configure(&follower, "plain:password", "");
+    for (roots, code) in [("certs/ca.pem", 0), ("other/ca.pem", 1)] {
+        let mut list = site.command("schema list --registry-config serdes");
+        let run = Run::from(list.env("SSL_CERT_FILE", roots).output().unwrap());
+        assert_eq!(
+            (run.code, run.err.contains("certificate")),
+            (code, code == 1),
+            "{run:?}"
+        );
+    }
 }
 
 #[test]

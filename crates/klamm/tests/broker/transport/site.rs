@@ -64,7 +64,7 @@ impl Site {
         let lines = [&certificates, &listeners, settings]
             .into_iter()
             .flat_map(str::lines);
-        let mut start = self.command("start --data data");
+        let mut start = self.command("start --data data --set offsets.topic.num.partitions=1");
         start.args(lines.flat_map(|line| ["--set", line.trim()]));
         start
     }
@@ -95,7 +95,7 @@ impl Site {
 
     pub(super) fn command(&self, line: &str) -> Command {
         let mut command = command(&line.split(' ').collect::<Vec<_>>());
-        command.current_dir(&self.0).env("NO_PROXY", "127.0.0.1");
+        command.current_dir(&self.0);
         command
     }
 }

@@ -36,7 +36,7 @@ fn joins_with_a_table() {
 /// A global table has no partitions and no internal topics that could be delayed, so the test driver runs it.
 #[test]
 fn joins_with_a_global_table() {
-    for (seed, is_left) in (0..SEEDS).flat_map(|seed| [(seed, false), (seed, true)]) {
+    for (seed, is_left) in (0..seed_count()).flat_map(|seed| [(seed, false), (seed, true)]) {
         let builder = StreamsBuilder::new();
         let (rows, table) = (
             builder.stream::<String, Row>("left"),

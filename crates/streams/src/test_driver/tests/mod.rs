@@ -18,8 +18,6 @@ use klamm_random::Random;
 use self::cluster::Cluster;
 use crate::*;
 
-/// `STREAMS_SEEDS` asks for more.
-const SEEDS: u64 = 60;
 const CHANGES: i64 = 40;
 const WINDOW_MS: i64 = 50;
 const WINDOW: Duration = Duration::from_millis(WINDOW_MS as u64);
@@ -189,6 +187,11 @@ fn let_time_pass(cluster: &mut Cluster, random: &mut Random) {
     }
 }
 
+/// Returns how many seeds each test runs. `.ci/run` sets `STREAMS_SEEDS` to run more.
+fn seed_count() -> u64 {
+    std::env::var("STREAMS_SEEDS").map_or(10, |count| count.parse().unwrap())
+}
+
 fn compare(
     build: impl Fn(&StreamsBuilder) -> KStream<String, String>,
     expected: impl Fn(&Input) -> Results,
@@ -202,7 +205,7 @@ fn compare_with(
     build: impl Fn(&StreamsBuilder) -> KStream<String, String>,
     expected: impl Fn(&Input) -> Results,
 ) {
-    let seeds = std::env::var("STREAMS_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
+    let seeds = seed_count();
     let mut compared = 0;
     for seed in 0..seeds {
         let (builder, mut random) = (StreamsBuilder::new(), Random::new(seed));

@@ -1,0 +1,160 @@
+//! Why an operation failed. The texts name no command or page; the front ends add their own advice.
+
+use klamm_client::{AdminError, Outcomes, Refusal, RequestError, TopicPartition};
+use thiserror::Error;
+
+/// The failure of an operation.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A request failed as a whole.
+    #[error(transparent)]
+    Admin(#[from] AdminError),
+    /// The cluster refused these items of a request, and has done the others.
+    #[error("{}", joined(.0.iter().map(|(item, refusal)| format!("{item}: {refusal}")), "; "))]
+    Refused(Vec<(String, Refusal)>),
+    /// A request to a schema registry failed.
+    #[error(transparent)]
+    Registry(#[from] klamm_serdes::Error),
+    /// A plan cannot be carried out, or not to its end, for these reasons.
+    #[error("{}", .0.join("; "))]
+    Obstacles(Vec<String>),
+    /// The cluster has no broker with this id.
+    #[error("there is no broker {0}")]
+    NoSuchBroker(i32),
+    /// A broker has no log directory of this name.
+    #[error("broker {broker} has no log directory {path}; it has {}", .known.join(", "))]
+    #[non_exhaustive]
+    NoSuchDirectory {
+        /// The broker's id.
+        broker: i32,
+        /// The directory that was asked for.
+        path: String,
+        /// The broker's directories.
+        known: Vec<String>,
+    },
+    /// A partition cannot be placed.
+    #[error(transparent)]
+    TooFewBrokers(#[from] TooFewBrokers),
+    /// A reset shifts the offset of a partition that has none.
+    #[error("{0} has no committed offset to shift")]
+    NothingToShift(TopicPartition),
+    /// Deleting a share group's offsets would also delete those of this partition.
+    #[error("a share group forgets whole topics only, and would forget {0} too")]
+    PartOfTopic(TopicPartition),
+    /// The caller stopped waiting for a move. Its throttle is off.
+    #[error("stopped before all was moved: what has begun to move goes on moving{}", if *.was_throttled { ", and without the throttle" } else { "" })]
+    #[non_exhaustive]
+    Stopped {
+        /// Whether the move had a throttle.
+        was_throttled: bool,
+    },
+    /// These partitions no longer move, and do not have the planned replicas.
+    #[error("the move ended elsewhere, cancelled or changed by somebody: {}", joined(.0.iter().map(ToString::to_string), ", "))]
+    MovedElsewhere(Vec<TopicPartition>),
+    /// A broker has stopped copying replicas to another log directory.
+    #[error("{count} replica{} of broker {broker} did not move; its log says why", if *.count == 1 { "" } else { "s" })]
+    #[non_exhaustive]
+    NotMoved {
+        /// The broker's id.
+        broker: i32,
+        /// The number of replicas.
+        count: usize,
+    },
+    /// A plan is not carried out beside the continuous mode.
+    #[error("the cluster balances itself, because klamm.balance.enable is true")]
+    BalancesItself,
+    /// The caller has stopped the balancing. The moves under way were taken back, and the throttles
+    /// were removed.
+    #[error("stopped: the moves under way were taken back, and the throttles are off")]
+    BalanceStopped,
+    /// The rest of a plan was not carried out, for this reason.
+    #[error("the plan no longer fits: {0}")]
+    BalanceOutdated(&'static str),
+    /// This many steps made no progress, and were taken back.
+    #[error("{0} moves made no progress for ten minutes, and were taken back")]
+    BalanceStalled(usize),
+    /// A transactional id has no open transaction.
+    #[error("{transactional_id} has no transaction to abort: its state is {state}")]
+    #[non_exhaustive]
+    NoTransaction {
+        /// The transactional id.
+        transactional_id: String,
+        /// The state that its coordinator names.
+        state: String,
+    },
+}
+
+// `klamm-operations` needs constructors, because only this crate can build a non-exhaustive variant.
+#[doc(hidden)]
+impl Error {
+    pub fn no_such_directory(broker: i32, path: String, known: Vec<String>) -> Self {
+        Self::NoSuchDirectory {
+            broker,
+            path,
+            known,
+        }
+    }
+
+    pub fn stopped(was_throttled: bool) -> Self {
+        Self::Stopped { was_throttled }
+    }
+
+    pub fn not_moved(broker: i32, count: usize) -> Self {
+        Self::NotMoved { broker, count }
+    }
+
+    pub fn no_transaction(transactional_id: String, state: String) -> Self {
+        Self::NoTransaction {
+            transactional_id,
+            state,
+        }
+    }
+}
+
+impl From<RequestError> for Error {
+    fn from(error: RequestError) -> Self {
+        Self::Admin(error.into())
+    }
+}
+
+fn joined(items: impl Iterator<Item = String>, separator: &str) -> String {
+    items.collect::<Vec<_>>().join(separator)
+}
+
+/// Returns the results of a request's items, or an error that names all that were refused.
+pub fn all<K, T>(outcomes: Outcomes<K, T>, name: fn(&K) -> String) -> Result<Vec<(K, T)>, Error> {
+    let mut done = Vec::new();
+    let mut refused = Vec::new();
+    for (item, outcome) in outcomes {
+        match outcome {
+            Ok(result) => done.push((item, result)),
+            Err(refusal) => refused.push((name(&item), refusal)),
+        }
+    }
+    if refused.is_empty() {
+        Ok(done)
+    } else {
+        Err(Error::Refused(refused))
+    }
+}
+
+/// A partition that needs more brokers than there are.
+#[derive(Debug, PartialEq, Error)]
+#[error("{partition} has {replicas} replicas, and there are {brokers} brokers for them")]
+pub struct TooFewBrokers {
+    partition: TopicPartition,
+    replicas: usize,
+    brokers: usize,
+}
+
+#[doc(hidden)]
+impl TooFewBrokers {
+    pub fn new(partition: TopicPartition, replicas: usize, brokers: usize) -> Self {
+        Self {
+            partition,
+            replicas,
+            brokers,
+        }
+    }
+}

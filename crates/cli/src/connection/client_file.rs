@@ -1,0 +1,153 @@
+//! A file of client settings: that of `--command-config`, or a profile. One file may serve all clients and tools of a
+//! project, so most of what it holds may be for others.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use klamm_client::{AdminConfig, ClientConfig, ConsumerConfig, ProducerConfig};
+use klamm_text::properties::{self, Property as Line};
+use klamm_text::providers::Providers;
+use klamm_text::{encoding, spelling};
+
+use crate::connection::property::{Origin, Properties, Property};
+use crate::terminal::failure::{Context, Failure};
+
+const LOG_TARGET: &str = "klamm::connection::client_file";
+
+/// The files that this process has read. A pipe, as the shell's `<(…)` is, can be read only once.
+static READ: Mutex<BTreeMap<PathBuf, ClientFile>> = Mutex::new(BTreeMap::new());
+
+/// The settings of a file, with the variables of config providers still in them.
+#[derive(Clone)]
+pub(super) struct ClientFile {
+    shown: String,
+    lines: Arc<[Line]>,
+}
+
+impl std::fmt::Debug for ClientFile {
+    /// Leaves the settings out, since they hold passwords.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.shown)
+    }
+}
+
+impl ClientFile {
+    /// `option` is how the user has named the file.
+    pub(super) fn read(path: &Path, option: &str) -> Result<Self, Failure> {
+        let mut read = READ.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(file) = read.get(path) {
+            return Ok(file.clone());
+        }
+
+        let shown = path.display().to_string();
+        let bytes = std::fs::read(path).context(|| format!("cannot read {option} {shown}"))?;
+        let file = Self::parse(shown, &bytes)?;
+        read.insert(path.to_owned(), file.clone());
+        Ok(file)
+    }
+
+    pub(super) fn parse(shown: String, bytes: &[u8]) -> Result<Self, Failure> {
+        let lines =
+            properties::parse(bytes).context(|| format!("{shown} is no properties file"))?;
+        Ok(Self {
+            shown,
+            lines: lines.into(),
+        })
+    }
+
+    pub(super) fn lines(&self) -> &[Line] {
+        &self.lines
+    }
+
+    /// Returns a setting without blanks around it. `None` if it is unset or empty.
+    pub(super) fn get(&self, name: &str) -> Result<Option<String>, Failure> {
+        let last = self.select(|key| key == name)?.pop();
+        let value = last.map(|property| property.value.trim().to_owned());
+        Ok(value.filter(|value| !value.is_empty()))
+    }
+
+    /// Returns the wanted settings, with their variables resolved.
+    pub(super) fn select(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Properties, Failure> {
+        let providers = Providers::new(|name| {
+            let line = self.lines.iter().rfind(|line| line.key == name);
+            line.map(|line| line.value.as_str())
+        });
+
+        let resolve = |line: &Line| {
+            let resolved = providers
+                .resolve(&line.value)
+                .context(|| format!("{}: {}", self.place(line), line.key))?;
+            Ok(Property::new(
+                &line.key,
+                resolved.unwrap_or_else(|| line.value.clone()),
+                Origin::File(self.shown.clone(), line.line),
+            ))
+        };
+        let wanted = self.lines.iter().filter(|line| is_wanted(&line.key));
+        wanted.map(resolve).collect()
+    }
+
+    /// Returns the settings that are in `known`. Those of other clients are skipped, and so are those that the caller
+    /// `uses_elsewhere`. Any other gets a warning, or is an error if its name is similar to a known one.
+    pub(super) fn client_settings(
+        &self,
+        known: &[&str],
+        uses_elsewhere: impl Fn(&str) -> bool,
+    ) -> Result<Properties, Failure> {
+        for line in self.lines.iter() {
+            let name = line.key.as_str();
+            if !known.contains(&name) && !uses_elsewhere(name) {
+                pass_over(name, &self.place(line))?;
+            } else if encoding::is_misread_utf_8(&line.value) {
+                tracing::warn!(target: LOG_TARGET,
+                    "{}: {name} holds UTF-8, which is read as ISO 8859-1, as Kafka reads it",
+                    self.place(line)
+                );
+            }
+        }
+        self.select(|name| known.contains(&name))
+    }
+
+    pub(super) fn place(&self, line: &Line) -> String {
+        format!("{}:{}", self.shown, line.line)
+    }
+}
+
+/// Skips a setting that the client at hand does not have.
+pub(super) fn pass_over(name: &str, place: &str) -> Result<(), Failure> {
+    let names = [
+        AdminConfig::names(),
+        ProducerConfig::names(),
+        ConsumerConfig::names(),
+    ]
+    .concat();
+    if names.contains(&name) || is_without_effect(name) {
+        return Ok(());
+    }
+
+    // Settings of TLS and SASL differ in few letters, and a file may hold those of brokers or of librdkafka.
+    if name.starts_with("ssl.") || name.starts_with("sasl.") || name.starts_with("security.inter.")
+    {
+        let hint =
+            spelling::nearest(name, names, 2).map(|nearest| format!("; did you mean {nearest}?"));
+        tracing::warn!(target: LOG_TARGET, "{place}: {name} has no effect{}", hint.unwrap_or_default());
+        return Ok(());
+    }
+
+    let distance_max = 2.max(name.len() / 5);
+    if let Some(nearest) = spelling::nearest(name, names, distance_max) {
+        return Err(Failure::new(format!(
+            "{place}: there is no setting {name}; did you mean {nearest}?"
+        )));
+    }
+    tracing::warn!(target: LOG_TARGET, "{place}: {name} is not a setting of a Kafka client and has no effect");
+    Ok(())
+}
+
+/// Whether Kafka's own clients or the console have the setting, while Klamm's clients ignore it.
+fn is_without_effect(name: &str) -> bool {
+    let groups = ["config.providers", "klamm.console.", "transaction"];
+    groups.iter().any(|prefix| name.starts_with(prefix))
+        || ClientConfig::names_without_effect().contains(&name)
+}

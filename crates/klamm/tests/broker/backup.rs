@@ -1,0 +1,116 @@
+//! `klamm backup` and `klamm restore`: a round trip, and what retention removes and keeps.
+
+use std::fs;
+use std::path::Path;
+
+use klamm_harness::waiting::{equal, until};
+use serde_json::Value;
+
+use crate::binary::Broker;
+
+fn restore_points(broker: &Broker, location: &str) -> Vec<u64> {
+    let listed = broker.out(&["backup", "list", "--from", location, "--json"]);
+    let points: Vec<Value> = serde_json::from_str(&listed).unwrap();
+    let numbers = points.iter().map(|point| point["point"].as_u64().unwrap());
+    numbers.collect()
+}
+
+/// Returns the contents of all files below `path`. Uncompressed records are readable in them.
+fn stored_text(path: &Path) -> String {
+    if path.is_file() {
+        return String::from_utf8_lossy(&fs::read(path).unwrap()).into_owned();
+    }
+    let entries = fs::read_dir(path).unwrap();
+    entries
+        .map(|entry| stored_text(&entry.unwrap().path()))
+        .collect()
+}
+
+#[test]
+fn a_backup_restores_deleted_records_until_retention_erases_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Broker::start(&directory.path().join("data"));
+    let path = directory.path().join("backup");
+    let location = path.to_str().unwrap();
+    let back_up = |retention| {
+        let run = broker.klamm(&[
+            "backup",
+            "--to",
+            location,
+            "--once",
+            "--retention",
+            retention,
+        ]);
+        assert_eq!(run.code, 0, "{run:?}");
+    };
+    let restore = |topic| ["restore", "--from", location, "--topic", topic, "--execute"];
+
+    // Erasure works on whole batches, so each record is produced separately.
+    broker.out(&[
+        "topic",
+        "create",
+        "orders",
+        "visits",
+        "--config",
+        "retention.ms=30d",
+    ]);
+    broker.out_with_input(&["produce", "orders"], b"first-order");
+    broker.out_with_input(&["produce", "orders"], b"second-order");
+    broker.out_with_input(&["produce", "visits"], b"only-visit");
+    let consume_next = ["consume", "orders", "--group=g", "--from-beginning", "-n1"];
+    assert_eq!(broker.out(&consume_next), "first-order\n");
+    back_up("7d");
+    let first_point = restore_points(&broker, location)[0];
+
+    let rejected = broker.klamm(&restore("visits=orders"));
+    assert!(
+        rejected.code == 1 && rejected.err.contains("exists"),
+        "{rejected:?}"
+    );
+
+    let other = Broker::start(&directory.path().join("other"));
+    other.out(&restore("orders"));
+    assert_eq!(other.out(&["topic", "list"]), "orders\n");
+    assert_eq!(other.consume("orders"), ["0 first-order", "1 second-order"]);
+    assert_eq!(other.out(&consume_next), "second-order\n");
+    let settings = ["config", "describe", "--topic", "orders"];
+    assert_eq!(other.out(&settings), broker.out(&settings));
+
+    let stored_values = || {
+        let text = stored_text(&path);
+        let mut values = vec!["first-order", "second-order", "only-visit"];
+        values.retain(|value| text.contains(value));
+        values
+    };
+    broker.out(&[
+        "topic",
+        "delete-records",
+        "orders",
+        "--before=1",
+        "--execute",
+    ]);
+    broker.out(&["topic", "delete", "visits"]);
+    back_up("7d");
+    assert_eq!(
+        stored_values(),
+        ["first-order", "second-order", "only-visit"]
+    );
+    other.out(
+        &[
+            &restore("visits")[..],
+            &["--point", &first_point.to_string()],
+        ]
+        .concat(),
+    );
+    assert_eq!(other.consume("visits"), ["0 only-visit"]);
+
+    // One run rewrites the objects, and a later one deletes the originals.
+    until("the deleted records are erased", || {
+        back_up("1ms");
+        equal(stored_values(), ["second-order"])
+    });
+    assert!(!restore_points(&broker, location).contains(&first_point));
+    broker.out(&["backup", "verify", "--from", location]);
+    other.out(&restore("orders=remaining"));
+    assert_eq!(other.consume("remaining"), ["1 second-order"]);
+}
