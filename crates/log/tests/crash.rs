@@ -276,7 +276,17 @@ fn check_recovered(disk: &SimulatedDisk, promised: &Promised, at_least: usize, c
 
 #[test]
 fn what_was_flushed_survives_a_power_loss_at_any_moment() {
-    for seed in 0..400 {
+    cut_power_and_recover(100);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_what_was_flushed_survives_a_power_loss_at_any_moment() {
+    cut_power_and_recover(400);
+}
+
+fn cut_power_and_recover(seed_count: u64) {
+    for seed in 0..seed_count {
         let disk = simulated(seed);
         sync_folders(&disk);
         disk.crash_after(seed * 13 % 700);
@@ -288,7 +298,17 @@ fn what_was_flushed_survives_a_power_loss_at_any_moment() {
 
 #[test]
 fn what_was_acknowledged_survives_a_killed_process() {
-    for seed in 0..400 {
+    kill_and_recover(100);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_what_was_acknowledged_survives_a_killed_process() {
+    kill_and_recover(400);
+}
+
+fn kill_and_recover(seed_count: u64) {
+    for seed in 0..seed_count {
         let disk = simulated(seed);
         disk.crash_after(seed * 7 % 700);
         let promised = run_until_down(&disk, seed);

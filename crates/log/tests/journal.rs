@@ -422,8 +422,18 @@ impl Run {
 
 #[test]
 fn flushed_records_survive_crashes_also_during_a_replay_and_cut_ones_stay_away() {
+    crash_and_replay(6);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_flushed_records_survive_crashes_also_during_a_replay_and_cut_ones_stay_away() {
+    crash_and_replay(60);
+}
+
+fn crash_and_replay(seed_count: u64) {
     let mut retirements = 0;
-    for seed in 0..60 {
+    for seed in 0..seed_count {
         let disk = SimulatedDisk::seeded(seed);
         drop(formatted(&disk, &["/a"]));
         let models = vec![Model::default(); PARTITIONS as usize];
@@ -452,7 +462,7 @@ fn flushed_records_survive_crashes_also_during_a_replay_and_cut_ones_stay_away()
         retirements += run.retirements;
     }
     assert!(
-        retirements > 100,
+        retirements > seed_count * 5 / 3,
         "the files were used again only {retirements} times"
     );
 }

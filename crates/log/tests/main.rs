@@ -15,3 +15,4 @@ mod moves;
 mod repair;
 mod support;
 mod trash;
+mod unreadable_trash;

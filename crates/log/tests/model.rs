@@ -309,7 +309,17 @@ fn settings() -> LogOpening {
 
 #[test]
 fn a_log_does_what_its_model_does() {
-    for seed in 0..200 {
+    compare_with_model(20);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_a_log_does_what_its_model_does() {
+    compare_with_model(200);
+}
+
+fn compare_with_model(seed_count: u64) {
+    for seed in 0..seed_count {
         let mut run = Run::new(seed);
         for step in 0..150 {
             let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {

@@ -23,7 +23,7 @@ use crate::support::values;
 const EXPIRES_MS: i64 = 600_000;
 const DESCRIPTION: &[u8] = b"\x00\x01settings\xff";
 
-fn one_directory() -> (SimulatedDisk, LogDirs) {
+pub(crate) fn one_directory() -> (SimulatedDisk, LogDirs) {
     let disk = SimulatedDisk::seeded(1);
     let dirs = formatted(&disk, &["/a"]);
     load(&dirs, 1);
@@ -31,7 +31,7 @@ fn one_directory() -> (SimulatedDisk, LogDirs) {
 }
 
 /// Deletes the topic of partition 0, as the broker does.
-fn delete_topic(dirs: &LogDirs) {
+pub(crate) fn delete_topic(dirs: &LogDirs) {
     let topic = DeletedTopic {
         name: "topic".to_owned(),
         topic_id: TOPIC_ID,

@@ -12,6 +12,7 @@ mod rights;
 mod same_answer;
 mod site;
 mod source_tables;
+mod state_cleanup;
 mod tasks;
 mod versions;
 mod watermarks;

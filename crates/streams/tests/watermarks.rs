@@ -157,8 +157,20 @@ async fn the_input_of_a_frozen_instance_is_never_idle() -> Outcome {
         metric(&running, "time-held-back-ms") > 0.0
     })
     .await;
-    // Nothing must happen now, so there is no event to wait for. This is twenty times the idle time.
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    // The metric rises only when the running instance has read the watermarks again and still waits
+    // for a frozen input. These reads are further apart than the idle time.
+    for second in 1..=5 {
+        let held_back_ms = metric(&running, "time-held-back-ms");
+        for partition in 0..4 {
+            let time = 5 * MINUTE_MS + second * 1000;
+            site.send("clicks", Some(partition), ("user", "a"), time)
+                .await?;
+        }
+        until_async("time is held back further", async || {
+            metric(&running, "time-held-back-ms") > held_back_ms
+        })
+        .await;
+    }
     frozen.thaw();
 
     assert_eq!(

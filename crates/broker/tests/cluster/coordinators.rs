@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use klamm_harness::in_process::{Cluster, Role, requests};
-use klamm_harness::waiting::until;
+use klamm_harness::waiting::{equal, until};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -19,7 +19,7 @@ use klamm_protocol::messages::{
 
 use crate::cluster::replicated::Replicated;
 
-fn coordinator(cluster: &Cluster, by: i32) -> i32 {
+pub(crate) fn coordinator(cluster: &Cluster, by: i32) -> i32 {
     let request = FindCoordinatorRequest {
         coordinator_keys: vec!["g".into()],
         ..FindCoordinatorRequest::default()
@@ -27,7 +27,7 @@ fn coordinator(cluster: &Cluster, by: i32) -> i32 {
     cluster.ask(by, &request, 4).coordinators[0].node_id
 }
 
-fn commit(cluster: &Cluster, to: i32, offset: i64) -> ErrorCode {
+pub(crate) fn commit(cluster: &Cluster, to: i32, offset: i64) -> ErrorCode {
     let partition = OffsetCommitRequestPartition {
         committed_offset: offset,
         ..Default::default()
@@ -45,7 +45,7 @@ fn commit(cluster: &Cluster, to: i32, offset: i64) -> ErrorCode {
     cluster.ask(to, &request, 8).topics[0].partitions[0].error_code
 }
 
-fn committed(cluster: &Cluster, from: i32) -> Result<i64, ErrorCode> {
+pub(crate) fn committed(cluster: &Cluster, from: i32) -> Result<i64, ErrorCode> {
     let topic = OffsetFetchRequestTopics {
         name: "t".into(),
         partition_indexes: vec![0],
@@ -189,6 +189,10 @@ fn a_broker_serves_without_controllers_and_sends_clients_away_when_it_is_cut_off
         "offsets.topic.replication.factor=1",
     ];
     let mut cluster = Cluster::new(&[Role::Broker, Role::Broker, Role::Controller], &settings);
+    // Only the brokers need the short session. On a busy machine, the controller would fence them.
+    cluster
+        .node_mut(3)
+        .set(&["broker.session.timeout.ms=3600000"]);
     cluster.start_all(&[1, 3]);
     assert_eq!(cluster.create_topic(1, "t", 1), ErrorCode::NONE);
     until("1 coordinates", || {
@@ -204,11 +208,15 @@ fn a_broker_serves_without_controllers_and_sends_clients_away_when_it_is_cut_off
     until("1 has found that 2 is gone", || {
         cluster.dialled(2) > dialled + 1
     });
-    assert_eq!(
-        (coordinator(&cluster, 1), committed(&cluster, 1)),
-        (1, Ok(7))
-    );
-    assert_eq!(fetch_error(&cluster, 1), ErrorCode::NONE);
+    // If 2 was slow or died during a request, 1 was briefly cut off and now reloads its groups.
+    until("1 serves on its own", || {
+        let found = (
+            coordinator(&cluster, 1),
+            committed(&cluster, 1),
+            fetch_error(&cluster, 1),
+        );
+        equal(found, (1, Ok(7), ErrorCode::NONE))
+    });
 
     let mut waiting = cluster.client(1).stream;
     // With one worker, the first connection is served before a later one.

@@ -153,15 +153,8 @@ fn as_sent(mut batch: Vec<u8>) -> Vec<u8> {
 
 /// Makes the CRC fit.
 pub(crate) fn seal(batch: &mut [u8]) {
-    let crc = crc32c(&batch[21..]);
+    let crc = crc32c::crc32c(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
-}
-
-fn crc32c(bytes: &[u8]) -> u32 {
-    let step = |crc: u32, _| (crc >> 1) ^ (0x82f6_3b78 & 0_u32.wrapping_sub(crc & 1));
-    !bytes
-        .iter()
-        .fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), step))
 }
 
 /// The memory of this process, in which the broker runs: only of use while it runs alone.

@@ -129,7 +129,17 @@ fn assert_unformatted(refusal: &str, cause: &str) {
 /// Wherever the power fails during the first start, the next one succeeds.
 #[test]
 fn the_first_start_may_be_interrupted_anywhere() {
-    for stop in (0..60).chain((60..240).step_by(9)) {
+    interrupt_first_start(7);
+}
+
+#[test]
+#[ignore = "stress: starts a node 320 times"]
+fn stress_the_first_start_may_be_interrupted_anywhere() {
+    interrupt_first_start(1);
+}
+
+fn interrupt_first_start(stride: usize) {
+    for stop in (0..60).chain((60..240).step_by(9)).step_by(stride) {
         for settings in [TWO, DYNAMIC] {
             let disk = SimulatedDisk::seeded(stop);
             disk.crash_after(stop);

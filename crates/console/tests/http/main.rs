@@ -11,6 +11,7 @@ mod masks;
 mod records;
 mod schemas;
 mod sign_on;
+mod users;
 
 use std::time::Duration;
 

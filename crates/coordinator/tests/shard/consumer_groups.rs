@@ -550,17 +550,29 @@ impl World {
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(40) })]
+#[test]
+fn a_partition_has_one_reader_whatever_happens() {
+    run_random_operations(12);
+}
 
-    #[test]
-    fn a_partition_has_one_reader_whatever_happens(ops in prop::collection::vec(op(), 1..120)) {
+#[test]
+#[ignore = "stress: many cases"]
+fn stress_a_partition_has_one_reader_whatever_happens() {
+    run_random_operations(40);
+}
+
+fn run_random_operations(cases: u32) {
+    let config = ProptestConfig {
+        failure_persistence: None,
+        ..ProptestConfig::with_cases(cases)
+    };
+    proptest!(config, |(ops in prop::collection::vec(op(), 1..120))| {
         let mut world = World::new();
         for op in ops {
             world.run(op);
         }
         world.settle();
-    }
+    });
 }
 
 /// It comes back under its old name, while somebody else reads its partitions already.

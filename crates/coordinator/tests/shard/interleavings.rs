@@ -575,15 +575,27 @@ fn offsets(shard: &mut Shard, now: Moment) -> Option<OffsetFetchResponseGroup<'s
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(400) })]
+#[test]
+fn nothing_goes_wrong_in_any_order() {
+    run_random_operations(80);
+}
 
-    #[test]
-    fn nothing_goes_wrong_in_any_order(ops in prop::collection::vec(op(), 1..150)) {
+#[test]
+#[ignore = "stress: many cases"]
+fn stress_nothing_goes_wrong_in_any_order() {
+    run_random_operations(400);
+}
+
+fn run_random_operations(cases: u32) {
+    let config = ProptestConfig {
+        failure_persistence: None,
+        ..ProptestConfig::with_cases(cases)
+    };
+    proptest!(config, |(ops in prop::collection::vec(op(), 1..150))| {
         let mut world = World::new();
         for op in ops {
             world.run(op);
         }
         world.finish();
-    }
+    });
 }

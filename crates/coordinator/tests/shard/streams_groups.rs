@@ -620,15 +620,27 @@ fn the_task_of_a_dead_member_goes_to_its_standby() {
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(80) })]
+#[test]
+fn a_task_runs_once_whatever_happens() {
+    run_random_operations(12);
+}
 
-    #[test]
-    fn a_task_runs_once_whatever_happens(ops in prop::collection::vec(op(), 1..120), asks_for_help: bool) {
+#[test]
+#[ignore = "stress: many cases"]
+fn stress_a_task_runs_once_whatever_happens() {
+    run_random_operations(80);
+}
+
+fn run_random_operations(cases: u32) {
+    let config = ProptestConfig {
+        failure_persistence: None,
+        ..ProptestConfig::with_cases(cases)
+    };
+    proptest!(config, |(ops in prop::collection::vec(op(), 1..120), asks_for_help in any::<bool>())| {
         let mut world = World { asks_for_help, ..World::new() };
         for op in ops {
             world.run(op);
         }
         world.settle();
-    }
+    });
 }

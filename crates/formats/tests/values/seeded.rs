@@ -12,11 +12,12 @@ use serde_json::{Value, json};
 use super::evolutions::{Drawing, Encodings, Evolution};
 use super::{BYTES_MAX, read, schema, write};
 
-const SEEDS: u64 = 800;
+const FEW_SEEDS: u64 = 80;
+const MANY_SEEDS: u64 = 800;
 const VALUES_PER_SEED: usize = 4;
 
-fn each_case(mut check: impl FnMut(&Evolution, &Encodings, &mut Drawing)) {
-    for seed in 0..SEEDS {
+fn each_case(seed_count: u64, mut check: impl FnMut(&Evolution, &Encodings, &mut Drawing)) {
+    for seed in 0..seed_count {
         let mut drawing = Drawing::new(seed);
         let evolution = drawing.root();
         for _ in 0..VALUES_PER_SEED {
@@ -29,8 +30,18 @@ fn each_case(mut check: impl FnMut(&Evolution, &Encodings, &mut Drawing)) {
 
 #[test]
 fn every_form_is_written_back_to_the_same_bytes() {
+    write_back(FEW_SEEDS);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_every_form_is_written_back_to_the_same_bytes() {
+    write_back(MANY_SEEDS);
+}
+
+fn write_back(seed_count: u64) {
     let mut marked = 0;
-    each_case(|evolution, value, _| {
+    each_case(seed_count, |evolution, value, _| {
         let avro = schema(&evolution.written);
         for form in [Form::Underlying, Form::Logical, Form::ForPeople] {
             let reading = Reading::new(form, BYTES_MAX);
@@ -53,9 +64,19 @@ fn every_form_is_written_back_to_the_same_bytes() {
 
 #[test]
 fn a_later_version_reads_what_the_specification_says() {
+    read_with_later_version(FEW_SEEDS);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_a_later_version_reads_what_the_specification_says() {
+    read_with_later_version(MANY_SEEDS);
+}
+
+fn read_with_later_version(seed_count: u64) {
     let mut cases = String::new();
     let mut judged = 0;
-    each_case(|evolution, value, drawing| {
+    each_case(seed_count, |evolution, value, drawing| {
         let writer = schema(&evolution.written);
         let reader = schema(&evolution.read);
         let resolved: Value = read(&writer, &reader, &value.written).unwrap();
@@ -74,7 +95,7 @@ fn a_later_version_reads_what_the_specification_says() {
         cases += &format!("{case}\n");
     });
 
-    assert!(judged > SEEDS, "only {judged} cases were judged");
+    assert!(judged > seed_count, "only {judged} cases were judged");
     if let Some(path) = std::env::var_os("KLAMM_AVRO_CASES") {
         std::fs::write(path, cases).unwrap();
     }
@@ -82,7 +103,17 @@ fn a_later_version_reads_what_the_specification_says() {
 
 #[test]
 fn damaged_bytes_cause_no_panic() {
-    each_case(|evolution, value, drawing| {
+    read_damaged(FEW_SEEDS);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_damaged_bytes_cause_no_panic() {
+    read_damaged(MANY_SEEDS);
+}
+
+fn read_damaged(seed_count: u64) {
+    each_case(seed_count, |evolution, value, drawing| {
         let mut bytes = value.written.clone();
         bytes.push(0);
         let place = drawing.random.index(bytes.len());

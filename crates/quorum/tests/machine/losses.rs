@@ -144,7 +144,17 @@ fn a_voter_without_its_vote_acknowledges_nothing_until_it_has_heard_the_others()
 
 #[test]
 fn nothing_committed_is_lost_while_voters_are_damaged_one_after_the_other() {
-    for seed in 0..40 {
+    damage_voters_in_turn(5);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_nothing_committed_is_lost_while_voters_are_damaged_one_after_the_other() {
+    damage_voters_in_turn(40);
+}
+
+fn damage_voters_in_turn(seed_count: u64) {
+    for seed in 0..seed_count {
         let ids: &[i32] = if seed % 4 == 0 {
             &[1, 2, 3, 4, 5]
         } else {

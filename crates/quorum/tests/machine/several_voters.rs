@@ -132,7 +132,17 @@ fn a_minority_commits_nothing() {
 /// quorum goes on.
 #[test]
 fn chaos() {
-    for seed in 0..30 {
+    run_chaos(4);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_chaos() {
+    run_chaos(30);
+}
+
+fn run_chaos(seed_count: u64) {
+    for seed in 0..seed_count {
         let ids: &[i32] = if seed % 3 == 0 {
             &[1, 2, 3, 4, 5]
         } else {

@@ -230,7 +230,17 @@ fn a_change_that_was_not_committed_is_taken_back() {
 
 #[test]
 fn chaos_with_voter_changes() {
-    for seed in 0..20 {
+    run_chaos(3);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_chaos_with_voter_changes() {
+    run_chaos(20);
+}
+
+fn run_chaos(seed_count: u64) {
+    for seed in 0..seed_count {
         let ids = [1, 2, 3, 4, 5];
         let mut network = Network::dynamic(&ids, &[1, 2, 3], seed);
         network.loss = 15;

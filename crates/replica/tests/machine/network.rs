@@ -496,8 +496,18 @@ impl Network {
 
 #[test]
 fn nothing_acknowledged_is_lost() {
+    replicate_under_faults(5);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_nothing_acknowledged_is_lost() {
+    replicate_under_faults(40);
+}
+
+fn replicate_under_faults(seed_count: u64) {
     let mut acknowledged = 0;
-    for seed in 1..=40 {
+    for seed in 1..=seed_count {
         let mut network = Network::new(seed);
         network.run(200);
         for _ in 0..30 {
@@ -519,5 +529,8 @@ fn nothing_acknowledged_is_lost() {
         );
         acknowledged += network.acknowledged.len();
     }
-    assert!(acknowledged > 5_000, "{acknowledged} records are few");
+    assert!(
+        acknowledged as u64 > 125 * seed_count,
+        "{acknowledged} records are few"
+    );
 }

@@ -224,7 +224,17 @@ impl World {
 
 #[test]
 fn no_record_is_lost() {
-    for seed in 1_u64..800 {
+    deliver_under_faults(80);
+}
+
+#[test]
+#[ignore = "stress: many seeds"]
+fn stress_no_record_is_lost() {
+    deliver_under_faults(800);
+}
+
+fn deliver_under_faults(seed_count: u64) {
+    for seed in 1..=seed_count {
         let mut world = World::new(seed);
         (0..300).for_each(|_| world.step(false));
         let mut steps = 0;
