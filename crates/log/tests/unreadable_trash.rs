@@ -11,7 +11,11 @@ use crate::trash::{delete_topic, one_directory};
 
 fn with_unreadable_replica() -> (SimulatedDisk, LogDirs) {
     let (disk, dirs) = one_directory();
-    append(&create(&dirs, 0), "value");
+    let replica = create(&dirs, 0);
+    append(&replica, "value");
+    // Only the loss of committed records makes a replacement suspect.
+    replica.log.advance_high_watermark(1);
+    drop(replica);
     delete_topic(&dirs);
     let dirs = restarted(&disk, dirs, &["/a"]);
 

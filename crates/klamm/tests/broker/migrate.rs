@@ -29,7 +29,6 @@ fn a_migration_moves_records_offsets_and_writes_to_the_new_cluster() {
 
     migrate(&["--execute", "--once"], 0);
     assert_eq!(new.consume("orders"), ["0 a", "1 b", "2 c"]);
-    assert_eq!(new.out(&["quota", "list"]), old.out(&["quota", "list"]));
     assert_rejects_writes(&new, "mirror");
 
     // The switchover must carry over the writes and deletions since the first copy.
@@ -44,6 +43,7 @@ fn a_migration_moves_records_offsets_and_writes_to_the_new_cluster() {
     migrate(&["compare"], 1);
     let verdict: Value = serde_json::from_str(&migrate(&["finish", "--json"], 0)).unwrap();
     assert_eq!(verdict["differences"], json!([]));
+    assert_eq!(new.out(&["quota", "list"]), old.out(&["quota", "list"]));
 
     assert_rejects_writes(&old, "mirror");
     new.out_with_input(&["produce", "orders"], b"e");
