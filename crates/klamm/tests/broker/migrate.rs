@@ -45,7 +45,7 @@ fn a_migration_moves_records_offsets_and_writes_to_the_new_cluster() {
     assert_eq!(verdict["differences"], json!([]));
     assert_eq!(new.out(&["quota", "list"]), old.out(&["quota", "list"]));
 
-    assert_rejects_writes(&old, "mirror");
+    assert_rejects_writes(&old, "fenced");
     new.out_with_input(&["produce", "orders"], b"e");
     assert_eq!(old.consume("orders"), ["1 b", "2 c", "3 d"]);
     assert_eq!(new.consume("orders"), ["1 b", "2 c", "3 d", "4 e"]);
