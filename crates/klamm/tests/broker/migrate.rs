@@ -48,7 +48,8 @@ fn a_migration_moves_records_offsets_and_writes_to_the_new_cluster() {
     assert_rejects_writes(&old, "fenced");
     new.out_with_input(&["produce", "orders"], b"e");
     assert_eq!(old.consume("orders"), ["1 b", "2 c", "3 d"]);
-    assert_eq!(new.consume("orders"), ["1 b", "2 c", "3 d", "4 e"]);
+    // The promotion has written a marker for each of the two earlier producers.
+    assert_eq!(new.consume("orders"), ["1 b", "2 c", "3 d", "6 e"]);
     assert_eq!(new.out(&consume_two), "c\nd\n");
     assert_eq!(new.consume("local"), ["0 kept"]);
 }
