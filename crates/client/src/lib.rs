@@ -75,6 +75,7 @@ mod cluster;
 mod compacted_log;
 mod config;
 mod connection;
+mod constructed_record;
 mod consumer;
 mod erased;
 mod error;
@@ -88,12 +89,13 @@ mod producer;
 mod run;
 pub mod schedule;
 mod topic_partition;
+mod trace_context;
 #[doc(hidden)]
 pub mod unstable;
 
 pub use klamm_net::SecuritySettings;
 pub use klamm_protocol::{ErrorCode, Uuid};
-pub use klamm_records::{Compression, Header, Headers, Record, RecordError};
+pub use klamm_records::{Compression, Header, Headers, Record, RecordError, ValueDecoder};
 
 pub use self::admin::*;
 pub use self::any_error::{Error, ErrorKind};
@@ -122,8 +124,9 @@ pub use self::producer::{
     Delivered, Delivery, DeliveryError, OwnedRecord, ProduceError, Producer, ProducerRecord,
     ProducerSink, SendError, TransactionError, crc32_partition_for_key, murmur2, partition_for_key,
 };
-pub use self::run::{FailedRecord, HandlerError, Run};
+pub use self::run::{FailedRecord, HandlerError, Nullable, PermanentError, Run, RunControl};
 pub use self::topic_partition::TopicPartition;
+pub use self::trace_context::TraceContext;
 
 /// The types that [`Producer::with_network`] and similar constructors take, to dial through a proxy
 /// or to rewrite addresses.
@@ -133,20 +136,31 @@ pub mod network {
 
 // Only rustdoc reads the pages, so that an edit of the manual does not recompile this crate.
 #[cfg_attr(doc, doc = include_str!("../guides/README.md"))]
+#[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
 #[cfg_attr(not(doc), allow(missing_docs))]
 pub mod guide {
     #[cfg_attr(doc, doc = include_str!("../guides/producer.md"))]
+    #[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
     pub mod producer {}
     #[cfg_attr(doc, doc = include_str!("../guides/consumer.md"))]
+    #[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
     pub mod consumer {}
     #[cfg_attr(doc, doc = include_str!("../guides/groups.md"))]
+    #[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
     pub mod groups {}
+    #[cfg_attr(doc, doc = include_str!("../guides/handlers.md"))]
+    #[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
+    pub mod handlers {}
     #[cfg_attr(doc, doc = include_str!("../guides/transactions.md"))]
+    #[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
     pub mod transactions {}
     #[cfg_attr(doc, doc = include_str!("../guides/shares.md"))]
+    #[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
     pub mod shares {}
     #[cfg_attr(doc, doc = include_str!("../guides/admin.md"))]
+    #[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
     pub mod admin {}
     #[cfg_attr(doc, doc = include_str!("../guides/from-rdkafka.md"))]
+    #[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
     pub mod from_rdkafka {}
 }

@@ -5,6 +5,7 @@ mod changed_topics;
 mod embedded;
 mod exported_metrics;
 mod former_topics;
+mod handlers;
 mod networks;
 mod partitions;
 #[rustfmt::skip]

@@ -61,6 +61,12 @@ impl Calls {
         assert_eq!(call.offset, offset);
         call
     }
+
+    /// Leaves the run time for a wrong call. A slow machine can only make this miss one.
+    async fn expect_none(&mut self) {
+        tokio::time::sleep(50 * SHORT).await;
+        assert_eq!(self.0.try_recv().ok().map(|call| call.offset), None);
+    }
 }
 
 /// Returns a run whose handler passes each call to the test, and panics if the test drops it.
@@ -79,6 +85,14 @@ async fn filled(partitions: i32, keys: &[String]) -> Broker {
     let broker = quick_broker(&[]);
     fill(&producer(&broker, &[]), "t", partitions, keys).await;
     broker
+}
+
+/// Returns a consumer that is assigned to the start of a topic's first partition.
+pub(crate) fn reader(broker: &Broker, topic: &str) -> Consumer {
+    let reader = consumer(broker, &[("group.id", topic)]);
+    let start = (TopicPartition::new(topic, 0), StartAt::Earliest);
+    reader.assign([start]).unwrap();
+    reader
 }
 
 type PartitionKey = (i32, Vec<u8>);
@@ -248,9 +262,7 @@ async fn a_failure_is_retried_and_then_becomes_a_dead_letter() {
     service.stop().await.unwrap();
     assert_eq!(committed(&broker, "t").await.offset, 4);
 
-    let reader = consumer(&broker, &[("group.id", "dead")]);
-    let start = (TopicPartition::new("dead", 0), StartAt::Earliest);
-    reader.assign([start]).unwrap();
+    let reader = reader(&broker, "dead");
     for expected in [
         "t 0 1 test 2 the handler panicked: out of tea",
         "t 0 2 test 1 malformed",
@@ -334,4 +346,121 @@ async fn a_revocation_and_a_stop_cancel_a_handler_that_hangs() {
     let unclosed = error.downcast_ref::<CloseError>().unwrap();
     assert_eq!(unclosed.unacknowledged_records(), 1, "{error}");
     soon(stopped.answer.closed()).await;
+}
+
+#[tokio::test]
+async fn a_waiting_retry_does_not_block_its_key_in_another_topic() {
+    let broker = filled(1, &keys(1, 1)).await;
+    let producer = producer(&broker, &[]);
+    fill(&producer, "u", 1, &[]).await;
+    let member = consumer(&broker, &[]);
+    member.subscribe(["t", "u"]).unwrap();
+    let (run, mut calls) = scripted(member);
+    let service = Service::start(run.ordered_by_key().backoff(LONG, LONG));
+
+    calls.expect(0).await.end(Err("too early".into()));
+    fill(&producer, "u", 1, &keys(1, 1)).await;
+    calls.expect(0).await.end(Ok(()));
+    service.stop().await.unwrap();
+    assert_eq!(committed(&broker, "u").await.offset, 1);
+}
+
+#[tokio::test]
+async fn a_waiting_retry_occupies_no_slot_and_blocks_only_what_the_order_requires() {
+    type Ordered = fn(Run) -> Run;
+    // In both partitions, offsets 0 and 2 have the same key.
+    let broker = filled(2, &keys(4, 2)).await;
+    let cases: [(&str, Ordered, &[i64]); 3] = [
+        ("partition", |run| run, &[0, 0]),
+        ("key", Run::ordered_by_key, &[0, 0, 1, 1, 3, 3]),
+        ("none", Run::unordered, &[0, 0, 1, 1, 2, 2, 3, 3]),
+    ];
+    for (group, ordered, expected) in cases {
+        let member = consumer(&broker, &[("group.id", group)]);
+        member.subscribe(["t"]).unwrap();
+        let (run, mut calls) = scripted(member);
+        let service = Service::start(ordered(run).concurrency(1).backoff(LONG, LONG));
+
+        let mut offsets = Vec::new();
+        for _ in expected {
+            let call = soon(calls.0.recv()).await.unwrap();
+            offsets.push(call.offset);
+            call.end(Err("busy".into()));
+        }
+        calls.expect_none().await;
+        service.stop().await.unwrap();
+        offsets.sort();
+        assert_eq!(offsets, expected, "{group}");
+    }
+}
+
+#[tokio::test]
+async fn a_due_retry_waits_for_its_key_and_for_a_slot() {
+    let limits: [fn(Run) -> Run; 2] = [Run::ordered_by_key, |run| run.concurrency(1)];
+    for limited in limits {
+        let broker = filled(2, &keys(1, 1)).await;
+        let (run, mut calls) = scripted(member(&broker));
+        let service = Service::start(limited(run));
+        for result in [Err("busy".into()), Err("busy".into()), Ok(()), Ok(())] {
+            let call = calls.expect(0).await;
+            calls.expect_none().await;
+            call.end(result);
+        }
+        service.stop().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_handler_that_times_out_is_cancelled_and_retried() {
+    let broker = filled(1, &keys(1, 1)).await;
+    let (run, mut calls) = scripted(member(&broker));
+    let task = tokio::spawn(run.handler_timeout(SHORT).retries(1).into_future());
+    let first = calls.expect(0).await;
+    let _second = calls.expect(0).await;
+    assert!(first.answer.is_closed());
+
+    let error = soon(task).await.unwrap().unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "t-0: offset 0 failed in attempt 2: the handler timed out after 1ms"
+    );
+}
+
+#[tokio::test]
+async fn a_paused_run_starts_no_record_and_no_retry_and_can_be_stopped() {
+    let broker = filled(1, &keys(3, 3)).await;
+    let (run, mut calls) = scripted(member(&broker));
+    let control = run.control();
+    let service = Service::start(run.unordered().concurrency(1).stop_timeout(LONG));
+
+    // The next record is already waiting for the slot when the pause begins.
+    let running = calls.expect(0).await;
+    control.pause();
+    running.end(Ok(()));
+    calls.expect_none().await;
+
+    control.resume();
+    let running = soon(calls.0.recv()).await.unwrap();
+    control.pause();
+    running.end(Err("busy".into()));
+    calls.expect_none().await;
+    service.stop().await.unwrap();
+    assert_eq!(committed(&broker, "t").await.offset, 1);
+}
+
+#[tokio::test]
+async fn a_run_needs_a_subscription_a_pattern_or_an_assignment() {
+    let broker = filled(1, &keys(1, 1)).await;
+    let (run, _calls) = scripted(consumer(&broker, &[]));
+    let error = soon(run.into_future()).await.unwrap_err();
+    assert!(error.to_string().contains("call subscribe"), "{error}");
+
+    let matching = consumer(&broker, &[("group.id", "matching")]);
+    matching.subscribe_matching(|topic| topic == "t").unwrap();
+    for consumer in [matching, reader(&broker, "t")] {
+        let (run, mut calls) = scripted(consumer);
+        let service = Service::start(run);
+        calls.expect(0).await.end(Ok(()));
+        service.stop().await.unwrap();
+    }
 }

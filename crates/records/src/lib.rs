@@ -26,6 +26,7 @@ mod mirror_write;
 mod produce;
 mod record;
 mod stream;
+mod value_decoder;
 mod varint;
 
 pub use accepted::AcceptedBatch;
@@ -44,6 +45,7 @@ pub use produce::{
 };
 pub use record::{Header, Headers, Record, RecordError, RecordIter};
 pub use stream::{Records, Summary};
+pub use value_decoder::ValueDecoder;
 
 /// Producer id of a batch whose producer is neither idempotent nor transactional.
 pub const NO_PRODUCER_ID: i64 = -1;

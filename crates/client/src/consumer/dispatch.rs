@@ -119,6 +119,13 @@ impl Consumer {
         state.dispatch.as_mut()?.failed_handover.take()
     }
 
+    /// Returns whether the consumer has a subscription or an assignment.
+    pub(crate) fn has_input(&self) -> bool {
+        let state = self.shared.state.lock();
+        let is_subscribed = !state.topics.is_empty() || state.pattern.is_some();
+        is_subscribed || state.positions.partitions().next().is_some()
+    }
+
     pub(crate) fn config(&self) -> &ConsumerConfig {
         &self.shared.config
     }

@@ -478,6 +478,8 @@ impl Consumer {
 
     /// Commits the positions of all partitions: everything delivered counts as done.
     ///
+    /// If the future is dropped, the commit may or may not take effect. It is safe to repeat.
+    ///
     /// ```
     /// # use klamm_client::*;
     /// # async fn example(mut consumer: Consumer) -> Result<(), Box<dyn std::error::Error>> {
@@ -492,6 +494,8 @@ impl Consumer {
     }
 
     /// Commits these offsets. Each is that of the next record to read.
+    ///
+    /// If the future is dropped, the commit may or may not take effect. It is safe to repeat.
     ///
     /// # Errors
     /// Among others, `UNKNOWN_TOPIC_ID` if a partition's last records came from a topic that was deleted and

@@ -87,6 +87,8 @@ impl Consumer {
     /// Commits a record and all earlier ones of its partition. Fails if the record is from before a seek or
     /// a revocation of its partition.
     ///
+    /// If the future is dropped, the commit may or may not take effect. It is safe to repeat.
+    ///
     /// ```
     /// # use klamm_client::*;
     /// # async fn example(mut consumer: Consumer) -> Result<(), Box<dyn std::error::Error>> {

@@ -175,6 +175,10 @@ impl Consumer {
         let (opened, streams) = mpsc::unbounded_channel();
         let (stop, stopped) = oneshot::channel();
         let news = Arc::new(News::default());
+        if !self.has_input() {
+            let message = "the consumer has nothing to read; call subscribe or assign first";
+            news.report(Error::new(ErrorKind::Usage, message.to_owned()));
+        }
         let dispatcher = Dispatcher::new(self, options, allowance, opened, Arc::clone(&news));
         Partitions {
             streams,
@@ -191,7 +195,8 @@ impl Partitions {
     ///
     /// # Errors
     /// Those of [`Consumer::next`], a failed commit at a revocation, a dropped [`Ack`] or stream, and a record that
-    /// is unacknowledged for `max.poll.interval.ms`. The other partitions go on.
+    /// is unacknowledged for `max.poll.interval.ms`. The other partitions go on. A consumer with
+    /// neither a subscription nor an assignment is an error too.
     pub async fn next(&mut self) -> Result<PartitionStream, Error> {
         tokio::select! {
             biased;

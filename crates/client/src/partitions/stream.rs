@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use futures_core::Stream;
 
@@ -27,9 +27,26 @@ impl PartitionStream {
         std::future::poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 
+    /// Returns the next record if one is ready.
+    pub(crate) fn try_recv(&mut self) -> Option<(ConsumerRecord, Ack)> {
+        match self.0.poll_take(&Context::from_waker(Waker::noop())) {
+            Poll::Ready(work) => Some(self.with_ack(work?)),
+            Poll::Pending => None,
+        }
+    }
+
     /// Waits until the records of this stream are to be given up.
     pub(crate) async fn cancelled(&self) {
         self.0.reached(Phase::Cancelled).await;
+    }
+
+    fn with_ack(&self, Work { record, ticket }: Work) -> (ConsumerRecord, Ack) {
+        let ack = Ack {
+            turn: self.0.clone(),
+            ticket,
+            is_used: false,
+        };
+        (record, ack)
     }
 }
 
@@ -39,17 +56,12 @@ impl Stream for PartitionStream {
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         // Without this a reader that never waits would keep the consumer's tasks from running.
         let budget = ready!(tokio::task::coop::poll_proceed(cx));
-        let Some(Work { record, ticket }) = ready!(self.0.poll_take(cx)) else {
+        let Some(work) = ready!(self.0.poll_take(cx)) else {
             return Poll::Ready(None);
         };
 
         budget.made_progress();
-        let ack = Ack {
-            turn: self.0.clone(),
-            ticket,
-            is_used: false,
-        };
-        Poll::Ready(Some((record, ack)))
+        Poll::Ready(Some(self.with_ack(work)))
     }
 }
 

@@ -46,6 +46,7 @@ use crate::config::{ConfigError, ProducerConfig};
 use crate::consumer::Consumer;
 use crate::error::RequestError;
 use crate::metrics::ProducerMetrics;
+use crate::trace_context::TraceContext;
 
 /// A record to be sent.
 #[derive(Debug, Clone, Copy, Default)]
@@ -113,6 +114,16 @@ impl<'a> ProducerRecord<'a> {
     #[must_use]
     pub fn headers(self, headers: &'a [klamm_records::Header<'a>]) -> Self {
         Self { headers, ..self }
+    }
+
+    /// Returns the record for a batch, with the current time unless it has a timestamp.
+    pub(crate) fn stamped(&self) -> NewRecord<'a> {
+        NewRecord {
+            timestamp: self.timestamp_ms.unwrap_or_else(wall_ms),
+            key: self.key,
+            value: self.value,
+            headers: self.headers,
+        }
     }
 }
 
@@ -199,6 +210,7 @@ struct ProducerShared {
 pub struct Producer {
     shared: Arc<ProducerShared>,
     sender: Arc<SenderGuard>,
+    trace_context: Option<fn() -> Option<TraceContext>>,
 }
 
 /// Tells the sender's task to finish when the last clone of the producer is dropped.
@@ -262,6 +274,7 @@ impl Producer {
                 task,
             }),
             shared,
+            trace_context: None,
         })
     }
 
@@ -272,9 +285,23 @@ impl Producer {
         self
     }
 
+    /// Adds the trace context that `current` returns to each record without a `traceparent` header.
+    /// This applies to the returned producer and its clones, but not to earlier clones.
+    ///
+    /// Pass [`TraceContext::current`] to propagate the context of a handler's record, or a function
+    /// that returns the active span of your tracing library.
+    #[must_use]
+    pub fn with_trace_context(mut self, current: fn() -> Option<TraceContext>) -> Self {
+        self.trace_context = Some(current);
+        self
+    }
+
     /// Accepts a record. Waits for the topic's metadata when it is new, and for room when `buffer.memory` is
     /// used up. The record is not in the log yet: the [`Delivery`] tells what became of it, and
     /// [`Producer::try_flush`] whether any record has failed.
+    ///
+    /// Cancel safe: if the future is dropped before it completes, the record was not queued.
+    /// Dropping the [`Delivery`] does not recall the record.
     ///
     /// # Errors
     /// The record was not queued: it is too large, or its topic or room for it was not found within `max.block.ms`.
@@ -321,12 +348,13 @@ impl Producer {
 
     fn append(&self, record: &ProducerRecord<'_>) -> Result<Delivery, AppendError> {
         let now = now_ms();
-        let new = NewRecord {
-            timestamp: record.timestamp_ms.unwrap_or_else(wall_ms),
-            key: record.key,
-            value: record.value,
-            headers: record.headers,
-        };
+        let context = self.trace_context.and_then(|current| current());
+        let traced = context
+            .as_ref()
+            .and_then(|context| context.added_to(record.headers));
+        let new = record
+            .headers(traced.as_deref().unwrap_or(record.headers))
+            .stamped();
 
         let appended =
             self.shared
@@ -436,12 +464,16 @@ impl Producer {
     }
 
     /// Waits until everything accepted before this call is acknowledged or given up.
+    ///
+    /// Cancel safe: the records are still sent.
     pub async fn flush(&self) {
         self.shared.flush().await;
     }
 
     /// Flushes, and returns the first failure of a record since the last call of this method on any clone.
     /// Records that an abort of their transaction has dropped are no failure.
+    ///
+    /// Cancel safe: the records are still sent, and the next call returns the failure.
     ///
     /// ```
     /// # use klamm_client::*;

@@ -187,6 +187,8 @@ erased!(
         /// [`Consumer::group_metadata`](crate::Consumer::group_metadata), so that a consumer that
         /// has lost its partitions commits nothing.
         ///
+        /// If the future is dropped, the transaction may or may not include the offsets. Abort it.
+        ///
         /// # Errors
         /// [`TransactionError::MustAbort`] also if that consumer has read from a topic that was then deleted and
         /// created again. The new topic would lose its first records otherwise. With a `group` that no consumer of
@@ -224,6 +226,8 @@ erased!(
 
         /// Waits for all records and commits the transaction. After [`TransactionError::Request`]
         /// it is unknown whether the transaction is committed: call this again.
+        ///
+        /// The same applies after the future was dropped.
         ///
         /// ```
         /// # use klamm_client::*;
@@ -277,7 +281,7 @@ erased!(
         }
 
         /// Aborts the transaction. Unsent records are dropped, and readers of committed records see
-        /// none of the sent ones.
+        /// none of the sent ones. If the future is dropped, call this again.
         ///
         /// ```
         /// # use klamm_client::*;

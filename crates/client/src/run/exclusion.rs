@@ -2,7 +2,7 @@
 //!
 //! A window orders the records of its own partition. It cannot see the same key in another
 //! partition or topic, or a handler of another member that has lost the partition and does not
-//! know yet. So each handler also takes a lock here.
+//! know yet. So each attempt also takes a lock here.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};

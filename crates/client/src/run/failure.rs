@@ -1,16 +1,15 @@
-//! A handler's errors, and the dead letters of records that have failed for good.
+//! A handler's errors, with their causes.
 
 use std::any::Any;
 use std::error::Error as StdError;
 use std::fmt;
-use std::sync::Arc;
 
-use crate::{ConsumerRecord, Error, OwnedRecord, Producer, TopicPartition};
+use crate::{ConsumerRecord, Error, TopicPartition};
 
 type Cause = Box<dyn StdError + Send + Sync>;
 
-/// An error's text may hold the whole record, and must not make its dead letter too large.
-const MESSAGE_CHARS_MAX: usize = 1000;
+/// Bounds the walk along an error's sources, in case they form a cycle.
+const CAUSES_MAX: usize = 64;
 
 /// Why the handler of [`Consumer::run`](crate::Consumer::run) has failed. Any error or text
 /// converts into it with `?`, and the record is then retried.
@@ -29,22 +28,25 @@ impl HandlerError {
         }
     }
 
+    /// Returns whether the record fails without a retry.
+    pub fn is_permanent(&self) -> bool {
+        self.is_permanent
+    }
+
     pub(super) fn panicked(panic: &(dyn Any + Send)) -> Self {
         let formatted = panic.downcast_ref::<String>().map(String::as_str);
         let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
         format!("the handler panicked: {}", message.unwrap_or("no message")).into()
     }
-
-    pub(super) fn is_permanent(&self) -> bool {
-        self.is_permanent
-    }
 }
 
 impl<E: Into<Box<dyn StdError + Send + Sync>>> From<E> for HandlerError {
     fn from(cause: E) -> Self {
+        let cause: Cause = cause.into();
+        let is_permanent = chain(&*cause).any(|link| link.is::<PermanentCause>());
         Self {
-            cause: cause.into(),
-            is_permanent: false,
+            cause,
+            is_permanent,
         }
     }
 }
@@ -55,13 +57,41 @@ impl fmt::Display for HandlerError {
     }
 }
 
+/// An error that is not retried, for handlers with another error type than [`HandlerError`]. It is
+/// recognised anywhere among an error's sources, so context may be added to it.
+///
+/// ```
+/// # use klamm_client::*;
+/// fn quantity(text: &str) -> anyhow::Result<u32> {
+///     Ok(text.parse().map_err(PermanentError::new)?)
+/// }
+///
+/// assert!(HandlerError::from(quantity("many").unwrap_err()).is_permanent());
+/// ```
+#[derive(Debug, thiserror::Error)]
+#[error("permanent failure")]
+pub struct PermanentError(#[source] PermanentCause);
+
+/// The marker is one level down, because a boxed `anyhow::Error` hides its outermost type.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct PermanentCause(#[source] Cause);
+
+impl PermanentError {
+    /// Marks an error or a text as permanent.
+    pub fn new(cause: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
+        Self(PermanentCause(cause.into()))
+    }
+}
+
 /// The record that has ended a [`Run`](crate::Run), from [`Error::downcast_ref`]. Its source is the
 /// handler's last error.
 #[derive(Debug)]
 pub struct FailedRecord {
     partition: TopicPartition,
     offset: i64,
-    attempts: u32,
+    pub(super) attempts: u32,
+    pub(super) is_permanent: bool,
     cause: Cause,
     /// Why the dead letter could not be written.
     pub(super) unwritten: Option<Error>,
@@ -83,9 +113,23 @@ impl FailedRecord {
             partition: record.topic_partition().clone(),
             offset: record.offset(),
             attempts,
+            is_permanent: error.is_permanent,
             cause: error.cause,
             unwritten: None,
         }
+    }
+
+    /// Returns the handler's error followed by its causes, on one line.
+    pub(super) fn causes(&self) -> String {
+        let mut line = self.cause.to_string();
+        for cause in chain(&*self.cause).skip(1) {
+            let text = cause.to_string();
+            // Many errors print their source themselves.
+            if !line.ends_with(&text) {
+                line = format!("{line}: {text}");
+            }
+        }
+        line
     }
 }
 
@@ -94,7 +138,10 @@ impl fmt::Display for FailedRecord {
         write!(
             f,
             "{}: offset {} failed in attempt {}: {}",
-            self.partition, self.offset, self.attempts, self.cause
+            self.partition,
+            self.offset,
+            self.attempts,
+            self.causes()
         )?;
         if let Some(error) = &self.unwritten {
             write!(f, "; its dead letter was not written: {error}")?;
@@ -109,35 +156,9 @@ impl StdError for FailedRecord {
     }
 }
 
-/// The topic for records that have failed for good.
-pub(super) struct DeadLetters {
-    pub(super) producer: Producer,
-    pub(super) topic: Arc<str>,
-    pub(super) group: Option<String>,
-}
-
-impl DeadLetters {
-    /// Waits until the record's dead letter is in the log.
-    pub(super) async fn write(
-        &self,
-        record: &ConsumerRecord,
-        failure: &FailedRecord,
-    ) -> Result<(), Error> {
-        let message = failure.cause.to_string();
-        let message = String::from_iter(message.chars().take(MESSAGE_CHARS_MAX));
-        let mut letter = OwnedRecord::copy_of(record, Arc::clone(&self.topic))
-            .header("__dlq.errors.topic", record.topic())
-            .header("__dlq.errors.partition", record.partition().to_string())
-            .header("__dlq.errors.offset", record.offset().to_string())
-            .header("__dlq.errors.delivery.count", failure.attempts.to_string())
-            .header("__dlq.errors.message", message);
-        if let Some(group) = &self.group {
-            letter = letter.header("__dlq.errors.group", group.as_str());
-        }
-
-        // With the timestamp of an old record, retention could delete the letter at once.
-        letter.timestamp_ms = None;
-        self.producer.send_owned(&letter).await?.await?;
-        Ok(())
-    }
+/// Returns an error and its sources, the outermost first.
+fn chain<'e>(
+    error: &'e (dyn StdError + 'static),
+) -> impl Iterator<Item = &'e (dyn StdError + 'static)> {
+    std::iter::successors(Some(error), |&link| link.source()).take(CAUSES_MAX)
 }

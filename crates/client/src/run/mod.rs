@@ -1,11 +1,15 @@
 //! A consumer as one function: [`Consumer::run`] owns the tasks that call it.
 //!
 //! It is a user of [`Partitions`], which keeps the order, the memory and the commits. `worker` has
-//! the tasks, `exclusion` keeps a key from running twice at once, and `failure` deals with a record
-//! whose handler fails.
+//! the tasks, `exclusion` keeps a key from running twice at once, `handler` makes one call, and
+//! `failure` and `dead_letters` deal with a record whose handler fails.
 
+mod control;
+pub(crate) mod dead_letters;
 mod exclusion;
 mod failure;
+mod handler;
+mod typed;
 mod worker;
 
 use std::fmt;
@@ -15,11 +19,15 @@ use std::time::Duration;
 use futures_core::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
+use tracing::{Instrument, Span};
 
+pub use self::control::RunControl;
+use self::dead_letters::DeadLetters;
 use self::exclusion::Exclusion;
-use self::failure::DeadLetters;
-pub use self::failure::{FailedRecord, HandlerError};
-use self::worker::{Handler, Worker};
+pub use self::failure::{FailedRecord, HandlerError, PermanentError};
+use self::handler::Handler;
+pub use self::typed::Nullable;
+use self::worker::Worker;
 use crate::backoff::Backoff;
 use crate::partitions::{Order, PROCESS_BUDGET};
 use crate::{
@@ -40,6 +48,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 pub struct Run {
     consumer: Consumer,
     handler: Handler,
+    /// `None` unless the handler accepts batches.
+    batch_records_max: Option<usize>,
+    control: RunControl,
     options: PartitionOptions,
     order: Order,
     memory_bytes: Option<usize>,
@@ -59,6 +70,9 @@ impl Consumer {
     /// finish, and cancels them after a time by dropping their futures. It repeats no record that
     /// was handled. Commits are made every `auto.commit.interval.ms`, whatever `enable.auto.commit` says.
     ///
+    /// Use [`run_cloned`](Self::run_cloned) for an async closure that captures values, or for
+    /// another error type.
+    ///
     /// ```
     /// # use klamm_client::*;
     /// # async fn bill(_: &ConsumerRecord) -> std::io::Result<()> { Ok(()) }
@@ -73,9 +87,69 @@ impl Consumer {
         H: Fn(ConsumerRecord) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
+        let handler = Handler::new(Box::new(move |records| {
+            Box::pin(handler(records[0].clone()))
+        }));
+        Run::new(self, handler)
+    }
+
+    /// Like [`run`](Self::run), but clones the handler for each call and accepts any error type.
+    ///
+    /// An async closure may therefore capture producers, connection pools and other handles. A
+    /// change to a captured value lasts for one call, so put shared or large state into an `Arc`.
+    ///
+    /// ```
+    /// # use klamm_client::*;
+    /// # async fn example(consumer: Consumer, producer: Producer) -> Result<(), Error> {
+    /// let archiving = consumer.run_cloned(async move |order| {
+    ///     producer.send_owned(&OwnedRecord::copy_of(&order, "archive")).await?.await?;
+    ///     anyhow::Ok(())
+    /// });
+    /// archiving.await
+    /// # }
+    /// ```
+    pub fn run_cloned<H, F, E>(self, handler: H) -> Run
+    where
+        H: FnOnce(ConsumerRecord) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<HandlerError>,
+    {
+        self.run(move |record| {
+            let handler = handler.clone();
+            async move { handler(record).await.map_err(Into::into) }
+        })
+    }
+
+    /// Like [`run_cloned`](Self::run_cloned), but passes up to `records_max` records of one
+    /// partition at a time, in order. A batch has the records that are already fetched, and never
+    /// waits for more. A partition's batches run one after the other; no other order is supported.
+    ///
+    /// A failed batch is retried as a whole. If it fails permanently, each of its records is handled
+    /// as a batch of one, with its own retries. So the handler should be atomic or idempotent.
+    pub fn run_batches<H, F, E>(self, records_max: usize, handler: H) -> Run
+    where
+        H: FnOnce(Vec<ConsumerRecord>) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<HandlerError>,
+    {
+        let handler = Handler::new(Box::new(move |records| {
+            let handling = handler.clone()(records.to_vec());
+            Box::pin(async move { handling.await.map_err(Into::into) })
+        }));
         Run {
-            consumer: self,
-            handler: Box::new(move |record| Box::pin(handler(record))),
+            batch_records_max: Some(records_max.max(1)),
+            ..Run::new(self, handler)
+        }
+    }
+}
+
+impl Run {
+    fn new(consumer: Consumer, handler: Handler) -> Self {
+        Self {
+            consumer,
+            handler,
+            batch_records_max: None,
+            control: RunControl::new(),
             options: PartitionOptions::default().buffer_bytes(usize::MAX),
             order: Order::Partition,
             memory_bytes: None,
@@ -86,14 +160,13 @@ impl Consumer {
             stop_timeout: STOP_TIMEOUT,
         }
     }
-}
 
-impl Run {
     /// Handles the records of different keys at the same time, and those of one key in a partition
     /// one after the other. Records without a key never wait.
     ///
     /// A key never runs twice at once in this process: neither in two partitions or topics, nor in
-    /// two runs with the same `group.id` and `bootstrap.servers`.
+    /// two runs with the same `group.id` and `bootstrap.servers`. A record that waits for a retry
+    /// blocks its key only in its own partition.
     pub fn ordered_by_key(mut self) -> Self {
         self.order = Order::Key;
         self
@@ -105,8 +178,8 @@ impl Run {
         self
     }
 
-    /// Limits how many records of all partitions are handled at once. A record that waits for a
-    /// retry counts, so that an outage does not use up the retries of a whole backlog. The default is 1024.
+    /// Limits the concurrent calls of the handler, over all partitions. A record that waits for a
+    /// retry does not count. The default is 1024.
     pub fn concurrency(mut self, records: usize) -> Self {
         self.concurrency = records.clamp(1, Semaphore::MAX_PERMITS);
         self
@@ -141,11 +214,40 @@ impl Run {
         self
     }
 
+    /// Cancels a call of the handler after this time by dropping its future, and retries it like
+    /// any other failure. A handler that blocks its thread cannot be cancelled. There is no limit
+    /// by default.
+    pub fn handler_timeout(mut self, timeout: Duration) -> Self {
+        self.handler.timeout = Some(timeout);
+        self
+    }
+
+    /// Replaces the span of each call. The function gets the record, or a batch's first, and the
+    /// attempt's number, from 1.
+    ///
+    /// The default is `handle` at the info level, with the fields `topic`, `partition`, `offset`,
+    /// `attempt` and `trace_id`. Its parent is the span in which the run is awaited.
+    pub fn span(
+        mut self,
+        span: impl Fn(&ConsumerRecord, u32) -> Span + Send + Sync + 'static,
+    ) -> Self {
+        self.handler.span = Box::new(span);
+        self
+    }
+
+    /// Returns a handle that pauses and resumes this run, even before it has started.
+    pub fn control(&self) -> RunControl {
+        self.control.clone()
+    }
+
     /// Writes a record that has failed for good to `topic`, and goes on with the next. Without
     /// this, or if that write fails, the run ends with an error.
     ///
     /// The dead letter has the record's key, value and headers. The headers `__dlq.errors.topic`,
     /// `partition`, `offset`, `group`, `delivery.count` and `message` are added, as in share groups.
+    ///
+    /// If that is too large, it is written with an empty value and the header
+    /// `klamm-dlq-value-refused`. If necessary, the record's headers and then its key are left out too.
     pub fn dead_letters(mut self, producer: Producer, topic: impl Into<Arc<str>>) -> Self {
         self.dead_letters = Some(DeadLetters {
             producer,
@@ -175,16 +277,29 @@ impl Run {
     /// # Errors
     /// - A record has failed for good and is no dead letter. The kind is [`ErrorKind::Usage`], and
     ///   the error holds a [`FailedRecord`].
-    /// - The consumer cannot go on, as without a right or at a damaged batch.
+    /// - The consumer cannot continue: it lacks a subscription or a permission, or a batch is damaged.
     /// - The stop had to cancel handlers, or its commit failed.
+    /// - A run of batches was given another order than by partition.
     ///
     /// The run stops in the same way after the first two, and no commit passes a failed record.
     pub async fn until(self, stop: impl Future) -> Result<(), Error> {
+        let stream_order = match (self.batch_records_max, self.order) {
+            (None, order) => order,
+            // The stream must hand out all records of a batch before any is acknowledged.
+            (Some(_), Order::Partition) => Order::Unordered,
+            (Some(_), Order::Key | Order::Unordered) => {
+                let message = "run_batches orders by partition; remove ordered_by_key or unordered";
+                return Err(Error::new(ErrorKind::Usage, message.to_owned()));
+            }
+        };
+
         // Only the first error that ends the run is kept.
         let (failed, mut failures) = mpsc::channel(1);
         let worker = Arc::new(Worker {
             handler: self.handler,
-            permits: Arc::new(Semaphore::new(self.concurrency)),
+            batch_records_max: self.batch_records_max,
+            control: self.control,
+            slots: Arc::new(Semaphore::new(self.concurrency)),
             order: self.order,
             exclusion: Exclusion::of(self.consumer.config()),
             retries: self.retries,
@@ -194,10 +309,8 @@ impl Run {
             failed,
         });
 
-        let options = self
-            .options
-            .ordered(self.order)
-            .in_flight_max(self.concurrency);
+        // A stream would count the records that wait for a retry, so only the slots limit the calls.
+        let options = self.options.ordered(stream_order).in_flight_max(usize::MAX);
         // The run takes its part of the memory that all runs of this process share.
         let allowance = PROCESS_BUDGET.join(self.memory_bytes);
         let mut partitions = self.consumer.into_partitions_with(options, Some(allowance));
@@ -252,7 +365,10 @@ async fn serve(
         match partitions.next().await {
             Ok(stream) => {
                 while tasks.try_join_next().is_some() {}
-                tasks.spawn(Arc::clone(worker).serve(stream));
+                tasks.spawn(Arc::clone(worker).serve(stream).in_current_span());
+            }
+            Err(error) if passes(&error) && worker.control.is_paused() => {
+                tracing::warn!("{error}; the run is paused");
             }
             Err(error) if passes(&error) => tracing::warn!("{error}"),
             Err(error) => return error,

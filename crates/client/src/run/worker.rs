@@ -1,28 +1,34 @@
-//! The tasks of a run: one for each partition, which owns one for each record that is being handled.
+//! The tasks of a run: one for each partition, which owns one for each unfinished record or batch.
+//!
+//! A concurrency slot and the lock of a key are held for one attempt. Between attempts a record
+//! holds only its [`Ack`], which blocks the later records of its key or partition.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::pin;
+use std::slice;
 use std::sync::Arc;
-use std::task::Poll;
 
-use futures_core::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
+use tracing::{Instrument, Span};
 
+use super::control::RunControl;
+use super::dead_letters::DeadLetters;
 use super::exclusion::Exclusion;
-use super::failure::{DeadLetters, FailedRecord, HandlerError};
+use super::failure::FailedRecord;
+use super::handler::Handler;
 use crate::backoff::Backoff;
 use crate::partitions::Order;
 use crate::{Ack, ConsumerMonitor, ConsumerRecord, Error, ErrorKind, PartitionStream};
 
-type Handled = Result<(), HandlerError>;
-pub(super) type Handler = Box<dyn Fn(ConsumerRecord) -> BoxFuture<'static, Handled> + Send + Sync>;
+type Slot = OwnedSemaphorePermit;
 
 /// The parts that all tasks of a run share.
 pub(super) struct Worker {
     pub(super) handler: Handler,
-    /// One for each record that may be handled at once. Partitions get them in turn.
-    pub(super) permits: Arc<Semaphore>,
+    /// `None` unless the handler accepts batches.
+    pub(super) batch_records_max: Option<usize>,
+    /// One for each concurrent call of the handler. Partitions and due retries get them in turn.
+    pub(super) slots: Arc<Semaphore>,
+    pub(super) control: RunControl,
     pub(super) order: Order,
     pub(super) exclusion: Arc<Exclusion>,
     pub(super) retries: u32,
@@ -33,86 +39,153 @@ pub(super) struct Worker {
     pub(super) failed: mpsc::Sender<Error>,
 }
 
+/// The result of an attempt.
+enum Outcome {
+    Handled,
+    /// The failure is logged in the attempt's span, which has its trace ID.
+    Failed(Box<FailedRecord>, Span),
+    /// The stream ended before the attempt began. The partition's next owner gets the records.
+    Abandoned,
+}
+
 impl Worker {
     /// Handles the records of a stream, until it has ended and they have finished or are cancelled.
     pub(super) async fn serve(self: Arc<Self>, mut stream: PartitionStream) {
+        // Dropping the set cancels the tasks that are left.
         let mut tasks = JoinSet::new();
         while let Some((record, ack)) = stream.recv().await {
-            let permit = tokio::select! {
-                biased;
-                () = ack.stream_ended() => break,
-                permit = Arc::clone(&self.permits).acquire_owned() => permit,
+            // Waiting here keeps a backlog in its compact batches instead of in tasks.
+            let Some(slot) = while_reading(&ack, self.slot()).await else {
+                break;
             };
-            let permit = permit.expect("the semaphore is never closed");
 
-            while tasks.try_join_next().is_some() {}
-            tasks.spawn(Arc::clone(&self).handle(record, ack, permit));
+            let worker = Arc::clone(&self);
+            if let Some(records_max) = self.batch_records_max {
+                let fetched = std::iter::from_fn(|| stream.try_recv());
+                let batch = std::iter::once((record, ack)).chain(fetched);
+                let (records, acks) = batch.take(records_max).unzip();
+                tasks.spawn(worker.handle_batch(records, acks, slot).in_current_span());
+                // The stream of a run of batches is unordered, so this wait keeps the order.
+                join_all(&mut tasks, &stream).await;
+            } else {
+                while tasks.try_join_next().is_some() {}
+                tasks.spawn(worker.handle(record, ack, Some(slot)).in_current_span());
+            }
         }
-
-        // Dropping the set cancels the tasks that are left.
-        tokio::select! {
-            biased;
-            () = stream.cancelled() => {}
-            () = async { while tasks.join_next().await.is_some() {} } => {}
-        }
+        join_all(&mut tasks, &stream).await;
     }
 
-    /// The permit is taken before the lock, so the holder of a lock never waits for a permit.
-    async fn handle(
-        self: Arc<Self>,
-        record: ConsumerRecord,
-        ack: Ack,
-        _permit: OwnedSemaphorePermit,
-    ) {
-        let Some(claim) = self.exclusion.claim(&record, self.order) else {
-            return self.call_with_retries(record, ack).await;
-        };
-
-        let _exclusive = tokio::select! {
-            biased;
-            exclusive = claim.lock() => exclusive,
-            // The partition's next owner gets the record.
-            () = ack.stream_ended() => return,
-        };
-        self.call_with_retries(record, ack).await;
+    /// Waits until the run is not paused, and then for a free slot.
+    async fn slot(&self) -> Slot {
+        self.control.resumed().await;
+        let slot = Arc::clone(&self.slots).acquire_owned().await;
+        slot.expect("the semaphore is never closed")
     }
 
-    async fn call_with_retries(&self, record: ConsumerRecord, ack: Ack) {
-        let mut backoff = self.backoff;
-        let mut attempts: u32 = 0;
-        loop {
-            let Err(error) = self.call(record.clone()).await else {
-                return ack.done();
-            };
-            attempts = attempts.saturating_add(1);
-            let is_last = error.is_permanent() || attempts > self.retries;
-            let failure = FailedRecord::new(&record, attempts, error);
-            if is_last {
+    async fn handle(self: Arc<Self>, record: ConsumerRecord, ack: Ack, slot: Option<Slot>) {
+        match self.retry(slice::from_ref(&record), &ack, slot).await {
+            Outcome::Handled => ack.done(),
+            Outcome::Failed(failure, span) => {
                 // The box keeps the rare path out of every record's task.
-                return Box::pin(self.give_up(&record, ack, failure)).await;
+                Box::pin(self.give_up(&record, ack, *failure).instrument(span)).await;
+            }
+            Outcome::Abandoned => {}
+        }
+    }
+
+    /// A batch that fails permanently is split up, so that only its bad records are given up.
+    async fn handle_batch(
+        self: Arc<Self>,
+        records: Vec<ConsumerRecord>,
+        acks: Vec<Ack>,
+        slot: Slot,
+    ) {
+        let mut slot = Some(slot);
+        let count = records.len();
+        if count > 1 {
+            match self.retry(&records, &acks[0], slot.take()).await {
+                Outcome::Handled => return acks.into_iter().for_each(Ack::done),
+                Outcome::Failed(failure, span) => span.in_scope(|| {
+                    tracing::warn!(
+                        "{failure}; handling the {count} records of its batch one by one"
+                    );
+                }),
+                Outcome::Abandoned => return,
+            }
+        }
+
+        for (record, ack) in records.into_iter().zip(acks) {
+            Arc::clone(&self).handle(record, ack, slot.take()).await;
+        }
+    }
+
+    /// Returns the outcome of the last attempt. The first attempt uses `slot`, if there is one.
+    async fn retry(
+        &self,
+        records: &[ConsumerRecord],
+        ack: &Ack,
+        mut slot: Option<Slot>,
+    ) -> Outcome {
+        let mut backoff = self.backoff;
+        let mut attempt: u32 = 1;
+        loop {
+            let delay = backoff.next();
+            // The box keeps a task small during its backoff, since thousands may be waiting.
+            match Box::pin(self.attempt(records, ack, slot.take(), attempt)).await {
+                Outcome::Failed(failure, span)
+                    if !failure.is_permanent && attempt <= self.retries =>
+                {
+                    span.in_scope(|| tracing::warn!("{failure}; trying again in {delay:?}"));
+                }
+                last => return last,
             }
 
-            let pause = backoff.next();
-            tracing::warn!("{failure}; trying again in {pause:?}");
             self.monitor.count_retry();
-            // A stream that ends waits for no retry. The partition's next owner gets the record.
-            if tokio::time::timeout(pause, ack.stream_ended())
+            if tokio::time::timeout(delay, ack.stream_ended())
                 .await
                 .is_ok()
             {
-                return;
+                return Outcome::Abandoned;
             }
+            attempt = attempt.saturating_add(1);
         }
     }
 
-    /// Calls the handler once. A panic counts as its error.
-    async fn call(&self, record: ConsumerRecord) -> Handled {
-        let mut handling = pin!(async { (self.handler)(record).await });
-        std::future::poll_fn(|cx| {
-            catch_unwind(AssertUnwindSafe(|| handling.as_mut().poll(cx)))
-                .unwrap_or_else(|panic| Poll::Ready(Err(HandlerError::panicked(&*panic))))
-        })
-        .await
+    async fn attempt(
+        &self,
+        records: &[ConsumerRecord],
+        ack: &Ack,
+        mut slot: Option<Slot>,
+        attempt: u32,
+    ) -> Outcome {
+        let first = &records[0];
+        let claim = self.exclusion.claim(first, self.order);
+        let admission = async {
+            loop {
+                // The slot comes first, so the holder of a lock never waits for a slot.
+                let slot = match slot.take() {
+                    Some(slot) => slot,
+                    None => self.slot().await,
+                };
+                let lock = match &claim {
+                    Some(claim) => Some(claim.lock().await),
+                    None => None,
+                };
+                // A run that was paused meanwhile releases the lock, which other runs may need.
+                if !self.control.is_paused() {
+                    return (slot, lock);
+                }
+            }
+        };
+        let Some(_slot_and_lock) = while_reading(ack, admission).await else {
+            return Outcome::Abandoned;
+        };
+
+        let span = (self.handler.span)(first, attempt);
+        match self.handler.call(records).instrument(span.clone()).await {
+            Ok(()) => Outcome::Handled,
+            Err(error) => Outcome::Failed(Box::new(FailedRecord::new(first, attempt, error)), span),
+        }
     }
 
     /// Acknowledges a failed record once its dead letter is in the log, or else ends the run.
@@ -120,7 +193,6 @@ impl Worker {
         if let Some(dead_letters) = &self.dead_letters {
             match dead_letters.write(record, &failure).await {
                 Ok(()) => {
-                    tracing::warn!("{failure}; it is a dead letter in `{}`", dead_letters.topic);
                     self.monitor.count_dead_letter();
                     return ack.done();
                 }
@@ -134,5 +206,23 @@ impl Worker {
             tracing::warn!("{}", later.into_inner());
         }
         ack.stop_partition();
+    }
+}
+
+/// Awaits `work`; `None` if the record's stream ends first.
+async fn while_reading<T>(ack: &Ack, work: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        () = ack.stream_ended() => None,
+        output = work => Some(output),
+    }
+}
+
+/// Waits until all tasks have finished, or the stream is cancelled.
+async fn join_all(tasks: &mut JoinSet<()>, stream: &PartitionStream) {
+    tokio::select! {
+        biased;
+        () = stream.cancelled() => {}
+        () = async { while tasks.join_next().await.is_some() {} } => {}
     }
 }

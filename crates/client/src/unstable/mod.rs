@@ -25,3 +25,4 @@ pub use crate::admin::acls::{Grants, grants_on_names};
 pub use crate::any_error::of_code as kind_of_code;
 pub use crate::connection::own_broker::note_own_listener;
 pub use crate::group::topic_ids::TopicIds;
+pub use crate::run::dead_letters::is_incomplete_dead_letter;

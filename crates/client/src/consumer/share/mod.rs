@@ -248,6 +248,9 @@ impl ShareConsumer {
 
     /// Acknowledges what was delivered, and waits until that is stored.
     ///
+    /// If the future is dropped, later calls still send the acknowledgements, but their failure may
+    /// go unreported. The records are then delivered again.
+    ///
     /// # Errors
     /// The first error. Records whose locks have expired are delivered again. After
     /// `SHARE_SESSION_NOT_FOUND` they may be too, since the session ended before the leader
