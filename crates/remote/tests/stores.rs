@@ -303,3 +303,29 @@ async fn the_status_of_a_refusal_is_found_and_no_name_passes_for_one() {
     };
     assert_eq!(http_status(&outage), None);
 }
+
+/// Another origin would receive the session token.
+#[tokio::test]
+async fn a_redirect_is_followed_only_within_the_origin() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (other_origin, _) = refusing_server();
+    let (heads, received) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        for location in ["/moved", &other_origin] {
+            let (mut socket, _) = listener.accept().unwrap();
+            heads.send(read_head(&socket)).unwrap();
+            let response = format!(
+                "HTTP/1.1 307 Temporary Redirect\r\nlocation: {location}\r\n\
+                 connection: close\r\ncontent-length: 0\r\n\r\n"
+            );
+            socket.write_all(response.as_bytes()).unwrap();
+        }
+    });
+
+    // The other origin would have responded with 403.
+    let error = listing_error(&url, &S3Access::default()).await;
+    assert_eq!(http_status(&error), Some(307), "{error}");
+    let last = received.try_iter().last().unwrap();
+    assert!(last.starts_with("GET /moved "), "{last}");
+}

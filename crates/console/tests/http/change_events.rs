@@ -132,3 +132,24 @@ async fn the_error_of_a_source_is_masked_only_if_its_topics_may_be() {
         assert_eq!(page.html.contains("/masks/a"), !is_shown, "{name}");
     }
 }
+
+#[tokio::test]
+async fn source_offsets_are_shown_only_with_permission_for_every_mask() {
+    let rules = b"a.topics=customers\na.fields=email\nb.topics=orders\nb.fields=card";
+    let company = Company::new(Masks::parse(rules).unwrap()).await;
+    company
+        .allow(
+            "CLUSTER",
+            "kafka-cluster",
+            &["DESCRIBE", "DESCRIBE_CONFIGS"],
+        )
+        .await;
+    let offsets = "/connectors/source=shop.new/offsets";
+
+    for mask in ["/masks/a", "/masks/b"] {
+        let page = company.ann.get(offsets).await;
+        page.is(200).has("[masked]").lacks("SECRET-offset");
+        company.allow("TOPIC", mask, &["ALTER"]).await;
+    }
+    company.ann.get(offsets).await.is(200).has("SECRET-offset");
+}

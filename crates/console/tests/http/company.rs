@@ -178,6 +178,9 @@ fn source(path: &str, tasks: &serde_json::Value) -> Option<serde_json::Value> {
         "status" => {
             Some(json!({"type": "source", "connector": {"state": "RUNNING"}, "tasks": tasks}))
         }
+        "offsets" => {
+            Some(json!({"offsets": [{"partition": {}, "offset": {"k": "SECRET-offset"}}]}))
+        }
         "topics" => Some(json!({name: {"topics": [used]}})),
         _ => None,
     }

@@ -4,7 +4,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use klamm_harness::in_process::Client;
 use klamm_harness::process::free_ports_in_steps;
+use klamm_harness::waiting::{equal, until};
+use klamm_protocol::messages::DescribeTopicPartitionsRequest;
 
 use super::manual::{bash, blocks};
 use crate::binary::{Broker, Run, klamm};
@@ -185,4 +188,70 @@ fn a_malformed_initial_user_is_not_quoted() {
         code == 2 && err.contains("field 3") && !err.contains("secret"),
         "{err}"
     );
+}
+
+#[test]
+fn applying_a_file_grants_its_acls_and_revokes_others_only_with_prune() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = authorizing_broker(directory.path());
+    let apply = |acls: &str, options: &[&str]| {
+        let arguments = [&["apply", "-", "--execute"], options].concat();
+        let run = broker.klamm_with_input(&arguments, format!("acls: [{acls}]").as_bytes());
+        assert_eq!(run.code, 0, "{run:?}");
+    };
+    let wait_for_readable = |expected: &[&str]| {
+        until("the ACLs apply", || {
+            let mut topics = vec!["orders", "orders-eu", "orders-secret", "visits"];
+            topics.retain(|topic| {
+                let check = ["acl", "check", "ann", "--operation=read", "--topic", topic];
+                broker.klamm(&check).code == 0
+            });
+            equal(topics, expected)
+        });
+    };
+
+    apply(
+        "{allow: 'User:ann', operations: [read], topic-prefix: orders}, \
+         {deny: 'User:ann', operations: [read], topic: orders-secret}",
+        &[],
+    );
+    wait_for_readable(&["orders", "orders-eu"]);
+
+    // The ACL for `orders` differs from the pruned one only in its pattern type.
+    let literal = "{allow: 'User:ann', operations: [read], topic: [orders, visits]}";
+    apply(literal, &[]);
+    wait_for_readable(&["orders", "orders-eu", "visits"]);
+    apply(literal, &["--prune"]);
+    wait_for_readable(&["orders", "visits"]);
+}
+
+#[test]
+fn describing_all_topics_omits_those_that_the_user_may_not_describe() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Broker::start_with(&[
+        &format!("--data={}", directory.path().display()),
+        "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--set=allow.everyone.if.no.acl.found=true",
+    ]);
+    broker.out(&["topic", "create", "orders", "salaries", "visits"]);
+    broker.out(&[
+        "acl",
+        "add",
+        "--allow=ann",
+        "--operation=describe",
+        "--topic=salaries",
+    ]);
+    let mut anonymous = Client::connect(broker.address.parse().unwrap()).unwrap();
+
+    let mut request = DescribeTopicPartitionsRequest::default();
+    until("the topic is hidden", || {
+        let topics = anonymous.ask(&request, 0).topics.into_iter();
+        let names = topics.map(|topic| topic.name.unwrap().to_string());
+        equal(Vec::from_iter(names), ["orders", "visits"])
+    });
+
+    // The cursor must not reveal the name either.
+    request.response_partition_limit = 1;
+    let cursor = anonymous.ask(&request, 0).next_cursor.unwrap();
+    assert_eq!(&*cursor.topic_name, "visits");
 }

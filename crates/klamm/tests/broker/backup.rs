@@ -114,3 +114,42 @@ fn a_backup_restores_deleted_records_until_retention_erases_them() {
     other.out(&restore("orders=remaining"));
     assert_eq!(other.consume("remaining"), ["1 second-order"]);
 }
+
+#[test]
+fn a_backup_deletes_only_the_objects_that_can_no_longer_be_committed() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Broker::start(&directory.path().join("data"));
+    let path = directory.path().join("backup");
+    let location = path.to_str().unwrap();
+    let back_up = |record: &[u8]| {
+        broker.out_with_input(&["produce", "orders"], record);
+        let run = broker.klamm(&["backup", "--to", location, "--once"]);
+        assert_eq!(run.code, 0, "{run:?}");
+    };
+    broker.out(&["topic", "create", "orders"]);
+    back_up(b"first");
+
+    // The next run takes the first of these manifest numbers. The second remains available.
+    let newest = fs::read_to_string(path.join("newest")).unwrap();
+    let newest: u64 = newest.trim().parse().unwrap();
+    let [abandoned, pending] = [newest + 1, newest + 100].map(|number| {
+        let objects = path.join(format!("data/{number:012}/other-writer"));
+        fs::create_dir_all(&objects).unwrap();
+        fs::write(objects.join("1.json.zst"), "complete").unwrap();
+        fs::write(objects.join("2.json.zst#1"), "partial").unwrap();
+        objects
+    });
+    back_up(b"second");
+
+    assert!(!abandoned.exists());
+    assert_eq!(fs::read_dir(pending).unwrap().count(), 2);
+    broker.out(&[
+        "restore",
+        "--from",
+        location,
+        "--topic",
+        "orders=restored",
+        "--execute",
+    ]);
+    assert_eq!(broker.consume("restored"), ["0 first", "1 second"]);
+}

@@ -30,7 +30,7 @@ impl Worker {
         }
     }
 
-    fn ask(&self, line: &str) -> Run {
+    pub(super) fn ask(&self, line: &str) -> Run {
         command(&["connect"])
             .args(line.split(' '))
             .env("KLAMM_CONNECT_URL", &self.url)

@@ -7,6 +7,7 @@ mod closed_pipe;
 mod connect;
 mod container;
 mod decommission;
+mod deletion;
 mod dev;
 mod embedded;
 mod faults;

@@ -96,6 +96,17 @@ fn a_table_is_filled_rebuilt_and_dropped() {
     broker.out_with_input(&["produce", "orders"], b"{\"id\":3}");
     wait_for_ids(&[2, 3]);
 
+    // A reset deletes the offsets that the table stores and keeps its rows, so they are duplicated.
+    for line in [
+        "stop table-orders",
+        "offsets table-orders --reset",
+        "resume table-orders",
+    ] {
+        let run = worker.ask(line);
+        assert_eq!(run.code, 0, "{line}: {run:?}");
+    }
+    wait_for_ids(&[2, 2, 3, 3]);
+
     let unrelated = warehouse.join("default/orders/notes.txt");
     fs::write(&unrelated, "not part of any snapshot").unwrap();
     assert_eq!(

@@ -1,6 +1,7 @@
 //! Compaction: what stays and what goes.
 
 mod crashes;
+mod legacy;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

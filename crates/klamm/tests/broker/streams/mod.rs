@@ -1,5 +1,6 @@
 //! Applications of `klamm-streams` against a running broker.
 
+mod deletion;
 mod engines;
 mod failures;
 mod moves;

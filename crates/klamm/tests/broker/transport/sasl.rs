@@ -1,9 +1,14 @@
 //! Logins by password, and their renewal.
 
+use std::io::{ErrorKind, Write};
+
 use klamm_client::{
     Admin, AdminConfig, ConsumeError, Consumer, ConsumerConfig, StartAt, TopicPartition,
 };
+use klamm_harness::in_process::{Client, framed, read_frame};
 use klamm_harness::waiting::until_async;
+use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::{MetadataRequest, SaslHandshakeRequest};
 
 use super::site::{ALICE, PATIENCE, PLAIN_USERS, Site, assert_does_not_start};
 
@@ -230,7 +235,7 @@ fn failed_logins_and_changes_are_audited_and_counted() {
     assert!(!node.log().contains("-secret"));
 
     let mut socket = std::net::TcpStream::connect(metrics).unwrap();
-    std::io::Write::write_all(&mut socket, b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
     let page = std::io::read_to_string(socket).unwrap();
     let series = [
         r#"klamm_failed_logins_total{listener="SECURED",address="127.0.0.1"} "#,
@@ -241,4 +246,32 @@ fn failed_logins_and_changes_are_audited_and_counted() {
             && !page.contains("authentication_total 0"),
         "{page}"
     );
+}
+
+/// After SaslHandshake v0, SASL messages have no request header, and no response has an error code.
+#[test]
+fn the_oldest_handshake_authenticates_a_user_or_closes_the_connection() {
+    let site = Site::new();
+    let node = site.single_node("SASL_PLAINTEXT", PLAIN_USERS);
+    let address = node.address_of("SECURED").parse().unwrap();
+    let send_after_handshake = |frame: &[u8]| {
+        let mut client = Client::connect(address).unwrap();
+        let handshake = SaslHandshakeRequest {
+            mechanism: "PLAIN".into(),
+        };
+        assert_eq!(client.ask(&handshake, 0).error_code, ErrorCode::NONE);
+        client.stream.write_all(frame).unwrap();
+        client
+    };
+    let metadata = MetadataRequest::default();
+
+    let mut alice = send_after_handshake(&framed(b"\0alice\0alice-secret"));
+    assert_eq!(read_frame(&alice.stream).unwrap(), b"");
+    assert_eq!(alice.ask(&metadata, 12).brokers.len(), 1);
+
+    for frame in [framed(b"\0alice\0wrong"), Client::encode(&metadata, 12)] {
+        let rejected = send_after_handshake(&frame);
+        let error = read_frame(&rejected.stream).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::UnexpectedEof);
+    }
 }
