@@ -1,32 +1,37 @@
 //! Reads values with the schema that each names. A schema is fetched when it is first met.
 
-use std::collections::HashMap;
+use std::sync::Arc;
 
 use klamm_formats::avro::{Form, Reading};
 use klamm_formats::footprint;
 use klamm_formats::json::digits::{self, LongAs};
 use klamm_formats::json::words::Words;
 use klamm_formats::json::{Raw, compact};
-use klamm_records::Record;
+use klamm_net::BoxFuture;
+use klamm_records::{Headers, Record, ValueDecoder};
 use prost_reflect::prost::Message;
 use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage, SerializeOptions};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::cache::{Cache, Writer};
 use super::{Codec, KEY_HEADER, ReaderSchema, VALUE_HEADER};
 use crate::languages::protobuf::{counterpart, decode_message, to_json};
-use crate::limits::{CACHED_SCHEMAS_MAX, REFERENCE_BYTES, decoded_bytes_max};
+use crate::limits::decoded_bytes_max;
 use crate::wire::{take_indexes, take_message};
 use crate::{Client, Error, SchemaId};
 
 const NO_MESSAGE: &str = "its message indexes name no message";
 
 /// Reads values of any schema in a registry.
+///
+/// Clones share the schema cache, so each task can have its own. It is also a decoder for the
+/// client's `Consumer::run_typed`.
+#[derive(Clone)]
 pub struct Deserializer {
     client: Client,
-    codecs: HashMap<SchemaId, Codec<FileDescriptor>>,
-    /// An estimate of the memory of `codecs`.
-    cached_bytes: usize,
+    cache: Arc<Cache>,
+    reader: Option<ReaderSchema>,
     bytes_max: Option<usize>,
     /// The form of Avro's values for serde types that ask for none.
     form: Form,
@@ -60,7 +65,7 @@ impl<'a> Payload<'a> {
     pub fn key_of(record: &Record<'a>) -> Option<Self> {
         Some(Self {
             bytes: record.key?,
-            header: header(record, KEY_HEADER),
+            header: header(record.headers, KEY_HEADER),
         })
     }
 
@@ -68,7 +73,7 @@ impl<'a> Payload<'a> {
     pub fn value_of(record: &Record<'a>) -> Option<Self> {
         Some(Self {
             bytes: record.value?,
-            header: header(record, VALUE_HEADER),
+            header: header(record.headers, VALUE_HEADER),
         })
     }
 
@@ -99,8 +104,8 @@ impl Deserializer {
     pub fn new(client: Client) -> Self {
         Self {
             client,
-            codecs: HashMap::new(),
-            cached_bytes: 0,
+            cache: Arc::default(),
+            reader: None,
             bytes_max: None,
             form: Form::Underlying,
         }
@@ -113,6 +118,16 @@ impl Deserializer {
     pub fn with_decoded_bytes_max(self, bytes: usize) -> Self {
         Self {
             bytes_max: Some(bytes),
+            ..self
+        }
+    }
+
+    /// Makes [`deserialize`](Self::deserialize) and a typed handler resolve values against this
+    /// schema, as [`deserialize_with`](Self::deserialize_with) does.
+    #[must_use]
+    pub fn with_reader_schema(self, reader: ReaderSchema) -> Self {
+        Self {
+            reader: Some(reader),
             ..self
         }
     }
@@ -138,10 +153,9 @@ impl Deserializer {
     /// too, use [`deserialize_with`](Self::deserialize_with).
     pub async fn deserialize<T: DeserializeOwned>(
         &mut self,
-        mut payload: Payload<'_>,
+        payload: Payload<'_>,
     ) -> Result<T, Error> {
-        let id = self.load(&mut payload).await?;
-        self.typed(id, payload, None)
+        self.typed(payload, self.reader.as_ref()).await
     }
 
     /// Decodes a value into a serde type that has the reader's schema.
@@ -155,11 +169,10 @@ impl Deserializer {
     /// A part that does not resolve is offered as it was written, and the type accepts or refuses it.
     pub async fn deserialize_with<T: DeserializeOwned>(
         &mut self,
-        mut payload: Payload<'_>,
+        payload: Payload<'_>,
         reader: &ReaderSchema,
     ) -> Result<T, Error> {
-        let id = self.load(&mut payload).await?;
-        self.typed(id, payload, Some(&reader.0))
+        self.typed(payload, Some(reader)).await
     }
 
     /// Decodes a value for people to read. Avro's bytes become a string, and its logical types what they
@@ -205,9 +218,9 @@ impl Deserializer {
         mut payload: Payload<'_>,
         name: &str,
     ) -> Result<M, Error> {
-        let id = self.load(&mut payload).await?;
+        let Writer { id, codec } = self.load(&mut payload).await?;
         let unfit = |problem: String| Error::Value(id, problem);
-        let Codec::Protobuf(file) = &self.codecs[&id] else {
+        let Codec::Protobuf(file) = &*codec else {
             return Err(unfit("its schema is not one of Protobuf".to_owned()));
         };
 
@@ -225,22 +238,9 @@ impl Deserializer {
     }
 
     /// Takes the schema's id off a payload, and fetches the schema unless it is cached.
-    async fn load(&mut self, payload: &mut Payload<'_>) -> Result<SchemaId, Error> {
+    async fn load(&self, payload: &mut Payload<'_>) -> Result<Writer, Error> {
         let id = SchemaId::take(payload.prefix()).ok_or(Error::NoSchemaId)?;
-        if !self.codecs.contains_key(&id) {
-            let schema = self.client.schema(id).await?;
-            let codec = Codec::load(&self.client, "", &schema).await?;
-            let is_heavy = self.bytes_max.is_some_and(|max| self.cached_bytes > max);
-            if is_heavy || self.codecs.len() >= CACHED_SCHEMAS_MAX {
-                self.codecs.clear();
-                self.cached_bytes = 0;
-            }
-
-            self.cached_bytes +=
-                footprint::of_schema(&schema.text) + schema.references.len() * REFERENCE_BYTES;
-            self.codecs.insert(id, codec);
-        }
-        Ok(id)
+        self.cache.load(&self.client, id, self.bytes_max).await
     }
 
     fn bytes_max(&self, payload: Payload<'_>) -> usize {
@@ -249,14 +249,15 @@ impl Deserializer {
     }
 
     /// A reader's schema of another language than the writer's has no effect.
-    fn typed<T: DeserializeOwned>(
+    async fn typed<T: DeserializeOwned>(
         &self,
-        id: SchemaId,
-        payload: Payload<'_>,
-        reader: Option<&Codec<FileDescriptor>>,
+        mut payload: Payload<'_>,
+        reader: Option<&ReaderSchema>,
     ) -> Result<T, Error> {
+        let Writer { id, codec } = self.load(&mut payload).await?;
+        let reader = reader.map(|reader| &*reader.0);
         let bytes_max = self.bytes_max(payload);
-        match &self.codecs[&id] {
+        match &*codec {
             Codec::Avro(writer) => {
                 let mut reading = Reading::new(self.form, bytes_max);
                 if let Some(Codec::Avro(reader)) = reader {
@@ -302,10 +303,10 @@ impl Deserializer {
         mut payload: Payload<'p>,
         form: Form,
     ) -> Result<(SchemaId, Decoded<'p>), Error> {
-        let id = self.load(&mut payload).await?;
+        let Writer { id, codec } = self.load(&mut payload).await?;
         let bytes_max = self.bytes_max(payload);
 
-        let decoded = match &self.codecs[&id] {
+        let decoded = match &*codec {
             Codec::Avro(avro) => {
                 let tree = avro.decode(payload.bytes, Reading::new(form, bytes_max));
                 Decoded::Tree(tree.map_err(|error| unfit(id, error))?)
@@ -317,6 +318,27 @@ impl Deserializer {
             }
         };
         Ok((id, decoded))
+    }
+}
+
+impl<T: DeserializeOwned + 'static> ValueDecoder<T> for Deserializer {
+    type Error = Error;
+
+    fn decode_value<'a>(
+        &'a self,
+        value: &'a [u8],
+        headers: Headers<'a>,
+    ) -> BoxFuture<'a, Result<T, Error>> {
+        let payload = Payload {
+            bytes: value,
+            header: header(headers, VALUE_HEADER),
+        };
+        Box::pin(self.typed(payload, self.reader.as_ref()))
+    }
+
+    /// An unknown schema ID is retried too, because a registry node may lag behind its leader.
+    fn is_retriable(&self, error: &Error) -> bool {
+        matches!(error, Error::Unreachable(_) | Error::Refused { .. })
     }
 }
 
@@ -349,9 +371,8 @@ fn protobuf_json(message: &DynamicMessage, form: Form) -> Value {
         .unwrap_or_else(|| to_json(message, None))
 }
 
-fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
-    record
-        .headers
+fn header<'a>(headers: Headers<'a>, name: &str) -> Option<&'a [u8]> {
+    headers
         .filter(|header| header.key_str() == name)
         .last()?
         .value

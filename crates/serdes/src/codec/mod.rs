@@ -1,6 +1,7 @@
 //! Serializers and deserializers in Confluent's wire format. A value is any serde type, or JSON text
 //! whose numbers keep their digits.
 
+mod cache;
 mod deserializer;
 mod earlier_keys;
 mod reader_schema;
