@@ -22,6 +22,7 @@ use self::nodes::Nodes;
 
 // Only rustdoc reads the pages, so that an edit of the manual does not recompile this crate.
 #[cfg_attr(doc, doc = include_str!("../guides/embedded.md"))]
+#[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
 #[cfg_attr(not(doc), allow(missing_docs))]
 pub mod guide {}
 

@@ -76,10 +76,14 @@ pub struct StreamsConfig {
     pub(crate) metrics_listener: Option<(String, u16)>,
     /// `klamm.allow.older.topology`
     pub(crate) allows_older_topology: bool,
+    /// `klamm.fixed.repartition.topics`
+    pub(crate) fixes_repartition_topics: bool,
     /// `klamm.allow.changed.stores`
     pub(crate) allowed_store_changes: Vec<String>,
-    /// `klamm.input.idle.ms`
-    pub(crate) input_idle: Duration,
+    /// `klamm.window.closing`; `None` leaves the choice to each task's state.
+    pub(crate) window_closing: Option<WindowClosing>,
+    /// `klamm.input.idle.ms` and `klamm.input.future.ms`
+    pub(crate) time_limits: TimeLimits,
     /// `klamm.max.records.ahead`
     pub(crate) records_ahead_max: u64,
     /// `application.server`
@@ -115,6 +119,37 @@ pub struct StreamsConfig {
     task_hold: Option<TaskHold>,
     pub(crate) wrapper: Option<ProcessorWrapper>,
     pub(crate) interceptor: Option<Interceptor>,
+}
+
+/// The time by which windows close.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WindowClosing {
+    /// The earlier of the operator's stream time and its watermark.
+    Watermark,
+    /// The operator's stream time.
+    Java,
+    /// The watermark, even if the operator has seen no record of that time.
+    Eager,
+}
+
+/// How an input's records advance the watermark. A source's limits override the application's.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TimeLimits {
+    pub idle: Option<Duration>,
+    pub future: Option<Duration>,
+}
+
+impl TimeLimits {
+    pub(crate) fn idle_after(self, config: &StreamsConfig) -> Duration {
+        self.idle.or(config.time_limits.idle).unwrap_or(INPUT_IDLE)
+    }
+
+    /// Returns the highest timestamp that may advance the watermark.
+    pub(crate) fn horizon(self, config: &StreamsConfig, now_ms: i64) -> i64 {
+        let limit = self.future.or(config.time_limits.future);
+        let limit_ms = i64::try_from(limit.unwrap_or(INPUT_FUTURE).as_millis());
+        now_ms.saturating_add(limit_ms.unwrap_or(i64::MAX))
+    }
 }
 
 #[derive(Clone)]
@@ -191,6 +226,8 @@ fn address(name: &str, value: &str) -> Result<Option<(String, u16)>, TopologyErr
 
 /// Kafka's default for both emit intervals.
 const EMIT_INTERVAL_MS: i64 = 1000;
+const INPUT_IDLE: Duration = Duration::from_secs(5);
+const INPUT_FUTURE: Duration = Duration::from_secs(60);
 const CACHE_SIZE_MAX: usize = 10 * 1024 * 1024;
 
 /// Leaves out the clients' settings, which may hold passwords.
@@ -228,8 +265,10 @@ impl StreamsConfig {
             block_cache_bytes: 16 << 20,
             metrics_listener: None,
             allows_older_topology: false,
+            fixes_repartition_topics: false,
             allowed_store_changes: Vec::new(),
-            input_idle: Duration::from_secs(5),
+            window_closing: None,
+            time_limits: TimeLimits::default(),
             records_ahead_max: 250_000,
             application_server: None,
             standby_replicas: None,
@@ -316,11 +355,26 @@ impl StreamsConfig {
             "klamm.block.cache.bytes" => self.block_cache_bytes = parse(name, value)?,
             "klamm.metrics.listener" => self.metrics_listener = address(name, value)?,
             "klamm.allow.older.topology" => self.allows_older_topology = parse(name, value)?,
+            "klamm.fixed.repartition.topics" => self.fixes_repartition_topics = parse(name, value)?,
             "klamm.allow.changed.stores" => {
                 let stores = value.split(',').map(|store| store.trim().to_owned());
                 self.allowed_store_changes = stores.collect();
             }
-            "klamm.input.idle.ms" => self.input_idle = duration(name, value)?,
+            "klamm.window.closing" => {
+                self.window_closing = Some(match value {
+                    "watermark" => WindowClosing::Watermark,
+                    "java" => WindowClosing::Java,
+                    "eager" => WindowClosing::Eager,
+                    _ => return Err(invalid(name, value)),
+                })
+            }
+            "klamm.input.idle.ms" => self.time_limits.idle = Some(duration(name, value)?),
+            "klamm.input.future.ms" => {
+                // A negative value means no limit.
+                let limit_ms = u64::try_from(parse::<i64>(name, value)?);
+                self.time_limits.future =
+                    Some(limit_ms.map_or(Duration::MAX, Duration::from_millis))
+            }
             "klamm.max.records.ahead" => {
                 // A negative value means no limit.
                 self.records_ahead_max =
@@ -493,6 +547,10 @@ impl StreamsConfig {
     /// Returns whether a handler may want the source record of a change that a cache held back.
     pub(crate) fn needs_source_bytes(&self) -> bool {
         self.handles_production_errors() || matches!(self.processing, Handler::Own(_))
+    }
+
+    pub(crate) fn uses_watermarks(&self) -> bool {
+        self.window_closing != Some(WindowClosing::Java)
     }
 
     pub(crate) fn is_exactly_once(&self) -> bool {

@@ -69,9 +69,12 @@ pub use self::windows::{
 #[cfg_attr(not(doc), allow(missing_docs))]
 pub mod guide {
     #[cfg_attr(doc, doc = include_str!("../guides/streams.md"))]
+    #[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
     pub mod writing {}
     #[cfg_attr(doc, doc = include_str!("../guides/streams-running.md"))]
+    #[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
     pub mod running {}
     #[cfg_attr(doc, doc = include_str!("../guides/streams-from-java.md"))]
+    #[cfg_attr(doc, doc = include_str!("../guides/links.html"))]
     pub mod from_java {}
 }

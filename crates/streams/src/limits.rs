@@ -91,6 +91,14 @@ pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) const SURVEY_INTERVAL: Duration = Duration::from_millis(200);
 /// The same while one of its inputs will soon have to wait for a slower one.
 pub(crate) const URGENT_SURVEY_INTERVAL: Duration = Duration::from_millis(20);
+/// One survey adds at most this much to an input's idle time. A longer gap may have been an outage.
+pub(crate) const IDLE_STEP_MAX: Duration = Duration::from_secs(1);
+/// A timestamp further ahead is no mere clock skew. Kafka's brokers reject it by default.
+pub(crate) const CLOCK_ERROR_MS_MAX: i64 = 60 * 60 * 1000;
+/// Back-pressure has ended when a task has not been paused for this long.
+pub(crate) const BACK_PRESSURE_GAP: Duration = Duration::from_secs(2);
+/// A test driver advances its idle timers in this many steps, since one wait may start another.
+pub(crate) const DRIVER_IDLE_STEPS: u32 = 32;
 /// How often it checks that all members of its group commit watermarks.
 pub(crate) const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Without exactly-once, a task whose watermark others wait for commits at least this often.
@@ -107,6 +115,10 @@ pub(crate) const NOTED_MARKS_MAX: usize = 12;
 pub(crate) const NOTES_BYTES_MAX: usize = 2400;
 /// A store's description names at most so many input topics, and as many output topics.
 pub(crate) const DESCRIBED_TOPICS_MAX: usize = 8;
+/// The size of one sample of a changelog. Some of its offsets are transaction markers.
+pub(crate) const SAMPLE_OFFSETS: i64 = 100;
+/// How long startup waits for a fetch of such a sample before it warns and retries.
+pub(crate) const SAMPLE_PATIENCE: Duration = Duration::from_secs(30);
 
 /// A wait counts as a stall after this time.
 pub(crate) const STALL_PATIENCE: Duration = Duration::from_secs(10);

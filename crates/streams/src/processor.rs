@@ -225,8 +225,8 @@ impl<'c, K: 'static, V: 'static> ProcessorContext<'c, K, V> {
     }
 
     /// The highest timestamp that the task has seen; −1 before the first record. For a processor with
-    /// a window, session or versioned store behind a repartition topic, it is the time of the slowest
-    /// upstream task.
+    /// a window, session or versioned store behind a repartition topic, it is at most the time of the
+    /// slowest upstream task.
     pub fn stream_time(&self) -> i64 {
         self.context
             .closing_time(self.context.graph.stream_time.get())

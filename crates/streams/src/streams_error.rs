@@ -27,9 +27,7 @@ pub enum StreamsError {
     #[error("{0} Create them before the application starts")]
     MissingTopics(String),
     /// Topics do not have the partition counts that the topology needs.
-    #[error(
-        "{0} Give joined topics the same number of partitions. Internal topics keep theirs until the application is reset, which deletes its state"
-    )]
+    #[error("{0}")]
     PartitionCount(String),
     /// The coordinator has not created the internal topics within `task.timeout.ms`.
     #[error("{0} Check replication.factor and the application's right to create topics")]

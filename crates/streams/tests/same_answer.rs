@@ -21,7 +21,7 @@ use crate::site::Site;
 const CLICKS: i64 = 1500;
 const PRICES: i64 = 200;
 const SPAN_MS: i64 = 900_000;
-/// The page of the last record of each partition, which closes all windows before it.
+/// The prefix of the last pages of each partition, which close all windows before them.
 const END: &str = "end";
 /// The input is sent in so many parts.
 const PARTS: i64 = 8;
@@ -99,14 +99,19 @@ impl Case {
             }
         }
 
-        for partition in 0..partitions {
-            events.extend([true, false].map(|is_click| Event {
-                is_click,
-                partition,
-                page: END.to_owned(),
-                time: 2 * SPAN_MS,
-                sent_at: 2 * SPAN_MS,
-            }));
+        // As in Java, every task needs a later record, and the second stage needs a second wave.
+        for reader in 0..partitions {
+            let mut pages = (0..1000).map(|number| format!("{END}{number}"));
+            let page = pages.find(|page| partition_for_key(page.as_bytes(), partitions) == reader);
+            for time in [2 * SPAN_MS, 3 * SPAN_MS] {
+                events.extend([true, false].map(|is_click| Event {
+                    is_click,
+                    partition: reader,
+                    page: page.clone().unwrap(),
+                    time,
+                    sent_at: time,
+                }));
+            }
         }
         events.sort_by_key(|event| (event.sent_at, event.time));
         Self {
@@ -129,7 +134,7 @@ impl Case {
             let results = self.add_query(*query, &builder, &by_page, site);
             let name = format!("{query:?}");
             results
-                .filter(|page, _| page.is_some_and(|page| page != END))
+                .filter(|page, _| page.is_some_and(|page| !page.starts_with(END)))
                 .map(move |page, result| {
                     (String::new(), format!("{name} {} {result}", page.unwrap()))
                 })
@@ -184,7 +189,8 @@ impl Case {
             }
             Query::TwoStages => {
                 let totals = suppressed().to_stream().group_by(|key, _| {
-                    if key.unwrap().key == END { END } else { "all" }.to_owned()
+                    let page = key.unwrap().key.as_str();
+                    if page.starts_with(END) { page } else { "all" }.to_owned()
                 });
                 let totals = totals
                     .windowed_by(TimeWindows::of_size(size))
@@ -211,7 +217,11 @@ impl Case {
     /// Returns the times of each page's clicks or prices, in ascending order.
     fn times(&self, of_clicks: bool) -> BTreeMap<&str, Vec<i64>> {
         let mut times = BTreeMap::<_, Vec<_>>::new();
-        for event in self.events.iter().filter(|event| event.page != END) {
+        for event in self
+            .events
+            .iter()
+            .filter(|event| !event.page.starts_with(END))
+        {
             let of_page = times.entry(&*event.page).or_default();
             of_page.extend((event.is_click == of_clicks).then_some(event.time));
             of_page.sort_unstable();

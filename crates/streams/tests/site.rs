@@ -10,7 +10,7 @@ use klamm_client::{
     Consumer, ConsumerConfig, GroupOffset, IsolationLevel, NewTopic, Producer, ProducerConfig,
     ProducerRecord, StartAt, TopicPartition,
 };
-use klamm_embedded::Broker;
+use klamm_embedded::Cluster;
 use klamm_harness::waiting::PATIENCE;
 use klamm_streams::{Streams, StreamsConfig, Topology};
 use tempfile::TempDir;
@@ -27,7 +27,8 @@ pub(crate) struct Site {
     servers: String,
     out: Consumer,
     folders: TempDir,
-    _broker: Option<Broker>,
+    /// `None` if the cluster is not embedded.
+    pub cluster: Option<Cluster>,
 }
 
 impl Site {
@@ -43,7 +44,7 @@ impl Site {
         ];
         let broker = outside
             .is_none()
-            .then(|| Broker::start_with(&settings))
+            .then(|| Cluster::start_with(1, &settings))
             .transpose()?;
         let servers =
             outside.unwrap_or_else(|| broker.as_ref().unwrap().bootstrap_servers().to_owned());
@@ -78,7 +79,7 @@ impl Site {
             servers,
             out,
             folders: TempDir::new()?,
-            _broker: broker,
+            cluster: broker,
         })
     }
 

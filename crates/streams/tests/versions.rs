@@ -17,14 +17,12 @@ use crate::embedded::Outcome;
 use crate::mortal::Mortal;
 use crate::site::Site;
 
-fn build(add: impl FnOnce(&StreamsBuilder)) -> Topology {
-    let builder = StreamsBuilder::new();
-    add(&builder);
-    builder.build().unwrap()
+pub(crate) fn build(add: impl FnOnce(&StreamsBuilder)) -> Topology {
+    Topology::build(add).unwrap()
 }
 
 /// Returns the error of an instance that would replace each thread that fails.
-async fn refusal(site: &Site, topology: Topology) -> Outcome<String> {
+pub(crate) async fn refusal(site: &Site, topology: Topology) -> Outcome<String> {
     let mut config = site.config("refused", &[])?;
     config.set_failure_handler(|_| FailureResponse::ReplaceThread);
     let started = timeout(PATIENCE, Streams::start(topology, config)).await?;

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use klamm_client::partition_for_key;
 use klamm_harness::waiting::{becomes, until_async};
 use klamm_streams::{
@@ -18,6 +20,7 @@ use crate::site::{Site, metric};
 const MINUTE_MS: i64 = 60_000;
 const MINUTE: Duration = Duration::from_millis(MINUTE_MS as u64);
 const NEVER_IDLE: (&str, &str) = ("klamm.input.idle.ms", "3600000");
+const CLOSING: &str = "klamm.window.closing";
 const AT_LEAST_ONCE: (&str, &str) = ("processing.guarantee", "at_least_once");
 
 /// Writes "PAGE MINUTE COUNT" for each closed minute, and "late PAGE" for each late click.
@@ -25,6 +28,7 @@ fn count_pages(site: &Site, clicks: &KStream<String, String>) {
     let start_ms = site.start_ms;
     let out = site.topic("out");
     clicks
+        .filter(|_, page| page != "heartbeat")
         .group_by(|_, page| page.clone())
         .windowed_by(TimeWindows::of_size(MINUTE))
         .emit_strategy(EmitStrategy::OnWindowClose)
@@ -64,7 +68,7 @@ async fn an_idle_input_stops_holding_time_back_and_its_old_records_are_late() ->
         let site = Site::with(&[("clicks", 3)]).await?;
         click(&site, 1, "home", 0).await?;
         click(&site, 0, "home", 0).await?;
-        click(&site, 0, "other", 2).await?;
+        click(&site, 0, "home", 2).await?;
         site.flush().await?;
 
         let settings = Vec::from_iter(
@@ -182,7 +186,8 @@ async fn the_input_of_a_frozen_instance_is_never_idle() -> Outcome {
 }
 
 #[tokio::test]
-async fn an_idle_task_closes_its_own_windows_before_those_downstream_close() -> Outcome {
+async fn in_eager_mode_an_idle_task_closes_its_own_windows_before_those_downstream_close() -> Outcome
+{
     let site = Site::with(&[("clicks", 2)]).await?;
     let builder = StreamsBuilder::new();
     let visitors = builder
@@ -201,7 +206,10 @@ async fn an_idle_task_closes_its_own_windows_before_those_downstream_close() -> 
     }
     site.flush().await?;
     let streams = site
-        .start(builder.build()?, &[("klamm.input.idle.ms", "300")])
+        .start(
+            builder.build()?,
+            &[("klamm.input.idle.ms", "300"), (CLOSING, "eager")],
+        )
         .await?;
     assert_eq!(site.results(1).await?, ["visitors 0 2"]);
     Ok(streams.close().await?)
@@ -263,7 +271,7 @@ async fn a_timestamp_from_the_future_closes_only_the_windows_of_the_task_that_ge
     assert_eq!(
         site.results(1).await?,
         [format!("{wrong} 0 1")],
-        "the idle input has followed"
+        "no input has anything else to deliver"
     );
 
     for minute in [1, 2] {
@@ -383,15 +391,235 @@ async fn beside_a_member_without_watermarks_windows_close_by_their_own_records()
     .await;
     assert_eq!(site.further_results().await?, [""; 0]);
 
-    // An earlier version has no such window, so it commits no watermark for it.
-    let builder = StreamsBuilder::new();
-    builder
-        .stream::<String, String>(site.topic("clicks"))
-        .for_each(|_, _| {});
-    let config = site.config("older", &[("klamm.allow.older.topology", "true")])?;
-    let older = Streams::start(builder.build()?, config).await?;
+    let config = site.config("other", &[(CLOSING, "java")])?;
+    let other = Streams::start(counting(&site), config).await?;
     assert_eq!(site.results(1).await?, ["home 0 1"]);
-    older.close().await?;
+    other.close().await?;
+    Ok(streams.close().await?)
+}
+
+/// Waits until the watermarks of `count` inputs have reached a minute.
+async fn watermarks_reach(site: &Site, streams: &Streams, minute: i64, count: usize) {
+    let time = (site.start_ms + minute * MINUTE_MS) as f64;
+    becomes(count, async || {
+        let metrics = streams.metrics().into_iter();
+        metrics
+            .filter(|metric| metric.name == "watermark-ms" && metric.value >= time)
+            .count()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_version_that_adds_a_window_leaves_watermarks_on() -> Outcome {
+    let site = Site::with(&[("clicks", 2)]).await?;
+    let old = site.start(counting(&site), &[NEVER_IDLE]).await?;
+    let builder = StreamsBuilder::new();
+    let clicks = builder.stream::<String, String>(site.topic("clicks"));
+    count_pages(&site, &clicks);
+    let sections = clicks.group_by(|_, page| page[..1].to_owned());
+    sections
+        .windowed_by(TimeWindows::of_size(MINUTE))
+        .count("sections");
+    let new = Streams::start(builder.build()?, site.config("b", &[NEVER_IDLE])?).await?;
+
+    let pages = ["a", "b", "c", "d", "e", "f"];
+    let visit_all = async |partition| -> Outcome {
+        for minute in [0, 5] {
+            for page in pages {
+                click(&site, partition, page, minute).await?;
+            }
+        }
+        Ok(())
+    };
+    visit_all(0).await?;
+    until_async("the new window waits for the deployment", async || {
+        new.stalls()
+            .iter()
+            .any(|stall| stall.reason().contains("sections-repartition"))
+    })
+    .await;
+    visit_all(1).await?;
+    assert_eq!(
+        site.results(6).await?,
+        pages.map(|page| format!("{page} 0 2"))
+    );
+
+    old.close().await?;
+    becomes(0, async || new.stalls().len()).await;
+    Ok(new.close().await?)
+}
+
+#[tokio::test]
+async fn a_broker_outage_is_not_idle_time() -> Outcome {
+    const IDLE: Duration = Duration::from_secs(15);
+    let mut site = Site::with(&[("clicks", 2)]).await?;
+    let idle_ms = IDLE.as_millis().to_string();
+    let settings = [AT_LEAST_ONCE, ("klamm.input.idle.ms", &idle_ms)];
+    for (partition, minute) in [(0, 0), (1, 0), (0, 5)] {
+        click(&site, partition, "home", minute).await?;
+    }
+    let streams = site.start(counting(&site), &settings).await?;
+    watermarks_reach(&site, &streams, 0, 4).await;
+
+    if let Some(cluster) = &mut site.cluster {
+        cluster.stop_node(1)?;
+        tokio::time::sleep(IDLE).await;
+        cluster.start_nodes()?;
+    }
+    click(&site, 0, "home", 6).await?;
+    let held_back_ms = async || metric(&streams, "time-held-back-ms") as i64;
+    becomes(6 * MINUTE_MS, held_back_ms).await;
+    for minute in [0, 1] {
+        click(&site, 1, "home", minute).await?;
+    }
+    assert_eq!(site.results(1).await?, ["home 0 3"]);
+    Ok(streams.close().await?)
+}
+
+#[tokio::test]
+async fn back_pressure_spares_a_task_with_a_branch_that_has_no_window() -> Outcome {
+    let site = Site::with(&[("clicks", 2)]).await?;
+    for _ in 0..3000 {
+        click(&site, 0, "home", 1).await?;
+    }
+    let builder = StreamsBuilder::new();
+    let clicks = builder.stream::<String, String>(site.topic("clicks"));
+    clicks.to(site.topic("out"));
+    count_pages(&site, &clicks);
+    let settings = [NEVER_IDLE, ("klamm.max.records.ahead", "100")];
+    let streams = site.start(builder.build()?, &settings).await?;
+    site.results(3000).await?;
+    Ok(streams.close().await?)
+}
+
+#[tokio::test]
+async fn a_task_that_moves_at_the_pace_of_a_slow_input_reports_a_stall() -> Outcome {
+    let site = Site::with(&[("clicks", 2)]).await?;
+    for time in 0..5000 {
+        site.send("clicks", Some(0), ("user", "home"), time).await?;
+    }
+    let settings = [NEVER_IDLE, ("klamm.max.records.ahead", "100")];
+    let streams = site.start(counting(&site), &settings).await?;
+
+    // Each step lets the fast input process a further run of records.
+    let is_reported = || {
+        streams
+            .stalls()
+            .iter()
+            .any(|stall| stall.cause() == "ahead")
+    };
+    let mut time = 0;
+    while !is_reported() {
+        time += 100;
+        assert!(time < 5000, "the slow input has caught up");
+        site.send("clicks", Some(1), ("user", "home"), time).await?;
+        tokio::time::sleep(Duration::from_millis(700)).await;
+    }
+    Ok(streams.close().await?)
+}
+
+#[tokio::test]
+async fn a_window_that_java_mode_has_closed_stays_closed() -> Outcome {
+    let site = Site::with(&[("clicks", 2)]).await?;
+    let java = site
+        .start(counting(&site), &[NEVER_IDLE, (CLOSING, "java")])
+        .await?;
+    for minute in [0, 5] {
+        click(&site, 0, "home", minute).await?;
+    }
+    assert_eq!(site.results(1).await?, ["home 0 1"]);
+    java.close().await?;
+    drop(java);
+
+    let streams = site.start(counting(&site), &[NEVER_IDLE]).await?;
+    click(&site, 1, "home", 0).await?;
+    assert_eq!(site.results(1).await?, ["late home"]);
+    Ok(streams.close().await?)
+}
+
+/// Replaces the group's notes with those that release 0.3 commits at this watermark.
+async fn commit_as_release_0_3(site: &Site, minute: i64) -> Outcome {
+    const VERSION: u8 = 2;
+    let time = site.start_ms + minute * MINUTE_MS;
+    let notes = format!(r#"{{"input":{{"time":{time},"idle":false}}}}"#);
+    let no_entries = 0_u32.to_be_bytes();
+    let metadata = [
+        &[VERSION][..],
+        &site.start_ms.to_be_bytes(),
+        &no_entries,
+        notes.as_bytes(),
+    ];
+
+    let streams = Streams::start(counting(site), site.config("first", &[])?).await?;
+    streams.close().await?;
+    let admin = site.producer.admin();
+    let mut offsets = admin.list_group_offsets(&site.id, None).await?;
+    for offset in offsets.values_mut() {
+        offset.metadata = STANDARD.encode(metadata.concat());
+    }
+    for (_, outcome) in admin.alter_group_offsets(&site.id, &offsets).await? {
+        outcome?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn state_from_release_0_3_keeps_eager_closing_until_a_mode_is_chosen() -> Outcome {
+    let site = Site::with(&[("clicks", 1)]).await?;
+    commit_as_release_0_3(&site, 1).await?;
+
+    // The second instance finds only notes of this release.
+    for minute in [10, 20] {
+        let streams = site.start(counting(&site), &[]).await?;
+        click(&site, 0, "heartbeat", minute).await?;
+        watermarks_reach(&site, &streams, minute, 2).await;
+        click(&site, 0, "home", minute - 5).await?;
+        assert_eq!(site.results(1).await?, ["late home"]);
+        becomes(1, async || {
+            metric(&streams, "eager-late-records-total") as u64
+        })
+        .await;
+        streams.close().await?;
+    }
+    expect_closed_until(&site, 20).await
+}
+
+#[tokio::test]
+async fn windows_that_release_0_3_has_closed_stay_closed_in_the_default_mode() -> Outcome {
+    let site = Site::with(&[("clicks", 1)]).await?;
+    commit_as_release_0_3(&site, 20).await?;
+    expect_closed_until(&site, 20).await
+}
+
+/// Checks that earlier windows stay closed, and that a heartbeat closes no further one.
+async fn expect_closed_until(site: &Site, minute: i64) -> Outcome {
+    let streams = site
+        .start(counting(site), &[(CLOSING, "watermark")])
+        .await?;
+    click(site, 0, "heartbeat", minute + 10).await?;
+    watermarks_reach(site, &streams, minute + 10, 2).await;
+    for minute in minute - 1..=minute + 1 {
+        click(site, 0, "home", minute).await?;
+    }
+    assert_eq!(
+        site.results(2).await?,
+        [format!("home {minute} 1"), "late home".to_owned()]
+    );
+    Ok(streams.close().await?)
+}
+
+#[tokio::test]
+async fn an_absurd_watermark_from_release_0_3_is_discarded() -> Outcome {
+    let site = Site::with(&[("clicks", 2)]).await?;
+    commit_as_release_0_3(&site, 365 * 24 * 60).await?;
+    let streams = site.start(counting(&site), &[NEVER_IDLE]).await?;
+    for partition in [0, 1] {
+        for minute in [0, 5] {
+            click(&site, partition, "home", minute).await?;
+        }
+    }
+    assert_eq!(site.results(1).await?, ["home 0 2"]);
     Ok(streams.close().await?)
 }
 

@@ -5,6 +5,9 @@
 //! the subtopology that writes it. Topics that are read together (copartitioned) need the same number. A
 //! changelog has as many as its subtopology has tasks.
 //!
+//! Unlike in Kafka, an existing repartition topic keeps its partitions when its source gains some, so the
+//! state behind it stays valid.
+//!
 //! An internal topic is *fixed* if the application asks for a number of partitions. Otherwise its `partitions` are
 //! 0, and it is *flexible*. The application's own source topics are *external*.
 
@@ -131,6 +134,7 @@ impl<'t> Planner<'t> {
     fn plan(mut self) -> Result<TopicPlan, Obstacle> {
         self.refuse_missing_sources()?;
         self.decided = self.repartition_counts()?;
+        self.keep_outgrown_topics();
 
         let repartition = RepartitionTopics::of(self.topology);
         for subtopology in &self.topology.subtopologies {
@@ -195,13 +199,25 @@ impl<'t> Planner<'t> {
         Err(Obstacle::Status(Status::missing_source_topics(&missing)))
     }
 
+    /// Lowers the derived partition counts to those of the existing topics. This comes after all counts
+    /// are derived, since a topic behind a join may be larger than the joined topics that feed it.
+    fn keep_outgrown_topics(&mut self) {
+        for (topic, count) in &mut self.decided {
+            if let Some(existing) = self.cluster.topic(topic) {
+                *count = (*count).min(existing.partition_count() as i32);
+            }
+        }
+    }
+
+    fn existing_count(&self, topic: &str) -> Option<i32> {
+        let existing = self.cluster.topic(topic)?;
+        Some(existing.partition_count() as i32)
+    }
+
     /// The partitions a topic has, or shall have.
     fn count(&self, topic: &str) -> Option<i32> {
-        let existing = self
-            .cluster
-            .topic(topic)
-            .map(|topic| topic.partition_count() as i32);
-        existing.or_else(|| self.decided.get(topic).copied())
+        self.existing_count(topic)
+            .or_else(|| self.decided.get(topic).copied())
     }
 
     /// Returns the partition counts of the repartition topics. One such topic can depend on
@@ -282,17 +298,15 @@ impl<'t> Planner<'t> {
         let external: Vec<&str> = external.collect();
 
         // External topics cannot be changed, so they decide. Without any, the fixed topics of the whole topology
-        // decide, and else the largest of `topics`.
+        // decide, and else the largest of `topics`. A topic that a new version adds follows the existing ones.
         let wanted = if !external.is_empty() {
             self.same_count(&external)?
         } else if !repartition.fixed.is_empty() {
             self.same_count(&repartition.fixed)?
         } else {
-            topics
-                .iter()
-                .filter_map(|topic| self.count(topic))
-                .max()
-                .unwrap_or_default()
+            let existing = topics.iter().filter_map(|topic| self.existing_count(topic));
+            let planned = topics.iter().filter_map(|topic| self.count(topic));
+            existing.max().or(planned.max()).unwrap_or_default()
         };
 
         for topic in topics.iter().copied().filter(|topic| is_internal(topic)) {
@@ -344,11 +358,7 @@ impl<'t> Planner<'t> {
         let mut missing: BTreeMap<&str, CreatableTopic<'static>> = BTreeMap::new();
         for topic in self.internal_topics() {
             let wanted = self.wanted(topic);
-            match self
-                .cluster
-                .topic(&topic.name)
-                .map(|existing| existing.partition_count() as i32)
-            {
+            match self.existing_count(&topic.name) {
                 None => _ = missing.insert(&topic.name, creatable(topic, wanted)),
                 Some(count) if count == wanted => {}
                 Some(count) => {

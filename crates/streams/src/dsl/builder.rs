@@ -3,9 +3,9 @@
 //! Generated names are numbered in the order of the calls, as in Kafka Streams. A `GraphPlace` is an operator in the
 //! graph, with the source nodes of its sub-topology. A `Switch` is a shared flag that later operators can turn on.
 
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::global_table::GlobalKTable;
 use super::graph::{
@@ -27,8 +27,8 @@ use crate::topology::{Topics, Topology};
 
 /// Builds a topology of streams and tables.
 ///
-/// A builder and its streams are not `Send`, but the [`Topology`] is. Build it in a function of its own, so that
-/// a future that awaits `Streams::start` can be spawned.
+/// A builder is `Send`, but its streams and tables are not. If a spawned future keeps those in
+/// variables, use [`Topology::build`].
 ///
 /// ```
 /// use klamm_streams::StreamsBuilder;
@@ -58,7 +58,7 @@ impl StreamsBuilder {
     /// An empty builder.
     pub fn new() -> Self {
         Self {
-            graph: Rc::new(RefCell::new(Graph::new())),
+            graph: Arc::new(Mutex::new(Graph::new())),
         }
     }
 
@@ -88,7 +88,7 @@ impl StreamsBuilder {
             reset,
         } = consumed;
 
-        let mut graph = self.graph.borrow_mut();
+        let mut graph = self.graph.lock();
         let name = graph.name_or_generate(name.as_deref(), "KSTREAM-SOURCE-");
         let reader = Arc::new(TypedReader::new(key.clone(), value.clone(), timestamps));
         let source = SourceSpec {
@@ -135,7 +135,7 @@ impl StreamsBuilder {
             reset,
         } = consumed;
 
-        let mut graph = self.graph.borrow_mut();
+        let mut graph = self.graph.lock();
         let materialized = materialized.into();
         let value_serde = materialized.value.clone().unwrap_or_else(|| value.clone());
         let serdes = (key.clone(), value_serde);
@@ -210,7 +210,7 @@ impl StreamsBuilder {
             ..
         } = consumed;
 
-        let mut graph = self.graph.borrow_mut();
+        let mut graph = self.graph.lock();
         let serdes = (key.clone(), value.clone());
         // The topic itself restores a global store.
         let materialized = materialized.into().without_changelog();
@@ -246,7 +246,7 @@ impl StreamsBuilder {
     pub fn add_state_store(&self, store: StoreBuilder) -> &Self {
         let name = store.name.clone();
         self.graph
-            .borrow_mut()
+            .lock()
             .add_source(&name, Kind::Store(Arc::new(store)), Traits::default());
         self
     }
@@ -273,7 +273,7 @@ impl StreamsBuilder {
             ..
         } = consumed;
 
-        let mut graph = self.graph.borrow_mut();
+        let mut graph = self.graph.lock();
         let source = graph.suffixed(name.as_deref(), "-source", "KSTREAM-SOURCE-");
         let processor = graph.name_or_generate(name.as_deref(), "KTABLE-SOURCE-");
         let supplier: Supplier = Arc::new(move || Box::new(ProcessorNode::<P, K, V>::new(new())));
@@ -306,13 +306,38 @@ impl StreamsBuilder {
     /// Makes the topology with the settings that concern it: `topology.optimization`,
     /// `ensure.explicit.internal.resource.naming`. Streams and tables cannot be added afterwards.
     pub fn build_with(&self, config: &StreamsConfig) -> Result<Topology, TopologyError> {
-        let topology = self.graph.borrow_mut().build(config)?;
+        let topology = self.graph.lock().build(config)?;
         if let Some(wrapper) = &config.wrapper {
             for name in topology.processor_names() {
                 wrapper(name);
             }
         }
         Ok(topology)
+    }
+}
+
+impl Topology {
+    /// Builds a topology in a closure, without optimisations. No stream or table outlives the call,
+    /// so the surrounding future stays `Send`.
+    ///
+    /// ```
+    /// use klamm_streams::{Streams, StreamsConfig, Topology};
+    ///
+    /// # fn example(config: StreamsConfig) {
+    /// tokio::spawn(async move {
+    ///     let topology = Topology::build(|builder| {
+    ///         let lines = builder.stream::<String, String>("lines");
+    ///         lines.to("copies");
+    ///         lines.group_by_key().count("counts");
+    ///     })?;
+    ///     Streams::start(topology, config).await?.run_until_interrupted().await
+    /// });
+    /// # }
+    /// ```
+    pub fn build(define: impl FnOnce(&StreamsBuilder)) -> Result<Self, TopologyError> {
+        let builder = StreamsBuilder::new();
+        define(&builder);
+        builder.build()
     }
 }
 

@@ -1,16 +1,17 @@
 //! An operator's place in the graph: what the next one is attached to.
 
-use std::cell::{RefCell, RefMut};
 use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::graph::{Graph, GraphId, Kind, ProcessorSpec, Traits};
 use super::late::LateBranch;
 use crate::error::TopologyError;
 use crate::task::Supplier;
 
-/// The graph that all streams and tables of a builder share.
-pub(crate) type SharedGraph = Rc<RefCell<Graph>>;
+/// The graph that all streams and tables of a builder share. The mutex makes the builder `Send`.
+pub(crate) type SharedGraph = Arc<Mutex<Graph>>;
 
 #[derive(Clone)]
 pub(crate) struct GraphPlace {
@@ -43,8 +44,8 @@ impl GraphPlace {
         }
     }
 
-    pub(crate) fn graph(&self) -> RefMut<'_, Graph> {
-        self.graph.borrow_mut()
+    pub(crate) fn graph(&self) -> MutexGuard<'_, Graph> {
+        self.graph.lock()
     }
 
     pub(crate) fn named(&self, name: &str) -> Self {

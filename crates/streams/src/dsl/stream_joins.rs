@@ -395,6 +395,48 @@ impl<K: HasSerde, V: HasSerde> KStream<K, V> {
         self.try_join_table(table, join, /* is_left */ true, None)
     }
 
+    /// Joins each record with the value that its key had at the record's timestamp, if there was one.
+    ///
+    /// Records wait for `grace` of stream time, so that table updates which arrive later still apply.
+    /// The table must be [versioned](crate::Materialized::versioned) with at least that much history.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use klamm_streams::*;
+    /// # let builder = StreamsBuilder::new();
+    /// let history = Materialized::named("prices").versioned(Duration::from_secs(3600));
+    /// let prices = builder.table_with::<String, i64>("prices", Consumed::new(), history);
+    /// builder
+    ///     .stream::<String, i64>("orders")
+    ///     .join_table_as_of(&prices, |amount, price| amount * price, Duration::from_secs(10))
+    ///     .to("totals");
+    /// # builder.build().unwrap();
+    /// ```
+    pub fn join_table_as_of<V2: 'static, R: 'static>(
+        &self,
+        table: &KTable<K, V2>,
+        join: impl Fn(&V, &V2) -> R + Send + Sync + 'static,
+        grace: Duration,
+    ) -> KStream<K, R> {
+        let join = move |_: Option<&K>, value: Option<&V>, found: Option<&V2>| {
+            Ok(value.zip(found).map(|(value, found)| join(value, found)))
+        };
+        self.try_join_table(table, join, /* is_left */ false, Some(grace))
+    }
+
+    /// Like [`Self::join_table_as_of`], but a record whose key had no value gives a result too.
+    pub fn left_join_table_as_of<V2: 'static, R: 'static>(
+        &self,
+        table: &KTable<K, V2>,
+        join: impl Fn(&V, Option<&V2>) -> R + Send + Sync + 'static,
+        grace: Duration,
+    ) -> KStream<K, R> {
+        let join = move |_: Option<&K>, value: Option<&V>, found: Option<&V2>| {
+            Ok(value.map(|value| join(value, found)))
+        };
+        self.try_join_table(table, join, /* is_left */ true, Some(grace))
+    }
+
     /// The general form of a join with a table. With a grace period, records wait that much stream
     /// time for late updates of the table, which must be versioned.
     pub fn try_join_table<V2: 'static, R: 'static>(

@@ -132,9 +132,7 @@ pub(crate) fn window_store<K: 'static, A: 'static>(
     let needed = (windows.retention_ms(), emit);
     let (mut store, error) = time_store(name, materialized, serdes, needed, kind);
 
-    if let Windows::Time(windows) = windows {
-        Arc::make_mut(&mut store).time_windows = Some(windows);
-    }
+    Arc::make_mut(&mut store).windows = Some(windows);
     (store, error)
 }
 

@@ -17,6 +17,8 @@ use crate::task::{Context, NO_TIME, Unfinished};
 pub(crate) struct Closing<T> {
     observed: i64,
     next_look: i64,
+    /// The close time of the last search for closed windows.
+    searched_until: i64,
     /// The rows that a pause has left, and the place where it came.
     unsent: Option<(IntoIter<T>, Unfinished)>,
 }
@@ -34,6 +36,7 @@ impl<T> Default for Closing<T> {
         Self {
             observed: NO_TIME,
             next_look: 0,
+            searched_until: i64::MIN,
             unsent: None,
         }
     }
@@ -65,6 +68,24 @@ impl<T> Closing<T> {
         is_due || self.unsent.is_some()
     }
 
+    /// Returns the close time up to which the operators downstream need not wait for results. `lag_ms`
+    /// is the distance between the operator's time and its close time.
+    pub(crate) fn complete_until(
+        &self,
+        context: &Context<'_>,
+        store: &StoreSlot,
+        watermark: i64,
+        lag_ms: i64,
+    ) -> Option<i64> {
+        let is_empty = store.latest_time() == Some(NO_TIME);
+        let has_sent_all = context.closing_time(self.observed) - lag_ms <= self.searched_until;
+        if is_empty || (has_sent_all && context.is_idle()) {
+            Some(watermark - lag_ms).filter(|time| *time >= 0)
+        } else {
+            sent_until(context, store)
+        }
+    }
+
     /// Sends the windows that have closed since the last time, until the task is congested.
     ///
     /// `find` returns them in an order that a restart does not change; `None` if no window can have
@@ -77,6 +98,7 @@ impl<T> Closing<T> {
         find: impl Fn(ClosedSpan) -> ProcessResult<Option<Vec<T>>>,
         send: impl Fn(&T) -> ProcessResult,
     ) -> ProcessResult {
+        self.searched_until = close_time;
         // A paused span may end before `close_time`. The next pass then sends the windows that have closed since.
         loop {
             // An earlier owner of the task may have paused. Its span comes first.
@@ -118,7 +140,7 @@ impl<T> Closing<T> {
 }
 
 /// Returns the close time up to which all of a store's results are sent.
-pub(crate) fn sent_until(context: &Context<'_>, store: &StoreSlot) -> Option<i64> {
+fn sent_until(context: &Context<'_>, store: &StoreSlot) -> Option<i64> {
     let emitted = context.graph.emitted.borrow();
     emitted.get(&store.stored_name).copied()
 }

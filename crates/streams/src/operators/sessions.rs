@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::aggregate::Fold;
-use super::closing::{ClosedSpan, Closing, sent_until};
+use super::closing::{ClosedSpan, Closing};
 use super::view::{Getter, TableView, Value};
 use crate::error::{ProcessResult, SerdeError};
 use crate::operators::Switch;
@@ -193,6 +193,7 @@ where
         }
 
         if merged.end < close_time {
+            context.note_late(merged.end + gap + self.windows.grace_ms + 1);
             // This is false if the application has no `on_late` branch.
             if !context.forward_late(flow)? {
                 context.drop_record("its session is closed");
@@ -317,7 +318,11 @@ where
     fn passes(&self, context: &Context<'_>, time: i64) -> i64 {
         match (self.emit, &self.rows) {
             (EmitStrategy::OnWindowClose, Some(rows)) => {
-                time.min(sent_until(context, &rows.slot).unwrap_or(NO_TIME))
+                let lag_ms = self.windows.grace_ms.saturating_add(self.windows.gap_ms);
+                let complete = self
+                    .closing
+                    .complete_until(context, &rows.slot, time, lag_ms);
+                time.min(complete.unwrap_or(NO_TIME))
             }
             _ => time.saturating_sub(self.windows.gap_ms),
         }

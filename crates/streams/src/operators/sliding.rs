@@ -11,7 +11,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::aggregate::Fold;
-use super::closing::{ClosedSpan, Closing, sent_until};
+use super::closing::{ClosedSpan, Closing};
 use super::view::Value;
 use super::window_output::WindowOutput;
 use crate::error::ProcessResult;
@@ -282,7 +282,12 @@ where
             .observe(context, flow.timestamp, &output.rows.slot)
             - self.windows.grace_ms;
         let difference_ms = self.windows.difference_ms;
-        if flow.timestamp.saturating_add(difference_ms) < close_time {
+        // The record's windows end between its own time and `difference_ms` later.
+        let last_end = flow.timestamp.saturating_add(difference_ms);
+        if flow.timestamp.max(difference_ms) < close_time {
+            context.note_late(last_end.min(close_time - 1) + self.windows.grace_ms + 1);
+        }
+        if last_end < close_time {
             // Without an `on_late` branch to take the record, it is dropped.
             if !context.forward_late(flow)? {
                 context.drop_record("its window is closed");
@@ -404,7 +409,14 @@ where
         let (EmitStrategy::OnWindowClose, Some(output)) = (self.emit, &self.output) else {
             return time;
         };
-        let sent_until = sent_until(context, &output.rows.slot).unwrap_or(NO_TIME);
-        time.min(sent_until.saturating_sub(self.windows.difference_ms))
+        let grace_ms = self.windows.grace_ms;
+        let complete = self
+            .closing
+            .complete_until(context, &output.rows.slot, time, grace_ms);
+        time.min(
+            complete
+                .unwrap_or(NO_TIME)
+                .saturating_sub(self.windows.difference_ms),
+        )
     }
 }

@@ -59,7 +59,17 @@ impl<K, V> JoinWindow<K, V> {
         let clock = graph.join_clocks.borrow().get(&self.lateness.join).cloned();
         let observed = clock.map_or(flow.timestamp, |clock| clock.stream_time.get());
         let closes = flow.timestamp.saturating_add(self.lateness.open_ms);
-        Ok(closes < context.closing_time(observed) && context.forward_late(flow)?)
+        // Only the join itself, which is this operator's child, has the watermark of both sides.
+        let child = graph.nodes[context.node].children.first();
+        let join = Context {
+            node: child.copied().unwrap_or(context.node),
+            ..*context
+        };
+        if closes >= join.closing_time(observed) {
+            return Ok(false);
+        }
+        join.note_late(closes + 1);
+        context.forward_late(flow)
     }
 }
 
@@ -402,6 +412,9 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> StreamJoin<K, T, U, R> {
         // Kafka leaves the grace period out here, and gives a late record a null although its partner still comes.
         let time = context.closing_time(open.clock.stream_time.get());
         let is_open = to.saturating_add(self.side.windows.grace_ms) >= time;
+        if !is_open {
+            context.note_late(to + self.side.windows.grace_ms + 1);
+        }
         let slot = open.waiting.as_ref().filter(|_| is_open);
         let (Some(slot), Some(value)) = (slot, flow.value::<T>()) else {
             return self.forward_joined(context, flow, flow.key(), (flow.value(), None));
@@ -523,13 +536,23 @@ impl<K: 'static, T: 'static, U: 'static, R: 'static> Node for StreamJoin<K, T, U
     }
 
     /// A record without a partner leaves with its own timestamp.
-    fn passes(&self, _: &Context<'_>, time: i64) -> i64 {
-        let Some(open) = self.open.as_ref().filter(|open| open.waiting.is_some()) else {
+    fn passes(&self, context: &Context<'_>, time: i64) -> i64 {
+        let Some(Open {
+            clock,
+            waiting: Some(waiting),
+            ..
+        }) = &self.open
+        else {
             return time;
         };
         let windows = self.side.windows;
         let wait_ms = windows.before_ms.max(windows.after_ms);
-        let swept_time = open.clock.swept_time.get();
+        let has_sent_all = context.closing_time(clock.stream_time.get()) <= clock.swept_time.get();
+        let swept_time = if waiting.approximate_len() == 0 || (has_sent_all && context.is_idle()) {
+            time
+        } else {
+            clock.swept_time.get()
+        };
         time.min(
             swept_time
                 .saturating_sub(wait_ms)

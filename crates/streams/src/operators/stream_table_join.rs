@@ -300,10 +300,11 @@ where
         }
     }
 
-    fn passes(&self, _: &Context<'_>, time: i64) -> i64 {
+    fn passes(&self, context: &Context<'_>, time: i64) -> i64 {
         let oldest = self
             .slot
             .as_ref()
+            .filter(|_| !context.is_idle())
             .and_then(|(slot, ..)| match &*slot.contents.borrow() {
                 Contents::Joins(buffer) => buffer.due(time).map(|(.., record)| record.timestamp),
                 _ => None,

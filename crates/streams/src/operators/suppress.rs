@@ -7,7 +7,7 @@ use super::view::{Getter, TableView, Value};
 use crate::error::{OperatorError, ProcessResult};
 use crate::serde::{SharedSerde, to_bytes};
 use crate::task::state::{
-    Blob, Buffered, ChangeBuffer, Contents, Parts, Scratch, StoreSlot, serdes,
+    Blob, BufferSize, Buffered, ChangeBuffer, Contents, Parts, Scratch, StoreSlot, serdes,
 };
 use crate::task::{Context, Flow, Node, Unfinished};
 
@@ -64,16 +64,21 @@ fn with_buffer<R>(slot: &StoreSlot, look: impl FnOnce(&mut ChangeBuffer) -> R) -
 }
 
 impl<K: 'static, V: 'static> Suppress<K, V> {
-    fn is_full(&self, slot: &StoreSlot) -> bool {
-        let SuppressSettings {
-            records_max,
-            bytes_max,
-            ..
-        } = self.settings;
-        with_buffer(slot, |buffer| {
-            buffer.len() > records_max || buffer.weight > bytes_max
-        })
-        .unwrap_or(false)
+    /// Returns the buffer's size if that exceeds a bound. Records whose wait is over by stream time do
+    /// not count: Java has sent them, and here they only wait for the watermark or for their turn.
+    fn overflow(&self, context: &Context<'_>, slot: &StoreSlot) -> Option<BufferSize> {
+        let exceeds = |size: &BufferSize| {
+            size.records > self.settings.records_max || size.bytes > self.settings.bytes_max
+        };
+        let counted = with_buffer(slot, |buffer| {
+            exceeds(&buffer.size()).then(|| {
+                let time = context
+                    .closing_time(self.stream_time)
+                    .max(buffer.newest_timestamp());
+                buffer.size_after(time.saturating_sub(self.settings.wait_ms))
+            })
+        });
+        counted.flatten().filter(exceeds)
     }
 
     /// Forwards the records whose wait is over, until the task is congested.
@@ -83,8 +88,7 @@ impl<K: 'static, V: 'static> Suppress<K, V> {
         let oldest = || with_buffer(slot, |buffer| buffer.min_time()).flatten();
 
         while oldest().is_some_and(|oldest| oldest <= expired) {
-            // Records that only wait for their turn must not make the buffer overflow.
-            if context.graph.is_congested() && !self.is_full(slot) {
+            if context.graph.is_congested() {
                 context.pause(slot, Unfinished { time, sent: 0 });
                 break;
             }
@@ -161,12 +165,9 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
             buffer.put(time, key, Buffered::of(context, parts))
         });
 
-        // Records whose wait is over leave first, so that they do not count against the limits.
         self.emit_expired(context, slot)?;
-        while self.is_full(slot) {
+        while let Some(BufferSize { records, bytes }) = self.overflow(context, slot) {
             if !self.settings.emits_early {
-                let counts = with_buffer(slot, |buffer| (buffer.len(), buffer.weight));
-                let (records, bytes) = counts.unwrap_or_default();
                 let node = context.node_name().to_owned();
                 return Err(OperatorError::BufferFull {
                     node,
@@ -193,10 +194,17 @@ impl<K: 'static, V: 'static> Node for Suppress<K, V> {
 
     /// Records leave with their own timestamps. That includes those that have yet to come within the
     /// grace period.
-    fn passes(&self, _: &Context<'_>, time: i64) -> i64 {
-        let slot = self.slot.as_ref().map(|(slot, ..)| slot);
-        let oldest = slot.and_then(|slot| with_buffer(slot, ChangeBuffer::oldest_timestamp)?);
+    fn passes(&self, context: &Context<'_>, time: i64) -> i64 {
         let expired = time.saturating_sub(self.settings.wait_ms);
+        let oldest_awaited = |buffer: &mut ChangeBuffer| {
+            if buffer.min_time()? <= expired && context.is_idle() {
+                None
+            } else {
+                buffer.oldest_timestamp()
+            }
+        };
+        let slot = self.slot.as_ref().map(|(slot, ..)| slot);
+        let oldest = slot.and_then(|slot| with_buffer(slot, oldest_awaited)?);
         expired.min(oldest.unwrap_or(i64::MAX))
     }
 }

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::aggregate::Fold;
-use super::closing::{ClosedSpan, Closing, sent_until};
+use super::closing::{ClosedSpan, Closing};
 use super::window_output::WindowOutput;
 use crate::error::ProcessResult;
 use crate::operators::Switch;
@@ -143,6 +143,11 @@ where
             self.closing.observe(context, flow.timestamp, store) - self.windows.grace_ms();
         let key_bytes = output.rows.key_bytes(key)?;
 
+        let windows = self.windows.windows_for(flow.timestamp);
+        if let Some(missed) = windows.take_while(|window| window.end <= close_time).last() {
+            context.note_late(missed.end + self.windows.grace_ms());
+        }
+
         // A record goes to the `on_late` branch only if all its windows are closed. Without such a branch,
         // the loop below counts a drop for each window.
         let newest = self.windows.windows_for(flow.timestamp).last();
@@ -225,8 +230,11 @@ where
         let (EmitStrategy::OnWindowClose, Some(output)) = (self.emit, &self.output) else {
             return time;
         };
-        let sent_until = sent_until(context, &output.rows.slot);
-        let oldest = sent_until.and_then(|sent| self.windows.windows_for(sent).next());
+        let grace_ms = self.windows.grace_ms();
+        let complete = self
+            .closing
+            .complete_until(context, &output.rows.slot, time, grace_ms);
+        let oldest = complete.and_then(|until| self.windows.windows_for(until).next());
         time.min(oldest.map_or(NO_TIME, |oldest| oldest.start))
     }
 }

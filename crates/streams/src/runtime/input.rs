@@ -15,9 +15,10 @@ use super::StreamsError;
 use super::plan::Part;
 use super::table_fill::TableFill;
 use super::watermarks::{InputClock, RepartitionClock, SourceClock, Survey};
+use crate::config::WindowClosing;
 use crate::limits::BUFFERED_BYTES_MAX;
 use crate::record::{Header, Headers};
-use crate::task::{Notes, Progress, RawRecord, Task, TaskGraph, WaitingMarks};
+use crate::task::{NO_TIME, Notes, Progress, RawRecord, Task, TaskGraph, WaitingMarks};
 
 pub(super) struct Input {
     pub partition: TopicPartition,
@@ -62,21 +63,28 @@ impl Input {
     ) -> Self {
         let queue = task.queue_of(&partition.topic, partition.partition);
         let queue = queue.expect("a task has a source for each topic of its sub-topology");
-        let progress = committed.and_then(|committed| Progress::decode(&committed.metadata));
-        if let Some(progress) = &progress {
+        let mut progress = committed.and_then(|committed| Progress::decode(&committed.metadata));
+        if let Some(progress) = &mut progress {
+            if let Some(notes) = &mut progress.notes {
+                notes.discard_future(task.graph.present());
+            }
             task.resume(queue, progress);
         }
 
-        // The clock resumes at the committed watermark. A former owner that committed none has closed windows by
-        // the partition's highest timestamp, so the clock starts there.
         let notes = progress.and_then(|progress| progress.notes);
         let noted = notes.as_ref().and_then(|notes| notes.input);
-        let time = noted.map_or(task.queue(queue).partition_time(), |noted| noted.time);
         let pipeline = part.pipelines.get(&partition.topic).copied();
         let clock = pipeline.map(|_| {
             if !part.is_repartition(&partition.topic) {
-                return InputClock::Source(SourceClock::new(time, &task.graph.config));
+                let time = noted.map_or(NO_TIME, |noted| noted.time);
+                return InputClock::Source(SourceClock::of_queue(task, queue, time));
             }
+            // An owner that wrote no notes has closed windows by the partition's highest timestamp. One
+            // that wrote notes without a watermark had no windows here.
+            let time = match &notes {
+                Some(_) => noted.map_or(NO_TIME, |noted| noted.time),
+                None => task.queue(queue).partition_time().min(task.graph.present()),
+            };
             // A mark is an upstream watermark that counts once the partition is processed up to the mark's
             // offset. Those offsets mean nothing in a topic that was created again.
             let waiting = notes.as_ref().and_then(|notes| notes.waiting.as_ref());
@@ -273,18 +281,12 @@ impl Input {
 
     /// Brings its clock up to the records that are processed.
     pub(super) fn advance_clock(&mut self, task: &Task) {
-        let queue = task.queue(self.queue);
         let position = match &self.clock {
             Some(InputClock::Repartition(_)) => self.position(task),
             _ => None,
         };
         match &mut self.clock {
-            Some(InputClock::Source(clock)) => {
-                clock.advance(queue.processed(), queue.partition_time(), queue.head_time());
-            }
-            Some(InputClock::Repartition(clock)) if task.graph.ignores_upstream.get() => {
-                clock.follow_records(queue.partition_time());
-            }
+            Some(InputClock::Source(clock)) => clock.read_queue(task, self.queue),
             Some(InputClock::Repartition(clock)) => clock.advance(position.unwrap_or(-1)),
             None => {}
         }
@@ -299,22 +301,26 @@ impl Input {
         let end = survey.ends.get(&self.partition).copied();
 
         match (&mut self.clock, front) {
-            (Some(InputClock::Source(clock)), _) if task.graph.ignores_upstream.get() => {
+            (Some(InputClock::Source(clock)), _)
+                if task.graph.window_closing() == WindowClosing::Java =>
+            {
                 clock.follow(i64::MAX);
             }
             (Some(InputClock::Source(clock)), Some(front)) => {
                 clock.follow(front.slowest);
                 if is_at_end {
                     let is_confirmed = end.is_some() && end <= self.fetched_to;
-                    clock.wait_at_end(front, is_confirmed);
+                    clock.wait_at_end(front, is_confirmed, survey.elapsed);
                 }
             }
+            // The brokers were unreachable, so producers get the full idle time again.
+            (Some(InputClock::Source(clock)), None) => clock.wake(),
             (Some(InputClock::Repartition(clock)), _) => {
                 if let Some(mark) = survey.marks.get(&self.partition) {
                     clock.push(*mark);
                 }
             }
-            _ => {}
+            (None, _) => {}
         }
     }
 }

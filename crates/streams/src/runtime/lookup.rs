@@ -78,6 +78,7 @@ impl Lookup {
             lookup.without_input = idle.map(|(task, _)| task).collect();
         }
         lookup.check_topics(&plan)?;
+        plan.check_growth(&lookup.counts)?;
         for part in plan.0.values() {
             part.check_joins(&lookup.counts)?;
         }
@@ -244,6 +245,15 @@ impl Lookup {
             .unwrap_or(TOMBSTONE_RETENTION_MS)
             / 2
     }
+}
+
+/// Returns the partition count of each topic of the cluster.
+pub(super) async fn partition_counts(admin: &Admin) -> Result<PartitionCounts, AdminError> {
+    let topics = admin.list_topics(/* include_internal */ false).await?;
+    Ok(topics
+        .iter()
+        .map(|topic| (topic.name.to_string(), topic.partitions.len() as i32))
+        .collect())
 }
 
 /// Returns how long each topic keeps tombstones. Topics whose settings cannot be read are left out.

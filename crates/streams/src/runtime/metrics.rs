@@ -254,6 +254,16 @@ impl StreamThread {
             "newer-row-joins-total",
             graph.newer_row_joins.get() as f64,
         );
+        task.counter(
+            OWN,
+            "future-records-total",
+            graph.future_records.get() as f64,
+        );
+        task.counter(
+            OWN,
+            "eager-late-records-total",
+            graph.eager_late_records.get() as f64,
+        );
         task.gauge(OWN, "stream-time-ms", graph.stream_time.get() as f64);
 
         // Sources do not count their records, so the filter leaves them out, along with operators that have had none.
@@ -289,8 +299,12 @@ impl StreamThread {
 
 fn measure_store(scope: &mut Scope<'_>, store: &Rc<StoreSlot>) {
     if let Contents::Changes(buffer) = &*store.contents.borrow() {
-        scope.gauge(OWN, "suppression-buffer-count", buffer.len() as f64);
-        scope.gauge(OWN, "suppression-buffer-size", buffer.weight as f64);
+        scope.gauge(
+            OWN,
+            "suppression-buffer-count",
+            buffer.size().records as f64,
+        );
+        scope.gauge(OWN, "suppression-buffer-size", buffer.size().bytes as f64);
         return;
     }
 

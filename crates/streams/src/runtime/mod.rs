@@ -11,6 +11,7 @@ mod clients;
 mod environment;
 mod executor;
 mod globals;
+mod growth;
 mod input;
 mod input_rows;
 mod lookup;
@@ -48,6 +49,7 @@ pub use self::queries::{
     Answer, Instance, KeyMetadata, Position, QueryError, StoreQuery, StoreReader,
 };
 pub use self::stalls::Stall;
+pub(crate) use self::watermarks::{Front, SourceClock};
 use self::state_dir::StateDir;
 use crate::config::StreamsConfig;
 use crate::limits::{CLOSE_MARGIN, CLOSE_PATIENCE, HAND_OVER_PATIENCE, IDLE_MAX};

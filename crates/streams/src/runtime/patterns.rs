@@ -11,6 +11,7 @@ use std::sync::Arc;
 use klamm_text::pattern::Pattern;
 
 use super::StreamsError;
+use super::growth::JOIN_ADVICE;
 use super::plan::{Part, PartitionCounts, Plan};
 use crate::error::TopologyError;
 use crate::topology::{OffsetReset, matching};
@@ -94,7 +95,8 @@ impl PatternSource {
         }
         Err(StreamsError::PartitionCount(format!(
             "Topic {topic} matches the pattern {} and has {partitions} partitions, but the group has {tasks} tasks \
-             for it. To get more tasks, stop all instances and run `klamm streams reset APPLICATION --topology-only --execute`.",
+             for it. To get more tasks, stop all instances and run `klamm streams reset APPLICATION --topology-only --execute`. \
+             {JOIN_ADVICE}",
             self.pattern
         )))
     }

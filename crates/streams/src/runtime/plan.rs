@@ -10,6 +10,7 @@ use klamm_client::{NewTopic, StreamsTask, Subtopology, TopicPartition};
 use klamm_text::pattern::Pattern;
 
 use super::StreamsError;
+use super::growth::JOIN_ADVICE;
 use super::patterns::PatternSource;
 use super::takeover::Descriptions;
 use crate::config::StreamsConfig;
@@ -37,6 +38,8 @@ pub(super) struct Part {
     /// The input topics that a store has as its changelog.
     pub restored_inputs: BTreeSet<Arc<str>>,
     pub topics: Subtopology,
+    /// The repartition topics that it reads whose partition count is derived from their writer's input.
+    pub derived_topics: Vec<String>,
     pub descriptions: Descriptions,
     /// The store of each input topic that is read as a table, if that store has a changelog.
     pub tables: BTreeMap<Arc<str>, String>,
@@ -242,7 +245,7 @@ impl Part {
                 .collect();
             if found.values().min() != found.values().max() {
                 return Err(StreamsError::PartitionCount(format!(
-                    "A join would miss matches, since its topics have different partition counts: {found:?}."
+                    "A join would miss matches, since its topics have different partition counts: {found:?}. {JOIN_ADVICE}"
                 )));
             }
         }
@@ -255,6 +258,16 @@ impl Part {
             .filter_map(|topic| counts.get(&**topic).copied())
             .max()
     }
+}
+
+/// Returns the repartition topics whose partition count neither the application nor a join decides.
+fn derived_topics(topics: &Subtopology) -> Vec<String> {
+    let is_joined = |name: &String| topics.copartitioned.iter().any(|set| set.contains(name));
+    let sources = topics.repartition_sources.iter();
+    sources
+        .filter(|topic| topic.partitions.is_none() && !is_joined(&topic.name))
+        .map(|topic| topic.name.clone())
+        .collect()
 }
 
 /// A source's pattern, and the existing topics that it matches.
@@ -359,6 +372,7 @@ impl Planner<'_> {
             patterns,
             stores: stores.iter().map(|store| store.spec.name.clone()).collect(),
             restored_inputs,
+            derived_topics: derived_topics(&topics),
             topics,
             descriptions: names.filter_map(described).collect(),
             tables: BTreeMap::new(),

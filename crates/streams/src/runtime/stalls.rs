@@ -88,9 +88,15 @@ impl fmt::Display for Stall {
         if let Some(task) = self.task {
             write!(f, "task {task}: ")?;
         }
+        // Under back-pressure a task may still move, at the pace of a slower input.
+        let state = if self.cause == "ahead" {
+            "throttled"
+        } else {
+            "no progress"
+        };
         write!(
             f,
-            "no progress for {} s: {}",
+            "{state} for {} s: {}",
             self.duration().as_secs(),
             self.reason
         )

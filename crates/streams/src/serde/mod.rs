@@ -5,12 +5,14 @@
 //! see null: a null key or value is null on the topic too.
 
 mod context;
+mod evidence;
 mod json;
 mod keys;
 mod list;
 mod numbers;
 pub(crate) mod outage;
 mod text;
+mod values;
 mod windowed;
 
 use std::sync::Arc;
@@ -18,12 +20,15 @@ use std::sync::Arc;
 use crate::error::SerdeError;
 
 pub use self::context::SerdeContext;
-pub use self::json::JsonSerde;
+pub(crate) use self::evidence::{Evidence, Mismatch, StoreSerde};
+pub(crate) use self::json::JSON_FORMAT;
+pub use self::json::{Json, JsonSerde};
 pub(crate) use self::keys::{CheckedKeys, KeySchema};
 pub use self::list::{FixedSize, List};
 pub(crate) use self::list::{read_list, write_list};
 pub use self::outage::Outage;
 pub use self::text::Uuid;
+pub(crate) use self::values::ObservedValues;
 pub use self::windowed::{SessionWindowed, TimeWindowed};
 
 /// Writes and reads values of a type.
@@ -84,6 +89,13 @@ pub trait Serde<T>: Send + Sync {
     fn keep_prefix(&self, _earlier: &[u8]) -> Result<(), SerdeError> {
         Ok(())
     }
+
+    /// Returns the name of one of this crate's formats, which a store's description keeps. A round
+    /// trip cannot tell all of them apart: the bytes of a small number are also valid text.
+    #[doc(hidden)]
+    fn built_in_format(&self) -> Option<&'static str> {
+        None
+    }
 }
 
 /// A serde that several operators and stores can share.
@@ -92,7 +104,8 @@ pub type SharedSerde<T> = Arc<dyn Serde<T>>;
 /// A type with a usual format.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no serde of its own",
-    note = "implement `HasSerde` for it; for JSON, return `JsonSerde::shared()`",
+    note = "for JSON, wrap the value in `klamm_streams::Json`",
+    note = "or implement `HasSerde`, if the type is defined in your crate",
     note = "or pass a serde with `stream_with`, `group_by_key_with` or `to_with`"
 )]
 pub trait HasSerde: Sized + 'static {
@@ -105,6 +118,9 @@ pub(crate) struct Own;
 
 /// Bytes of one of Kafka's built-in serdes.
 pub(crate) trait Format: Sized + 'static {
+    /// The name of Kafka's serde; `None` if the bytes may have any format.
+    const NAME: Option<&'static str>;
+
     fn write(&self, bytes: &mut Vec<u8>);
     fn read(bytes: &[u8]) -> Result<Self, SerdeError>;
 }
@@ -117,6 +133,10 @@ impl<T: Format> Serde<T> for Own {
 
     fn deserialize(&self, bytes: &[u8]) -> Result<T, SerdeError> {
         T::read(bytes)
+    }
+
+    fn built_in_format(&self) -> Option<&'static str> {
+        T::NAME
     }
 }
 

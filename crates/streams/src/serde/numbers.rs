@@ -6,6 +6,8 @@ use crate::error::SerdeError;
 macro_rules! number {
     ($($type:ty, $name:literal);*) => {
         $(impl Format for $type {
+            const NAME: Option<&'static str> = Some($name);
+
             fn write(&self, bytes: &mut Vec<u8>) {
                 bytes.extend_from_slice(&self.to_be_bytes());
             }
@@ -25,6 +27,8 @@ number!(i16, "Short"; i32, "Integer"; i64, "Long"; f32, "Float"; f64, "Double");
 number!(u16, "Short"; u32, "Integer"; u64, "Long");
 
 impl Format for bool {
+    const NAME: Option<&'static str> = Some("Boolean");
+
     fn write(&self, bytes: &mut Vec<u8>) {
         bytes.push(u8::from(*self));
     }

@@ -80,7 +80,8 @@ impl Outage {
     }
 }
 
-fn give_up(reason: String) -> SerdeError {
+/// Returns an error that fails the task, whatever its error handlers decide.
+pub(super) fn give_up(reason: String) -> SerdeError {
     let error = SerdeError::Unreadable(reason);
     GIVEN_UP.set(Some(error.clone()));
     error
@@ -94,4 +95,9 @@ pub(crate) fn watch_this_thread(goes_on: impl Fn() -> bool + 'static) {
 /// Returns the error of a wait that was given up on this thread, and removes the mark. The caller must fail.
 pub(crate) fn take_failure() -> Option<SerdeError> {
     GIVEN_UP.take()
+}
+
+/// Returns whether this thread has the mark of a wait that was given up.
+pub(crate) fn has_failure() -> bool {
+    GIVEN_UP.with_borrow(Option::is_some)
 }

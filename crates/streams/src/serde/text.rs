@@ -7,6 +7,8 @@ use super::{Format, has_own_serde};
 use crate::error::SerdeError;
 
 impl Format for String {
+    const NAME: Option<&'static str> = Some("String");
+
     fn write(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(self.as_bytes());
     }
@@ -22,6 +24,8 @@ impl Format for String {
 }
 
 impl Format for Vec<u8> {
+    const NAME: Option<&'static str> = None;
+
     fn write(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(self);
     }
@@ -66,6 +70,8 @@ impl FromStr for Uuid {
 }
 
 impl Format for Uuid {
+    const NAME: Option<&'static str> = Some("String");
+
     fn write(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(self.to_string().as_bytes());
     }
@@ -77,6 +83,8 @@ impl Format for Uuid {
 
 /// Nothing: always null on the topic, so there is nothing to write or to read.
 impl Format for () {
+    const NAME: Option<&'static str> = Some("Void");
+
     fn write(&self, _: &mut Vec<u8>) {}
 
     fn read(bytes: &[u8]) -> Result<Self, SerdeError> {

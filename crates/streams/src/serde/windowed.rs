@@ -86,6 +86,10 @@ impl<K> Serde<Windowed<K>> for TimeWindowed<K> {
     fn keep_prefix(&self, earlier: &[u8]) -> Result<(), SerdeError> {
         self.key.keep_prefix(earlier)
     }
+
+    fn built_in_format(&self) -> Option<&'static str> {
+        self.key.built_in_format()
+    }
 }
 
 /// Keys of sessions: the key, then 8 bytes of session end and 8 of its start.
@@ -152,6 +156,10 @@ impl<K> Serde<Windowed<K>> for SessionWindowed<K> {
 
     fn keep_prefix(&self, earlier: &[u8]) -> Result<(), SerdeError> {
         self.key.keep_prefix(earlier)
+    }
+
+    fn built_in_format(&self) -> Option<&'static str> {
+        self.key.built_in_format()
     }
 }
 

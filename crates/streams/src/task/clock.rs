@@ -1,70 +1,161 @@
 //! Watermarks within a task: the time by which each operator closes its windows.
 //!
-//! Without a clock, an operator goes by the highest timestamp that it has seen, as in Kafka. Behind a
+//! An operator's stream time is the highest timestamp that it has seen, as in Java. Downstream of a
 //! repartition topic that is the time of the fastest upstream task, and the records of all others
-//! would be late. So the operators there, and all that lead to them, have a clock.
+//! would be late. So by default an operator there closes windows by **the earlier of its stream
+//! time and its watermark**. [`TaskGraph::closing_time`] is the only place that applies this rule.
 //!
-//! The runtime sets the clocks of the sources. [`Task::tick`](super::Task::tick) passes their time
+//! The caller sets the clocks of the sources. [`Task::tick`](super::Task::tick) passes their time
 //! down the graph. An operator that holds records back passes on an earlier time, so that a
-//! watermark never overtakes a record.
+//! watermark does not overtake a record.
+//!
+//! Two waits could otherwise last for ever where Java has results, so both end after the idle time:
+//!
+//! - An operator that gets no later record never sends its last window. It becomes idle, and stops
+//!   holding back the watermark of the operators downstream.
+//! - A future timestamp does not advance the watermark. If no input has anything else to deliver,
+//!   the operator that received it closes its windows without one.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::graph::TaskGraph;
+use super::notes::{NameHash, Notes, OperatorTime};
+use crate::config::WindowClosing;
+use crate::limits::CLOCK_ERROR_MS_MAX;
 use crate::record::Headers;
 
 /// The time of a clock that has heard nothing yet.
 pub(crate) const NO_TIME: i64 = -1;
 
-/// An operator's watermark. It never goes back.
-pub(crate) struct Clock {
+/// The properties of a clock that follow from the topology.
+pub(crate) struct ClockSpec {
     /// The operators whose records reach this one.
-    parents: Vec<usize>,
+    pub parents: Vec<usize>,
     /// The operators that write the windows or versions which this one reads, as the other side of a
     /// join does.
-    writers: Vec<usize>,
-    /// Whether records reach it through a repartition topic. Its watermark is then the only time that
-    /// counts. Otherwise its own records are in their partition's order, and count too.
-    is_behind_repartition: bool,
-    arrived: Cell<i64>,
-    /// The time that the wall clock had when a watermark from the future arrived. Such a one may stem
-    /// from a single wrong timestamp, so beyond this it closes only what the operator's own records close.
-    present: Cell<i64>,
+    pub writers: Vec<usize>,
+    /// Identifies the operator in the task's notes; `None` if it has no store that depends on time.
+    pub id: Option<NameHash>,
+    /// The longest idle time of the sources upstream.
+    pub idle_after: Duration,
+}
+
+/// An operator's times. None of them ever decreases.
+pub(crate) struct Clock {
+    spec: ClockSpec,
+    watermark: Cell<i64>,
+    /// The watermark for its children.
     passed: Cell<i64>,
     /// The highest timestamp that a processor here has made up, as a heartbeat does.
     invented: Cell<i64>,
+    stream_time: Cell<i64>,
+    /// Windows were closed up to this time by an earlier owner, or without a watermark.
+    closed: Cell<i64>,
+    /// Runs while stream time is stalled before the watermark.
+    record_wait: Standstill,
+    /// Runs while the watermark is stalled before a stream time in the future.
+    watermark_wait: Standstill,
 }
 
 impl Clock {
-    pub(crate) fn new(
-        parents: Vec<usize>,
-        writers: Vec<usize>,
-        is_behind_repartition: bool,
-    ) -> Self {
+    pub(crate) fn new(spec: ClockSpec) -> Self {
         Self {
-            parents,
-            writers,
-            is_behind_repartition,
-            arrived: Cell::new(NO_TIME),
-            present: Cell::new(NO_TIME),
+            spec,
+            watermark: Cell::new(NO_TIME),
             passed: Cell::new(NO_TIME),
             invented: Cell::new(NO_TIME),
+            stream_time: Cell::new(NO_TIME),
+            closed: Cell::new(NO_TIME),
+            record_wait: Standstill::default(),
+            watermark_wait: Standstill::default(),
         }
     }
 
     /// Returns the watermark.
     pub(crate) fn time(&self) -> i64 {
-        self.arrived.get()
+        self.watermark.get()
     }
 
     pub(crate) fn advance_to(&self, time: i64) {
-        self.arrived.update(|known| known.max(time));
+        self.watermark.update(|known| known.max(time));
     }
+
+    /// Returns whether the operator has waited for the idle time for a record that advances it.
+    pub(super) fn is_idle(&self) -> bool {
+        self.record_wait
+            .has_lasted(self.stream_time.get(), self.spec.idle_after)
+    }
+
+    fn close_until(&self, time: i64) {
+        self.closed.update(|known| known.max(time));
+    }
+}
+
+/// Measures for how long a time has not changed.
+#[derive(Default)]
+struct Standstill {
+    time: Cell<Option<i64>>,
+    duration: Cell<Duration>,
+}
+
+impl Standstill {
+    /// `time` is `None` while nothing waits for it.
+    fn measure(&self, time: Option<i64>, elapsed: Duration) {
+        if self.time.replace(time) == time {
+            self.duration.update(|sum| sum.saturating_add(elapsed));
+        } else {
+            self.duration.set(Duration::ZERO);
+        }
+    }
+
+    fn has_lasted(&self, time: i64, duration: Duration) -> bool {
+        self.time.get() == Some(time) && self.duration.get() >= duration
+    }
+}
+
+/// The state that all clocks of a task share.
+#[derive(Default)]
+pub(crate) struct Timing {
+    /// Whether a processor here or upstream has given a record an earlier timestamp.
+    pub is_backdated: Cell<bool>,
+    /// Whether no timestamp lies in the future. A test driver's wall clock may start in 1970.
+    pub is_undated: bool,
+    /// Whether the task may be paused for a slower input, because all its outputs depend on windows.
+    pub allows_back_pressure: bool,
+    /// Whether the task has state from release 0.3, and no closing mode was configured since.
+    inherits_eager: bool,
+    /// The watermark that release 0.3 has committed, until a tick has applied it to all operators.
+    pub(super) inherited_watermark: Option<i64>,
+    /// Whether some upstream tasks commit no watermarks.
+    ignores_upstream: bool,
+    /// Whether all records in the task's repartition topics were processed at the last survey.
+    is_drained: bool,
 }
 
 impl TaskGraph {
     pub(crate) fn clock(&self, node: usize) -> Option<&Clock> {
         self.nodes.get(node)?.clock.as_ref()
+    }
+
+    /// Returns the closing mode that is in effect.
+    pub(crate) fn window_closing(&self) -> WindowClosing {
+        match self.config.window_closing {
+            _ if self.timing.ignores_upstream => WindowClosing::Java,
+            Some(configured) => configured,
+            None if self.timing.inherits_eager => WindowClosing::Eager,
+            None => WindowClosing::Watermark,
+        }
+    }
+
+    /// Returns the time after which the future begins.
+    pub(crate) fn present(&self) -> i64 {
+        if self.timing.is_undated {
+            i64::MAX
+        } else {
+            self.wall_clock.get()
+        }
     }
 
     /// Returns the time by which an operator closes windows, given the highest timestamp that it has
@@ -74,29 +165,65 @@ impl TaskGraph {
             return observed;
         };
 
-        // A watermark is in the input's time. It says nothing about records that were moved into the
-        // past, and would close all their windows.
-        let time = if self.is_backdated.get() {
-            observed
+        clock.stream_time.update(|known| known.max(observed));
+        let mut time = if self.has_repartitioned_windows(node) {
+            clock.stream_time.get()
         } else {
-            let is_future = clock.time() > self.wall_clock.get();
-            observed.max(if is_future {
-                clock.present.get()
-            } else {
-                clock.time()
-            })
+            observed
         };
-        time.min(self.time_limit(node))
+        if self.window_closing() == WindowClosing::Eager {
+            time = time.max(self.eager_time(clock.time()));
+        }
+        time.max(clock.closed.get()).min(self.time_limit(node))
+    }
+
+    /// Other operators have a clock only to pass the watermark on, which must not change their results.
+    fn has_repartitioned_windows(&self, node: usize) -> bool {
+        self.clock(node)
+            .is_some_and(|clock| clock.spec.id.is_some() && self.nodes[node].is_behind_repartition)
+    }
+
+    /// Returns the time up to which a watermark alone closes windows in eager mode.
+    fn eager_time(&self, watermark: i64) -> i64 {
+        // A watermark says nothing about records that were moved into the past.
+        if self.timing.is_backdated.get() {
+            NO_TIME
+        } else {
+            watermark.min(self.present())
+        }
     }
 
     /// Returns the time beyond which an operator must close nothing; `i64::MAX` if there is none.
     fn time_limit(&self, node: usize) -> i64 {
-        match self.clock(node) {
-            Some(clock) if clock.is_behind_repartition && !self.ignores_upstream.get() => {
-                clock.time()
-            }
-            _ => i64::MAX,
-        }
+        let waits = match self.window_closing() {
+            WindowClosing::Watermark => self.has_repartitioned_windows(node),
+            WindowClosing::Eager => self.nodes[node].is_behind_repartition,
+            WindowClosing::Java => false,
+        };
+        let clock = self.clock(node).filter(|_| waits);
+        clock.map_or(i64::MAX, |clock| clock.time().max(clock.closed.get()))
+    }
+
+    /// Returns whether Java would accept a late record whose window closed at the time `closed_at`.
+    ///
+    /// Every late record passes through here, so debug builds check the rule in all tests.
+    pub(super) fn is_on_time_in_java(&self, node: usize, closed_at: i64) -> bool {
+        let Some(clock) = self.clock(node) else {
+            return false;
+        };
+
+        let is_on_time = clock.stream_time.get() < closed_at;
+        debug_assert!(
+            closed_at <= self.time_limit(node),
+            "a record is late before its watermark"
+        );
+        debug_assert!(
+            !is_on_time
+                || self.window_closing() == WindowClosing::Eager
+                || closed_at <= clock.closed.get(),
+            "a record is late before Java's stream time"
+        );
+        is_on_time
     }
 
     /// Notes the timestamp that a processor gives a record. `caused_at` is that of its input record;
@@ -106,10 +233,15 @@ impl TaskGraph {
             return;
         };
 
-        if caused_at.is_none_or(|caused_at| timestamp > caused_at) {
+        // A punctuation by stream time may only repeat the time of the fastest upstream task, or a
+        // future timestamp. Neither must advance the watermark.
+        let known_time = caused_at.unwrap_or(self.stream_time.get());
+        if timestamp > known_time {
             clock.invented.update(|known| known.max(timestamp));
         }
-        if timestamp < caused_at.unwrap_or(clock.time()) && !self.is_backdated.replace(true) {
+        let expected =
+            caused_at.unwrap_or_else(|| self.closing_time(node, known_time).min(clock.time()));
+        if timestamp < expected && !self.timing.is_backdated.replace(true) {
             tracing::warn!(
                 task = %self.id,
                 node = self.nodes[node].name,
@@ -119,26 +251,83 @@ impl TaskGraph {
         }
     }
 
+    /// Switches to Java's mode while some upstream tasks commit no watermarks, and back afterwards.
+    pub(crate) fn ignore_upstream(&mut self, ignores: bool) {
+        if self.timing.ignores_upstream == ignores {
+            return;
+        }
+        for (node, clock) in self.clocks() {
+            if clock.spec.id.is_some() {
+                clock.close_until(self.closing_time(node, NO_TIME));
+            }
+        }
+        self.timing.ignores_upstream = ignores;
+        self.limit_stores();
+    }
+
+    /// Adds time in which the brokers were reachable to the operators' waits. `common_time` is the time
+    /// of all input partitions upstream; `None` if one is still behind another.
+    pub(crate) fn measure_waits(
+        &mut self,
+        elapsed: Duration,
+        common_time: Option<i64>,
+        is_drained: bool,
+    ) {
+        self.timing.is_drained = is_drained;
+        for (_, clock) in self.clocks() {
+            let stream_time = clock.stream_time.get();
+            let lacks_records = stream_time < clock.time();
+            clock
+                .record_wait
+                .measure(lacks_records.then_some(stream_time), elapsed);
+
+            let is_future = common_time.is_some_and(|time| stream_time > time.max(self.present()));
+            clock
+                .watermark_wait
+                .measure(is_future.then_some(clock.time()), elapsed);
+        }
+    }
+
     /// Advances an operator's clock to the slowest of those above it.
     pub(super) fn take_time(&self, node: usize) {
         let Some(clock) = self.clock(node) else {
             return;
         };
 
-        let parents = clock.parents.iter().filter_map(|&other| self.clock(other));
-        let writers = clock.writers.iter().filter_map(|&other| self.clock(other));
+        let ClockSpec {
+            parents, writers, ..
+        } = &clock.spec;
+        let parents = parents.iter().filter_map(|&other| self.clock(other));
+        let writers = writers.iter().filter_map(|&other| self.clock(other));
         let times = parents.map(|parent| parent.passed.get());
         if let Some(slowest) = times.chain(writers.map(Clock::time)).min() {
-            // A watermark from the future tells that the present has come only if each input has reached
-            // it by its own records. One that the task resumes after a restart is no news either.
-            let now = self.wall_clock.get();
-            let is_credible =
-                slowest <= now || (self.has_ticked && self.followed_time.get() <= now);
-            if slowest > clock.time() && is_credible {
-                clock.present.set(slowest.min(now));
-            }
             clock.advance_to(slowest);
         }
+
+        if let Some(inherited) = self.timing.inherited_watermark
+            && clock.spec.id.is_some()
+        {
+            clock.close_until(self.eager_time(inherited.min(clock.time())));
+        }
+        self.end_watermark_wait(clock);
+    }
+
+    fn end_watermark_wait(&self, clock: &Clock) {
+        let is_over = clock
+            .watermark_wait
+            .has_lasted(clock.time(), clock.spec.idle_after);
+        // Unread records and cached changes may belong to the windows that would close.
+        if !is_over
+            || !self.timing.is_drained
+            || self.stores.iter().any(|store| store.has_changes())
+        {
+            return;
+        }
+
+        // An absurd timestamp counts as the present, so that live records stay on time.
+        let time = clock.stream_time.get();
+        let is_absurd = time > self.present().saturating_add(CLOCK_ERROR_MS_MAX);
+        clock.close_until(if is_absurd { self.present() } else { time });
     }
 
     /// Lets an operator's children have its time, as far as it holds no older records.
@@ -167,5 +356,62 @@ impl TaskGraph {
             let limit = users.map(|node| self.time_limit(node)).min();
             store.set_watermark(limit.unwrap_or(i64::MAX));
         }
+    }
+
+    /// Returns the part of the task's notes that [`TaskGraph::resume_clocks`] reads.
+    pub(super) fn clock_notes(&self) -> Notes {
+        let mut operators = BTreeMap::new();
+        for (node, clock) in self.clocks() {
+            let Some(id) = clock.spec.id else { continue };
+            let time = OperatorTime {
+                seen: clock.stream_time.get(),
+                closed: self.closing_time(node, NO_TIME),
+            };
+            // Other operators restart as they would without a clock, unless they have closed eagerly.
+            let restarts_at = if self.has_repartitioned_windows(node) {
+                NO_TIME
+            } else {
+                time.seen
+            };
+            if time.seen.max(time.closed) > restarts_at {
+                operators.insert(id, time);
+            }
+        }
+
+        // Until an inherited watermark is applied, the next owner has to inherit it too.
+        let is_known = self.clocks().next().is_some() && self.timing.inherited_watermark.is_none();
+        Notes {
+            backdated: self.timing.is_backdated.get(),
+            eager: self.timing.inherits_eager,
+            operators: is_known.then_some(operators),
+            ..Notes::default()
+        }
+    }
+
+    /// Continues from the notes of one input, so that closed windows stay closed in every mode.
+    pub(super) fn resume_clocks(&mut self, notes: &Notes) {
+        let inherited = notes.input.filter(|_| notes.operators.is_none());
+        let timing = &mut self.timing;
+        *timing.is_backdated.get_mut() |= notes.backdated;
+        timing.inherits_eager |=
+            self.config.window_closing.is_none() && (notes.eager || inherited.is_some());
+        timing.inherited_watermark = timing
+            .inherited_watermark
+            .max(inherited.map(|input| input.time));
+
+        for (_, clock) in self.clocks() {
+            let noted = clock
+                .spec
+                .id
+                .and_then(|id| notes.operators.as_ref()?.get(&id));
+            if let Some(noted) = noted {
+                clock.stream_time.update(|known| known.max(noted.seen));
+                clock.close_until(noted.closed);
+            }
+        }
+    }
+
+    fn clocks(&self) -> impl Iterator<Item = (usize, &Clock)> {
+        (0..self.nodes.len()).filter_map(|node| Some((node, self.clock(node)?)))
     }
 }

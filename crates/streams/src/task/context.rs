@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use super::clock::Clock;
 use super::failure::{self, Failed};
 use super::flow::Flow;
 use super::graph::TaskGraph;
@@ -132,6 +133,39 @@ impl<'t> Context<'t> {
         self.graph.closing_time(self.node, observed)
     }
 
+    /// Returns whether the operator's rows no longer hold back the watermark of its children, because
+    /// no record has come to release them.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.graph.clock(self.node).is_some_and(Clock::is_idle)
+    }
+
+    /// Reports a record whose window closed when the operator's time reached `closed_at`.
+    pub(crate) fn note_late(&self, closed_at: i64) {
+        if self.graph.is_on_time_in_java(self.node, closed_at) {
+            self.graph.eager_late_records.update(|count| count + 1);
+            self.warn(
+                "a record is late that Java's Streams would accept, because its window was closed \
+                 eagerly, as in release 0.3; with klamm.window.closing=watermark, later windows wait \
+                 for such records",
+            );
+        }
+    }
+
+    /// Reports a record that a source has read from beyond its horizon.
+    pub(super) fn note_future_record(&self) {
+        let slot = &self.graph.nodes[self.node];
+        if slot.clock.is_some()
+            && !slot.is_behind_repartition
+            && self.graph.config.uses_watermarks()
+        {
+            self.graph.future_records.update(|count| count + 1);
+            self.warn(
+                "a record's timestamp is in the future, so it does not advance the watermark; if such \
+                 timestamps are correct, raise klamm.input.future.ms or the source's `future_limit`",
+            );
+        }
+    }
+
     /// Notes that the operator has stopped in sending a store's rows. A tick lets it go on.
     pub(crate) fn pause(&self, store: &StoreSlot, place: Unfinished) {
         self.graph.has_paused.set(true);
@@ -175,6 +209,14 @@ impl<'t> Context<'t> {
 
     /// Warns of a dropped record, unless the operator has just done so for the same reason.
     pub(crate) fn warn_of_drop(&self, reason: &'static str) {
+        self.warn_with("dropped a record: ", reason);
+    }
+
+    fn warn(&self, message: &'static str) {
+        self.warn_with("", message);
+    }
+
+    fn warn_with(&self, prefix: &str, reason: &'static str) {
         let Self { graph, node, .. } = *self;
         let now_ms = graph.wall_clock.get();
         let Some(total) = graph.drop_warnings.borrow_mut().note(node, reason, now_ms) else {
@@ -188,7 +230,7 @@ impl<'t> Context<'t> {
             topic = source.topic.as_deref(),
             offset = source.offset,
             total,
-            "dropped a record: {reason}"
+            "{prefix}{reason}"
         );
     }
 

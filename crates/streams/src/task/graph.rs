@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::call_overlap::CallOverlap;
-use super::clock::{Clock, NO_TIME};
+use super::clock::{Clock, NO_TIME, Timing};
 use super::context::Context;
 use super::drop_warnings::DropWarnings;
 use super::failure::{self, Failed};
@@ -95,6 +95,10 @@ pub(crate) struct TaskGraph {
     pub dropped: Cell<u64>,
     /// The records behind a repartition topic that were joined with a row from their future.
     pub newer_row_joins: Cell<u64>,
+    /// The input records that were too far in the future to advance the watermark.
+    pub future_records: Cell<u64>,
+    /// The records that were late only because their window was closed eagerly.
+    pub eager_late_records: Cell<u64>,
     pub(super) drop_warnings: RefCell<DropWarnings>,
     pub key_schemas: RefCell<KeySchemas>,
     /// A processor has asked for a commit. The thread makes it between two records.
@@ -106,8 +110,10 @@ pub(crate) struct TaskGraph {
     pub join_clocks: RefCell<BTreeMap<String, Rc<JoinClock>>>,
     /// The close time up to which the final results of each store were sent; committed with the offsets.
     pub emitted: RefCell<BTreeMap<String, i64>>,
-    /// Partition counts of the cluster's topics; `None` in the test driver, where each has one partition.
+    /// Partition counts of the cluster's topics; `None` in the test driver.
     pub partition_counts: Option<Arc<BTreeMap<String, i32>>>,
+    /// The partition count of every topic in the test driver.
+    pub driver_partitions: i32,
     pub punctuated: Cell<u64>,
     /// Async operators that have all their calls in flight. A further record would block the whole thread.
     pub full_operators: Cell<usize>,
@@ -119,8 +125,6 @@ pub(crate) struct TaskGraph {
     pub calls_max: Cell<Option<usize>>,
     /// Whether operators may stop in a burst. The caller then has to tick until they have finished.
     pub may_pause: bool,
-    /// Whether a tick has given all operators the watermarks that the task has resumed.
-    pub has_ticked: bool,
     /// Whether an operator has stopped in a burst since the last tick began.
     pub has_paused: Cell<bool>,
     /// The places at which paused operators with a store have stopped; committed with the offsets.
@@ -129,12 +133,7 @@ pub(crate) struct TaskGraph {
     pub punctuating: Cell<Option<usize>>,
     /// Whether that punctuator wants to go on later.
     pub repeats_punctuation: Cell<bool>,
-    /// Whether a processor here or upstream has given a record an earlier timestamp.
-    pub is_backdated: Cell<bool>,
-    /// The highest time that an idle input has taken from the others.
-    pub followed_time: Cell<i64>,
-    /// Whether upstream tasks tell no watermarks, so that windows close by their own records.
-    pub ignores_upstream: Cell<bool>,
+    pub timing: Timing,
     pub pulse: Arc<Pulse>,
 }
 
@@ -162,6 +161,8 @@ impl TaskGraph {
             wall_clock: Cell::new(now),
             dropped: Cell::new(0),
             newer_row_joins: Cell::new(0),
+            future_records: Cell::new(0),
+            eager_late_records: Cell::new(0),
             drop_warnings: RefCell::default(),
             key_schemas: RefCell::default(),
             commit_requested: Cell::new(false),
@@ -169,6 +170,7 @@ impl TaskGraph {
             join_clocks: RefCell::default(),
             emitted: RefCell::default(),
             partition_counts: None,
+            driver_partitions: 1,
             punctuated: Cell::new(0),
             full_operators: Cell::new(0),
             call_overlap: Cell::new(CallOverlap::Free),
@@ -176,14 +178,11 @@ impl TaskGraph {
             calls_ended: Cell::new(0),
             calls_max: Cell::new(None),
             may_pause: false,
-            has_ticked: false,
             has_paused: Cell::new(false),
             unfinished: RefCell::default(),
             punctuating: Cell::new(None),
             repeats_punctuation: Cell::new(false),
-            is_backdated: Cell::new(false),
-            followed_time: Cell::new(NO_TIME),
-            ignores_upstream: Cell::new(false),
+            timing: Timing::default(),
             pulse: Arc::default(),
         }
     }
@@ -192,7 +191,7 @@ impl TaskGraph {
         let count = self
             .partition_counts
             .as_ref()
-            .map_or(Some(&1), |counts| counts.get(topic));
+            .map_or(Some(&self.driver_partitions), |counts| counts.get(topic));
         count
             .copied()
             .ok_or_else(|| OperatorError::UnknownSinkTopic(topic.to_owned()))

@@ -34,7 +34,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 pub(crate) use self::call_overlap::CallOverlap;
-pub(crate) use self::clock::{Clock, NO_TIME};
+pub(crate) use self::clock::{Clock, ClockSpec, NO_TIME};
 pub(crate) use self::context::Context;
 pub(crate) use self::failure::SERIALIZATION_EXCEPTION;
 pub(crate) use self::flow::Flow;
@@ -43,7 +43,7 @@ use self::heads::Heads;
 pub(crate) use self::join_clock::JoinClock;
 pub(crate) use self::node::{Intercepted, Node, Stateless, Supplier, stateless};
 pub(crate) use self::notes::{
-    InputTime, Mark, NameHash, Notes, StoreDescription, Unfinished, WaitingMarks,
+    InputTime, Mark, NameHash, Notes, RowFormat, StoreDescription, Unfinished, WaitingMarks,
 };
 pub(crate) use self::output::Cause;
 pub(crate) use self::output::{Output, Outputs, Partitioning};
@@ -52,7 +52,7 @@ pub(crate) use self::pulse::{Activity, Pulse};
 pub use self::punctuation::{PunctuationId, PunctuationType};
 pub(crate) use self::sink::{FlowWriter, SinkNode, ValueWriter};
 pub use self::sink::{MulticastFn, PartitionFn, SinkTopic, TopicFn};
-pub(crate) use self::source::{Queue, RawRecord, Reader, TypedReader};
+pub(crate) use self::source::{EventTime, Queue, QueueTime, RawRecord, Reader, TypedReader};
 pub use self::source::{TimestampExtractor, TimestampFn};
 use crate::error::{BoxError, ProcessError, Raised, TaskError};
 use crate::limits::OUTPUTS_PER_RUN;
@@ -217,10 +217,9 @@ impl Task {
         };
 
         Notes {
-            backdated: self.graph.is_backdated.get(),
             kept: self.graph.stores.iter().filter_map(kept).min(),
             unfinished: self.graph.unfinished.borrow().clone(),
-            ..Notes::default()
+            ..self.graph.clock_notes()
         }
     }
 
@@ -250,7 +249,7 @@ impl Task {
         }
 
         let Some(notes) = &progress.notes else { return };
-        *self.graph.is_backdated.get_mut() |= notes.backdated;
+        self.graph.resume_clocks(notes);
         for (store, place) in &notes.unfinished {
             let unfinished = self.graph.unfinished.get_mut();
             let known = unfinished.entry(*store).or_insert(*place);

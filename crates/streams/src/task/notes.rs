@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::NOTES_BYTES_MAX;
+use super::clock::NO_TIME;
+use crate::limits::{CLOCK_ERROR_MS_MAX, NOTES_BYTES_MAX};
+use crate::serde::Evidence;
 
 /// Stands for the name of a topic or a store. The names themselves could outgrow an offset's metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -36,6 +38,12 @@ pub(crate) struct Notes {
     /// Whether a processor here or upstream has given a record an earlier timestamp.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub backdated: bool,
+    /// Whether the task keeps the eager closing of release 0.3 until a mode is configured.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub eager: bool,
+    /// The times of the operators with windows. Notes with `input` but without this are from release 0.3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operators: Option<BTreeMap<NameHash, OperatorTime>>,
     /// The lowest watermark of the task's stores. A restore must forget no row by a later time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept: Option<i64>,
@@ -55,6 +63,14 @@ pub(crate) struct InputTime {
     pub time: i64,
     /// Whether the partition has no records, and its time only follows that of the others.
     pub idle: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OperatorTime {
+    /// Its stream time. Without it, rows that only wait for the watermark would need a new record.
+    pub seen: i64,
+    /// The time by which it has closed windows.
+    pub closed: i64,
 }
 
 /// Offsets name their topic by its id, since a mirror copies the notes beside translated offsets.
@@ -94,6 +110,27 @@ pub(crate) struct StoreDescription {
     pub key: Option<Vec<u8>>,
     /// The kind of its rows, such as `windows of 60000 ms`.
     pub holds: String,
+    /// Release 0.3.0 ignores this, and does not write it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rows: Option<RowFormat>,
+}
+
+/// The windows and serdes of a store. The names are short, since all stores share one offset's metadata.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RowFormat {
+    /// The window type of an aggregate, such as `tumbling`.
+    #[serde(rename = "w", skip_serializing_if = "Option::is_none")]
+    pub windows: Option<String>,
+    /// The name of a built-in serde.
+    #[serde(rename = "kf", skip_serializing_if = "Option::is_none")]
+    pub key_format: Option<String>,
+    #[serde(rename = "vf", skip_serializing_if = "Option::is_none")]
+    pub value_format: Option<String>,
+    #[serde(rename = "k", skip_serializing_if = "Evidence::is_unknown")]
+    pub keys: Evidence,
+    #[serde(rename = "v", skip_serializing_if = "Evidence::is_unknown")]
+    pub values: Evidence,
 }
 
 impl Notes {
@@ -104,15 +141,92 @@ impl Notes {
         if whole.len() <= NOTES_BYTES_MAX {
             return whole;
         }
-        json(&Self {
+
+        // Row formats are dropped first, since samples of the changelogs replace most of them.
+        let mut shorter = self.clone();
+        for store in shorter.stores.iter_mut().flat_map(BTreeMap::values_mut) {
+            store.rows = None;
+        }
+        let shorter = json(&shorter);
+        if shorter.len() <= NOTES_BYTES_MAX {
+            return shorter;
+        }
+
+        let mut reduced = Self {
             stores: None,
             waiting: None,
             ..self.clone()
-        })
+        };
+        // An operator that is left out restarts without a stream time, as in Java.
+        loop {
+            let bytes = json(&reduced);
+            let operators = reduced.operators.as_mut();
+            if bytes.len() <= NOTES_BYTES_MAX || operators.and_then(BTreeMap::pop_last).is_none() {
+                return bytes;
+            }
+        }
+    }
+
+    /// Discards the times that stem from an absurd timestamp, so that a restart recovers from it.
+    pub(crate) fn discard_future(&mut self, now_ms: i64) {
+        let is_absurd = |time: i64| time > now_ms.saturating_add(CLOCK_ERROR_MS_MAX);
+        if let Some(operators) = &mut self.operators {
+            // Such a watermark shows that the application's future limit allows these times.
+            if self.input.is_some_and(|input| is_absurd(input.time)) {
+                return;
+            }
+            for time in operators.values_mut() {
+                if is_absurd(time.seen) {
+                    time.seen = NO_TIME;
+                }
+                if is_absurd(time.closed) {
+                    time.closed = now_ms;
+                }
+            }
+            return;
+        }
+
+        // Release 0.3 had no future limit, so its watermarks themselves may be absurd.
+        let input = self.input.iter_mut().map(|input| &mut input.time);
+        let marks = self
+            .waiting
+            .iter_mut()
+            .flat_map(|waiting| &mut waiting.marks);
+        let marks = marks.map(|mark| &mut mark.time);
+        for time in input.chain(marks).chain(self.sinks.values_mut()) {
+            if is_absurd(*time) {
+                *time = NO_TIME;
+            }
+        }
     }
 
     /// `None` if the bytes are empty, or were written by something else.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restart_discards_absurd_operator_times_unless_the_watermark_agrees() {
+        let now_ms = 1000;
+        let absurd = now_ms + CLOCK_ERROR_MS_MAX + 1;
+        let notes = |time, seen, closed| Notes {
+            input: Some(InputTime { time, idle: false }),
+            operators: Some([(NameHash(1), OperatorTime { seen, closed })].into()),
+            ..Notes::default()
+        };
+        for (mut committed, resumed) in [
+            (notes(5, 9, 5), notes(5, 9, 5)),
+            (notes(5, absurd, 5), notes(5, NO_TIME, 5)),
+            (notes(5, absurd, absurd), notes(5, NO_TIME, now_ms)),
+            (notes(absurd, absurd, absurd), notes(absurd, absurd, absurd)),
+        ] {
+            committed.discard_future(now_ms);
+            assert_eq!(committed, resumed);
+        }
     }
 }

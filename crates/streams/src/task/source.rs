@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::failure;
 use super::flow::Flow;
 use super::graph::{Source, TaskGraph};
+use crate::config::TimeLimits;
 use crate::error::{BoxError, OperatorError, ProcessResult, SerdeError};
 use crate::record::{Headers, Record};
 use crate::serde::{SerdeContext, SharedSerde, to_bytes};
@@ -84,9 +85,36 @@ impl<K, V> TimestampExtractor<K, V> {
     }
 }
 
+/// Where a source's timestamps come from, and how they advance the watermark.
+pub(crate) struct EventTime<K, V> {
+    pub extractor: TimestampExtractor<K, V>,
+    pub limits: TimeLimits,
+}
+
+impl<K, V> Default for EventTime<K, V> {
+    fn default() -> Self {
+        Self {
+            extractor: TimestampExtractor::FailOnInvalid,
+            limits: TimeLimits::default(),
+        }
+    }
+}
+
+/// How far a queue has come. Skipped records and those beyond the horizon are left out.
+#[derive(Clone, Copy)]
+pub(crate) struct QueueTime {
+    pub processed: u64,
+    /// The highest timestamp of the processed records.
+    pub highest: i64,
+    /// The timestamp of the next record, if it has been read.
+    pub next: Option<i64>,
+}
+
 /// Reads the records of a source; makes a queue for each partition.
 pub(crate) trait Reader: Send + Sync {
     fn queue(&self) -> Box<dyn Queue>;
+
+    fn time_limits(&self) -> TimeLimits;
 
     /// Rewrites a record's key and value with a store's serdes. They stay as they are for a store
     /// of other types.
@@ -112,11 +140,10 @@ pub(crate) trait Queue {
     /// The highest timestamp that was processed; −1 before the first.
     fn partition_time(&self) -> i64;
 
-    /// The number of records that were processed. Those that were skipped do not count.
-    fn processed(&self) -> u64;
+    fn time_limits(&self) -> TimeLimits;
 
-    /// The timestamp of the record that `head` has read, if it still waits.
-    fn head_time(&self) -> Option<i64>;
+    /// Returns its progress, given the highest timestamp that may advance the watermark.
+    fn time(&self, horizon: i64) -> QueueTime;
 
     /// Continues with the partition time of an earlier run.
     fn resume(&mut self, partition_time: i64);
@@ -125,7 +152,7 @@ pub(crate) trait Queue {
 pub(crate) struct TypedReader<K, V> {
     key: SharedSerde<K>,
     value: SharedSerde<V>,
-    timestamps: TimestampExtractor<K, V>,
+    timestamps: EventTime<K, V>,
     /// Turns a record into what the operators below see; changes of tables are taken apart.
     to_flow: fn(Record<'_, K, V>) -> Flow<'_>,
 }
@@ -134,7 +161,7 @@ impl<K: 'static, V: 'static> TypedReader<K, V> {
     pub(crate) fn new(
         key: SharedSerde<K>,
         value: SharedSerde<V>,
-        timestamps: TimestampExtractor<K, V>,
+        timestamps: EventTime<K, V>,
     ) -> Self {
         Self {
             key,
@@ -153,7 +180,7 @@ impl<K: 'static, V: 'static> TypedReader<K, V> {
         Self {
             key,
             value,
-            timestamps: TimestampExtractor::FailOnInvalid,
+            timestamps: EventTime::default(),
             to_flow,
         }
     }
@@ -180,14 +207,22 @@ impl<K: 'static, V: 'static> Reader for TypedReader<K, V> {
             reader: Self {
                 key: self.key.clone(),
                 value: self.value.clone(),
-                timestamps: self.timestamps.clone(),
+                timestamps: EventTime {
+                    extractor: self.timestamps.extractor.clone(),
+                    limits: self.timestamps.limits,
+                },
                 to_flow: self.to_flow,
             },
             waiting: VecDeque::new(),
             head: None,
             partition_time: -1,
-            processed: 0,
+            credible_time: -1,
+            credible_records: 0,
         })
+    }
+
+    fn time_limits(&self) -> TimeLimits {
+        self.timestamps.limits
     }
 
     fn rewrite(&self, record: &mut RawRecord, store: &StoreBuilder) -> Result<(), SerdeError> {
@@ -222,7 +257,9 @@ struct TypedQueue<K, V> {
     head: Option<Head<K, V>>,
     /// The highest timestamp that was processed. The head does not count yet.
     partition_time: i64,
-    processed: u64,
+    /// The same without the records that were beyond the horizon.
+    credible_time: i64,
+    credible_records: u64,
 }
 
 impl<K: 'static, V: 'static> TypedQueue<K, V> {
@@ -252,10 +289,11 @@ impl<K: 'static, V: 'static> TypedQueue<K, V> {
             timestamp,
             headers,
         };
-        let extracted =
-            self.reader
-                .timestamps
-                .extract(&record, self.partition_time, graph.wall_clock.get());
+        let extracted = self.reader.timestamps.extractor.extract(
+            &record,
+            self.partition_time,
+            graph.wall_clock.get(),
+        );
         let timestamp = match extracted {
             Ok(timestamp) => timestamp,
             Err(error) => return Err(graph.fatal(node, source_of(&raw), Box::new(error))),
@@ -337,7 +375,6 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
             return Ok(());
         };
         self.partition_time = self.partition_time.max(timestamp);
-        self.processed += 1;
 
         let RawRecord {
             topic,
@@ -357,6 +394,15 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
             value: raw_value,
         });
 
+        let context = graph.context(node, timestamp, &headers);
+        let now_ms = graph.present();
+        if timestamp <= now_ms || timestamp <= self.time_limits().horizon(&graph.config, now_ms) {
+            self.credible_time = self.credible_time.max(timestamp);
+            self.credible_records += 1;
+        } else {
+            context.note_future_record();
+        }
+
         let record = Record {
             key: key.as_ref(),
             value: value.as_ref(),
@@ -364,7 +410,7 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
             headers: &headers,
         };
         let flow = (self.reader.to_flow)(record);
-        graph.context(node, timestamp, &headers).forward(flow)
+        context.forward(flow)
     }
 
     fn next_offset(&self) -> Option<i64> {
@@ -379,12 +425,17 @@ impl<K: 'static, V: 'static> Queue for TypedQueue<K, V> {
         self.partition_time
     }
 
-    fn processed(&self) -> u64 {
-        self.processed
+    fn time_limits(&self) -> TimeLimits {
+        self.reader.timestamps.limits
     }
 
-    fn head_time(&self) -> Option<i64> {
-        self.head.as_ref().map(|head| head.timestamp)
+    fn time(&self, horizon: i64) -> QueueTime {
+        let next = self.head.as_ref().map(|head| head.timestamp);
+        QueueTime {
+            processed: self.credible_records,
+            highest: self.credible_time,
+            next: next.filter(|next| *next <= horizon),
+        }
     }
 
     fn resume(&mut self, partition_time: i64) {

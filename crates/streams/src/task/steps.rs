@@ -46,7 +46,7 @@ impl Task {
             }
         }
 
-        self.graph.has_ticked = true;
+        self.graph.timing.inherited_watermark = None;
         self.graph.limit_stores();
         self.call(PunctuationType::StreamTime)
     }

@@ -1,5 +1,7 @@
 //! Records as tests write and read them.
 
+use klamm_client::partition_for_key;
+
 use crate::error::SerdeError;
 use crate::record::{Headers, Record};
 use crate::serde::{HasSerde, SerdeContext};
@@ -93,12 +95,18 @@ pub struct ProducedRecord {
 }
 
 impl ProducedRecord {
-    pub(super) fn new(output: &Output<'_>) -> Self {
+    pub(super) fn new(output: &Output<'_>, partitions: i32) -> Self {
         Self {
             topic: output.topic.to_string(),
             partition: match output.partitioning {
                 Partitioning::Producer => None,
-                Partitioning::KeyPrefix(_) => Some(0),
+                Partitioning::KeyPrefix(length) => {
+                    let key = output.key.unwrap_or_default();
+                    Some(partition_for_key(
+                        key.get(..*length).unwrap_or(key),
+                        partitions,
+                    ))
+                }
                 Partitioning::Exact(partition) => Some(*partition),
             },
             key: output.key.map(<[u8]>::to_vec),

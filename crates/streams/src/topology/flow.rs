@@ -1,9 +1,12 @@
 //! The ways of records through a whole topology, also across its repartition topics.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::groups::Groups;
 use super::{NodeKind, StoreEntry, Topics, Topology};
+use crate::config::StreamsConfig;
+use crate::task::NameHash;
 use crate::task::state::StoreKind;
 
 /// The edges between the nodes of all sub-topologies, by their indexes.
@@ -123,6 +126,63 @@ impl Topology {
             of_node: nodes.clone().map(pipeline).collect(),
             behind_repartition,
         }
+    }
+
+    /// Returns an id for an operator whose store depends on time. Unlike the operator's name, it stays
+    /// the same when a later version adds operators.
+    pub(super) fn clock_id(&self, node: usize) -> Option<NameHash> {
+        let mut timed = self
+            .stores
+            .iter()
+            .filter(|store| store.spec.kind.has_time());
+        timed.find_map(|store| {
+            let rank = self.users_of(store).iter().position(|user| *user == node)?;
+            let name = self.stored_name(store.spec.name());
+            Some(NameHash::of(&format!("{name}/{rank}")))
+        })
+    }
+
+    /// Returns the longest idle time of the inputs that a node's watermark depends on.
+    pub(super) fn idle_after(
+        &self,
+        flow: &RecordFlow,
+        node: usize,
+        config: &StreamsConfig,
+    ) -> Duration {
+        let above = reach([node], |node| flow.bounds(node).collect());
+        let times = above
+            .into_iter()
+            .filter_map(|node| match &self.nodes[node].kind {
+                NodeKind::Source { reader, .. } if self.repartition_topic_of(node).is_none() => {
+                    Some(reader.time_limits().idle_after(config))
+                }
+                _ => None,
+            });
+        times.max().unwrap_or_default()
+    }
+
+    /// Returns whether some records of a task take effect without passing an operator that waits for a
+    /// watermark, in this task or downstream.
+    pub(super) fn has_branch_without_window(
+        &self,
+        flow: &RecordFlow,
+        pipelines: &Pipelines,
+        members: &[usize],
+    ) -> bool {
+        let is_source = |node: &usize| matches!(self.nodes[*node].kind, NodeKind::Source { .. });
+        let reached = reach(members.iter().copied().filter(is_source), |above| {
+            if pipelines.behind_repartition.contains(&above) && self.clock_id(above).is_some() {
+                return Vec::new();
+            }
+            let receives = |node: &usize| flow.senders[*node].contains(&above);
+            (0..self.nodes.len()).filter(receives).collect()
+        });
+        // A table that is only looked up has no output of its own.
+        reached.iter().any(|node| {
+            pipelines.of_node[*node].is_none()
+                && !is_source(node)
+                && !self.table_sources.contains_key(&self.nodes[*node].name)
+        })
     }
 
     /// Returns the input topics whose records reach a node. Patterns are left out.

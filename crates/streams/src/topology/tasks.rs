@@ -11,8 +11,8 @@ use crate::config::StreamsConfig;
 use crate::error::TaskError;
 use crate::task::state::StoreSlot;
 use crate::task::{
-    Clock, Context, Flow, Intercepted, Node, NodeSlot, Reader, SourceTopics, Stateless, Task,
-    TaskGraph,
+    Clock, ClockSpec, Context, Flow, Intercepted, Node, NodeSlot, Reader, SourceTopics, Stateless,
+    Task, TaskGraph,
 };
 
 impl Topology {
@@ -56,12 +56,15 @@ impl Topology {
                 .writers(member)
                 .iter()
                 .filter_map(|&node| in_task(node));
-            slot.clock = Some(Clock::new(
-                parents.collect(),
-                writers.collect(),
-                slot.is_behind_repartition,
-            ));
+            slot.clock = Some(Clock::new(ClockSpec {
+                parents: parents.collect(),
+                writers: writers.collect(),
+                id: self.clock_id(member),
+                idle_after: self.idle_after(&flow, member, &graph.config),
+            }));
         }
+        graph.timing.allows_back_pressure = graph.config.uses_watermarks()
+            && !self.has_branch_without_window(&flow, &pipelines, members);
     }
 
     /// Names the sources whose keys must be on their right partitions: joined ones, and those of a task with stores.

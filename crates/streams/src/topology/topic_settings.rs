@@ -1,15 +1,17 @@
 //! What can be set on sources and sinks.
 
+use std::time::Duration;
+
 use super::OffsetReset;
 use crate::serde::{HasSerde, SharedSerde};
-use crate::task::{MulticastFn, PartitionFn, TimestampExtractor};
+use crate::task::{EventTime, MulticastFn, PartitionFn, TimestampExtractor};
 
 /// How a topic is read.
 pub struct Consumed<K, V> {
     pub(crate) name: Option<String>,
     pub(crate) key: SharedSerde<K>,
     pub(crate) value: SharedSerde<V>,
-    pub(crate) timestamps: TimestampExtractor<K, V>,
+    pub(crate) timestamps: EventTime<K, V>,
     pub(crate) reset: Option<OffsetReset>,
 }
 
@@ -33,7 +35,7 @@ impl<K, V> Consumed<K, V> {
             name: None,
             key,
             value,
-            timestamps: TimestampExtractor::FailOnInvalid,
+            timestamps: EventTime::default(),
             reset: None,
         }
     }
@@ -48,7 +50,25 @@ impl<K, V> Consumed<K, V> {
 
     /// Says where timestamps come from.
     pub fn timestamps(self, timestamps: TimestampExtractor<K, V>) -> Self {
+        let timestamps = EventTime {
+            extractor: timestamps,
+            limits: self.timestamps.limits,
+        };
         Self { timestamps, ..self }
+    }
+
+    /// Sets how long a partition without records holds the watermark back. It overrides
+    /// `klamm.input.idle.ms`; with [`Duration::MAX`], windows always wait for this source.
+    pub fn idle_after(mut self, idle: Duration) -> Self {
+        self.timestamps.limits.idle = Some(idle);
+        self
+    }
+
+    /// Sets how far a timestamp may be ahead of the wall clock and still advance the watermark. Records
+    /// beyond the limit are processed too. It overrides `klamm.input.future.ms`.
+    pub fn future_limit(mut self, limit: Duration) -> Self {
+        self.timestamps.limits.future = Some(limit);
+        self
     }
 
     /// Says where to start without a committed offset.

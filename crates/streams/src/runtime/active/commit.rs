@@ -14,6 +14,7 @@ use crate::limits::{
 };
 use crate::runtime::StreamsError;
 use crate::runtime::input::Input;
+use crate::runtime::takeover::with_evidence;
 use crate::task::{NameHash, Notes, Outputs, Task};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,8 +104,12 @@ impl Active {
 
         let mut fills = self.inputs.iter().filter_map(|input| input.fill.as_ref());
         self.steps.is_full
-            || (self.part.tells_time() && (is_outdated || is_far))
+            || (self.shares_time() && (is_outdated || is_far))
             || fills.any(|fill| !fill.is_noted)
+    }
+
+    fn shares_time(&self) -> bool {
+        self.task.graph.config.uses_watermarks() && self.part.tells_time()
     }
 
     /// Stops taking input. Returns false if the task has done so already. `is_last` says that the task
@@ -115,7 +120,7 @@ impl Active {
             self.phase = Phase::Settling;
             self.set_clocks();
 
-            let interval = if self.part.tells_time() {
+            let interval = if self.shares_time() {
                 NOTES_INTERVAL
             } else {
                 HOUSEKEEPING_INTERVAL
@@ -210,7 +215,7 @@ impl Active {
 
         Notes {
             sinks,
-            stores: Some(self.part.descriptions.clone()),
+            stores: Some(with_evidence(&self.part.descriptions, &self.stores.slots)),
             ..self.task.notes()
         }
     }

@@ -9,7 +9,7 @@
 
 mod commit;
 
-use std::collections::BTreeSet;
+use std::time::Duration;
 
 use klamm_client::{Consumer, TopicPartition};
 use tokio::time::Instant;
@@ -20,9 +20,10 @@ use super::StreamsError;
 use super::input::Input;
 use super::plan::Part;
 use super::state_dir::TaskStores;
-use super::watermarks::{InputClock, Survey};
+use super::watermarks::{Front, InputClock, Survey};
 use crate::limits::{
-    OUTPUTS_PER_RUN, RECORDS_PER_CLOCK_READING, RUN_MAX, RUN_TIME_MAX, TICK_INTERVAL,
+    BACK_PRESSURE_GAP, IDLE_STEP_MAX, OUTPUTS_PER_RUN, RECORDS_PER_CLOCK_READING, RUN_MAX,
+    RUN_TIME_MAX, TICK_INTERVAL,
 };
 use crate::task::{NameHash, Outputs, Task};
 
@@ -45,6 +46,8 @@ pub(super) struct Active {
     part: Part,
     steps: Steps,
     ticked_at: Option<Instant>,
+    /// When it was last too far ahead of a slower input.
+    throttled_at: Option<Instant>,
     /// The calls that had ended when `wait` was last looked at.
     calls_ended: u64,
 }
@@ -89,6 +92,7 @@ impl Active {
             wait: None,
             part: part.clone(),
             ticked_at: None,
+            throttled_at: None,
             calls_ended: 0,
         }
     }
@@ -126,8 +130,9 @@ impl Active {
                 input.advance_clock(&self.task);
             }
         }
-        // A wait is reported as a stall when it lasts. A task that has processed a record is not stalled.
-        self.note_wait(wait.filter(|_| count == 0));
+        // A wait is reported as a stall when it lasts. A task that has processed a record is not stalled,
+        // unless it only moves at the pace of a slower input.
+        self.note_wait(wait.filter(|wait| count == 0 || matches!(wait, Wait::Ahead(_))));
         Ok(count)
     }
 
@@ -193,9 +198,21 @@ impl Active {
     }
 
     fn note_wait(&mut self, wait: Option<Wait>) {
+        let is_throttled = matches!(wait, Some(Wait::Ahead(_)));
+        if is_throttled {
+            self.throttled_at = Some(Instant::now());
+        } else if self
+            .throttled_at
+            .is_some_and(|at| at.elapsed() < BACK_PRESSURE_GAP)
+        {
+            return;
+        }
+
         let calls_ended = self.task.graph.calls_ended.get();
         let has_moved = std::mem::replace(&mut self.calls_ended, calls_ended) != calls_ended;
-        if has_moved || self.wait.as_ref().map(|(known, _)| known) != wait.as_ref() {
+        if (has_moved && !is_throttled)
+            || self.wait.as_ref().map(|(known, _)| known) != wait.as_ref()
+        {
             self.wait = wait.map(|wait| (wait, Instant::now()));
         }
     }
@@ -272,25 +289,25 @@ impl Active {
         }
     }
 
-    /// Takes what a survey has found. `unsupported` are the pipelines that go without watermarks.
-    pub(super) fn hear(&mut self, survey: &Survey, unsupported: &BTreeSet<usize>) {
-        let pipelines = || self.inputs.iter().filter_map(|input| input.pipeline);
-        let graph = &self.task.graph;
-        for front in pipelines().filter_map(|pipeline| survey.fronts.get(&pipeline)) {
-            graph
-                .is_backdated
-                .update(|is_backdated| is_backdated | front.is_backdated);
-            graph.followed_time.update(|time| time.max(front.followed));
-        }
+    /// Takes what a survey has found. `ignores_upstream` says that the group has no usable watermarks.
+    pub(super) fn hear(&mut self, survey: &Survey, ignores_upstream: bool) {
+        self.task.graph.ignore_upstream(ignores_upstream);
 
-        // Windows that have closed by their records' time must stay closed when watermarks come back.
-        let ignores_upstream = pipelines().any(|pipeline| unsupported.contains(&pipeline));
-        if graph.ignores_upstream.get() && !ignores_upstream {
-            self.set_clocks();
-        }
-        if self.task.graph.ignores_upstream.replace(ignores_upstream) != ignores_upstream {
-            self.ticked_at = None;
-        }
+        let pipelines = self.inputs.iter().filter_map(|input| input.pipeline);
+        let fronts = Vec::from_iter(pipelines.filter_map(|pipeline| survey.fronts.get(&pipeline)));
+        let is_drained = self.inputs.iter().all(|input| {
+            !matches!(input.clock, Some(InputClock::Repartition(_))) || input.is_at_end(&self.task)
+        });
+        // A task that gets no turns, as while it is paused, is not waiting for records.
+        let is_running = self
+            .ticked_at
+            .is_some_and(|at| at.elapsed() < IDLE_STEP_MAX);
+        let elapsed = if is_running {
+            survey.elapsed
+        } else {
+            Duration::ZERO
+        };
+        Front::inform(&mut self.task, &fronts, elapsed, is_drained);
 
         for input in &mut self.inputs {
             input.hear(survey, &self.task);

@@ -1,33 +1,39 @@
-//! Reads a few rows of a changelog. They are all that is known of a store which Java's library or a
-//! release before 0.3 has written, since those commit no descriptions.
+//! Reads a few rows of a changelog, against which a new version is tested.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use klamm_client::{
-    Admin, AdminError, Consumer, Event, IsolationLevel, OffsetSpec, StartAt, TopicPartition,
+    Admin, AdminError, AutoOffsetReset, Consumer, ErrorCode, Event, IsolationLevel, OffsetSpec,
+    Refusal, StartAt, TopicPartition,
 };
+use tokio::time::timeout;
 
 use super::Earlier;
+use crate::limits::{SAMPLE_OFFSETS, SAMPLE_PATIENCE};
 use crate::runtime::StreamsError;
 use crate::runtime::application::Application;
 use crate::topology::StoreEntry;
 
-/// So many offsets are read at one place, since some are transaction markers.
-const SAMPLE_OFFSETS: i64 = 100;
-
-/// The fullest partition of a changelog.
 pub(super) struct Changelog {
     consumer: Consumer,
+    /// The partitions that are not empty, the fullest first. There is at least one.
+    partitions: Vec<Extent>,
+}
+
+#[derive(Clone)]
+struct Extent {
     partition: TopicPartition,
     offsets: Range<i64>,
 }
 
-/// A record of a changelog, without its value.
+/// A record of a changelog.
 pub(super) struct LoggedRow {
     pub key: Vec<u8>,
     pub timestamp: i64,
-    pub is_deleted: bool,
+    /// `None` for a deletion.
+    pub value: Option<Vec<u8>>,
 }
 
 impl Changelog {
@@ -48,44 +54,84 @@ impl Changelog {
 
         let starts = list_offsets(admin, &topic, partitions, OffsetSpec::Earliest).await?;
         let ends = list_offsets(admin, &topic, partitions, OffsetSpec::Latest).await?;
-        // One partition serves as the sample, and the fullest has the most rows to look at.
-        let fullest = ends
-            .into_iter()
-            .map(|(partition, end)| {
-                let start = starts.get(&partition).copied().unwrap_or(0);
-                (partition, start..end)
-            })
-            .filter(|(_, offsets)| !offsets.is_empty())
-            .max_by_key(|(_, offsets)| offsets.end - offsets.start);
-        let Some((partition, offsets)) = fullest else {
+        let extents = ends.into_iter().map(|(partition, end)| Extent {
+            offsets: starts.get(&partition).copied().unwrap_or(0)..end,
+            partition,
+        });
+        let mut partitions = Vec::from_iter(extents.filter(|extent| !extent.offsets.is_empty()));
+        partitions.sort_by_key(|extent| Reverse(extent.offsets.end - extent.offsets.start));
+        if partitions.is_empty() {
             return Ok(None);
-        };
+        }
 
         // The application's `restore.consumer.` settings apply.
-        let settings = config.consumer(&application.client_id(), "restore")?;
+        let mut settings = config.consumer(&application.client_id(), "restore")?;
+        // Retention may delete a sample before it is read.
+        settings.auto_offset_reset = AutoOffsetReset::Earliest;
         Ok(Some(Self {
             consumer: application.environment.consumer(settings)?,
-            partition,
-            offsets,
+            partitions,
         }))
     }
 
-    /// Returns the number of its offsets.
-    pub(super) fn length(&self) -> i64 {
-        self.offsets.end - self.offsets.start
+    /// Returns the number of partitions that are not empty.
+    pub(super) fn partition_count(&self) -> usize {
+        self.partitions.len()
     }
 
-    /// Returns some rows that end about `distance` offsets before the changelog's end, the oldest first.
+    /// Returns the number of offsets in the fullest partition.
+    pub(super) fn length(&self) -> i64 {
+        let offsets = &self.partitions[0].offsets;
+        offsets.end - offsets.start
+    }
+
+    /// Returns whether one sample covers all that was ever written to the fullest partition.
+    pub(super) fn fits_one_sample(&self) -> bool {
+        let offsets = &self.partitions[0].offsets;
+        offsets.start == 0 && offsets.end <= SAMPLE_OFFSETS
+    }
+
+    /// Returns rows that end about `distance` offsets before the end of the fullest partition, the
+    /// oldest first.
     pub(super) async fn sample(&mut self, distance: i64) -> Result<Vec<LoggedRow>, StreamsError> {
-        let end = self.offsets.end - distance;
-        let start = self.offsets.start.max(end - SAMPLE_OFFSETS);
+        let end = self.partitions[0].offsets.end - distance;
+        self.rows_before(0, end).await
+    }
+
+    /// Returns the last rows of a partition, the oldest first. The fullest partition has rank 0.
+    pub(super) async fn newest(&mut self, rank: usize) -> Result<Vec<LoggedRow>, StreamsError> {
+        self.rows_before(rank, self.partitions[rank].offsets.end)
+            .await
+    }
+
+    async fn rows_before(&mut self, rank: usize, end: i64) -> Result<Vec<LoggedRow>, StreamsError> {
+        let Extent { partition, offsets } = self.partitions[rank].clone();
+        // After a crash, the changelog may end with a large aborted transaction.
+        let mut span = SAMPLE_OFFSETS;
+        loop {
+            let start = offsets.start.max(end - span);
+            let rows = self.read(&partition, start..end).await?;
+            if !rows.is_empty() || start == offsets.start {
+                return Ok(rows.into());
+            }
+            span = span.saturating_mul(4);
+        }
+    }
+
+    /// Returns the last rows within these offsets.
+    async fn read(
+        &mut self,
+        partition: &TopicPartition,
+        offsets: Range<i64>,
+    ) -> Result<VecDeque<LoggedRow>, StreamsError> {
         self.consumer.assign([])?;
         self.consumer
-            .assign([(self.partition.clone(), StartAt::Offset(start))])?;
+            .assign([(partition.clone(), StartAt::Offset(offsets.start))])?;
 
-        let mut rows = Vec::new();
+        let mut rows = VecDeque::new();
         loop {
-            let records = match self.consumer.next().await? {
+            let event = timeout(SAMPLE_PATIENCE, self.consumer.next()).await;
+            let records = match event.map_err(|_| timed_out(partition))?? {
                 Event::Records(records) => records,
                 Event::EndOfPartition { .. } => return Ok(rows),
                 _ => continue,
@@ -93,16 +139,33 @@ impl Changelog {
 
             for record in &records {
                 let record = record?;
+                if record.offset >= offsets.end {
+                    break;
+                }
+                if rows.len() == SAMPLE_OFFSETS as usize {
+                    rows.pop_front();
+                }
                 rows.extend(record.key.map(|key| LoggedRow {
                     key: key.to_vec(),
                     timestamp: record.timestamp,
-                    is_deleted: record.value.is_none(),
+                    value: record.value.map(<[u8]>::to_vec),
                 }));
             }
-            if records.next_offset() >= end {
+            if records.next_offset() >= offsets.end {
                 return Ok(rows);
             }
         }
+    }
+}
+
+/// Returns an error that the caller logs before it looks the topics up again.
+fn timed_out(partition: &TopicPartition) -> AdminError {
+    AdminError::Refused {
+        what: partition.to_string(),
+        refusal: Refusal {
+            code: ErrorCode::REQUEST_TIMED_OUT,
+            message: None,
+        },
     }
 }
 

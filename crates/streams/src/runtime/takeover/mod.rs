@@ -4,24 +4,30 @@
 //! asks only for what every coordinator has: the group's topology, its offsets, and the topics.
 //!
 //! Tasks commit a description of each store in their offsets' metadata: its kind of rows, the prefix that
-//! names its keys' schema, and its topics. Java's library commits none.
+//! names its keys' schema, and its topics. Java's library commits none. Serdes are also tested against
+//! sampled rows of each changelog.
 
 mod changelog;
 mod keys;
 mod names;
+mod rows;
 mod windows;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use klamm_client::unstable::last_committed;
 use klamm_client::{Admin, Subtopology};
 
+use self::changelog::Changelog;
 use super::StreamsError;
 use super::application::Application;
+use super::lookup::partition_counts;
 use crate::config::StreamsConfig;
 use crate::limits::DESCRIBED_TOPICS_MAX;
-use crate::task::state::StoreKind;
-use crate::task::{NameHash, Progress, StoreDescription};
+use crate::serde::JSON_FORMAT;
+use crate::task::state::{StoreKind, StoreSlot};
+use crate::task::{NameHash, Progress, RowFormat, StoreDescription};
 use crate::topology::{RecordFlow, StoreEntry, Topology};
 
 /// The descriptions of stores, by the names that they are stored under.
@@ -71,10 +77,7 @@ pub(super) async fn take_over(
         let before = earlier.description(topology, store);
         let conflict = match before {
             Some(before) => difference(before, &description),
-            // The store is new, or was written without a description. Rows of its changelog may show other windows.
-            None => windows::conflict(application, admin, &earlier, store)
-                .await?
-                .or_else(|| earlier.missing_rows(topology, config, &flow, store)),
+            None => earlier.missing_rows(topology, config, &flow, store),
         };
         // A generated name may also lead to another store's rows: `doubt` finds a shifted name that is
         // ambiguous, and `swap` finds two stores that have changed places.
@@ -84,18 +87,58 @@ pub(super) async fn take_over(
         if let Some(conflict) = conflict {
             refuse(config, name, &conflict)?;
         }
+        match sample_rows(application, admin, &earlier, store).await {
+            Ok(None) => {}
+            Ok(Some(conflict)) => refuse(config, name, &conflict)?,
+            Err(error) if error.is_recoverable() => return Err(error),
+            // A task whose store is on disk may not need these records. Otherwise its restore fails.
+            Err(error) => tracing::warn!(store = name, %error, "could not sample the store's rows"),
+        }
         descriptions.insert(NameHash::of(topology.stored_name(name)), description);
     }
     Ok(descriptions)
 }
 
+/// Returns the descriptions of a task's stores with what is known of their serdes by now.
+pub(super) fn with_evidence(descriptions: &Descriptions, stores: &[Rc<StoreSlot>]) -> Descriptions {
+    let mut descriptions = descriptions.clone();
+    for store in stores {
+        let description = descriptions.get_mut(&NameHash::of(&store.stored_name));
+        if let Some(rows) = description.and_then(|description| description.rows.as_mut()) {
+            rows.keys = store.spec.key_schema.evidence().get();
+            rows.values = store.spec.value_schema.evidence().get();
+        }
+    }
+    descriptions
+}
+
+/// Returns why sampled rows of a store's changelog do not fit this version.
+async fn sample_rows(
+    application: &Application,
+    admin: &Admin,
+    earlier: &Earlier,
+    store: &StoreEntry,
+) -> Result<Option<String>, StreamsError> {
+    if !store.has_changelog() {
+        return Ok(None);
+    }
+    let Some(mut changelog) = Changelog::open(application, admin, earlier, store).await? else {
+        return Ok(None);
+    };
+
+    let before = earlier.description(&application.topology, store);
+    let format = before.and_then(|before| before.rows.clone());
+    let format = format.unwrap_or_default();
+    let conflict = rows::conflict(application, &mut changelog, &store.spec, &format).await?;
+    if conflict.is_some() || format.windows.is_some() {
+        return Ok(conflict);
+    }
+    windows::conflict(&mut changelog, &store.spec, before.is_some()).await
+}
+
 /// Fails with the way forward, unless the application accepts the change of this store.
 fn refuse(config: &StreamsConfig, store: &str, conflict: &str) -> Result<(), StreamsError> {
-    if config
-        .allowed_store_changes
-        .iter()
-        .any(|name| name == store)
-    {
+    if is_change_allowed(config, store) {
         tracing::warn!(
             store,
             "going on as klamm.allow.changed.stores says: {conflict}"
@@ -105,23 +148,27 @@ fn refuse(config: &StreamsConfig, store: &str, conflict: &str) -> Result<(), Str
 
     Err(StreamsError::IncompatibleStore {
         store: store.to_owned(),
-        reason: format!(
-            "{conflict}. To compute all state again, stop all instances and run `klamm streams reset {} \
-             --execute`. To go on with the rows as they are, set klamm.allow.changed.stores={store}",
-            config.application_id
-        ),
+        reason: with_remedies(config, store, conflict),
     })
+}
+
+fn is_change_allowed(config: &StreamsConfig, store: &str) -> bool {
+    let mut allowed = config.allowed_store_changes.iter();
+    allowed.any(|name| name == store)
+}
+
+fn with_remedies(config: &StreamsConfig, store: &str, conflict: &str) -> String {
+    format!(
+        "{conflict}. To compute all state again, stop all instances and run `klamm streams reset {} \
+         --execute`. To go on with the rows as they are, set klamm.allow.changed.stores={store}",
+        config.application_id
+    )
 }
 
 impl Earlier {
     async fn read(admin: &Admin, group: &str) -> Result<Self, StreamsError> {
-        let topics = admin
-            .list_topics(/* include_internal */ false)
-            .await?
-            .into_iter();
-        let topics = topics.map(|topic| (topic.name.to_string(), topic.partitions.len() as i32));
         let mut earlier = Self {
-            topics: topics.collect(),
+            topics: partition_counts(admin).await?,
             processed: BTreeSet::new(),
             descriptions: Descriptions::new(),
         };
@@ -132,9 +179,21 @@ impl Earlier {
             }
             let notes = Progress::decode(&committed.metadata).and_then(|progress| progress.notes);
             let stores = notes.and_then(|notes| notes.stores);
-            earlier.descriptions.extend(stores.unwrap_or_default());
+            for (name, description) in stores.unwrap_or_default() {
+                earlier.add(name, description);
+            }
         }
         Ok(earlier)
+    }
+
+    /// Adds one task's description. Each instance has seen other rows, so their evidence is merged.
+    fn add(&mut self, name: NameHash, mut description: StoreDescription) {
+        if let Some(known) = self.descriptions.remove(&name).and_then(|known| known.rows) {
+            let rows = description.rows.get_or_insert_with(|| known.clone());
+            rows.keys = rows.keys.max(known.keys);
+            rows.values = rows.values.max(known.values);
+        }
+        self.descriptions.insert(name, description);
     }
 
     fn description(&self, topology: &Topology, store: &StoreEntry) -> Option<&StoreDescription> {
@@ -186,6 +245,11 @@ fn difference(before: &StoreDescription, now: &StoreDescription) -> Option<Strin
             "its keys have changed between a format with schemas and one without".to_owned(),
         );
     }
+    if let (Some(before), Some(now)) = (&before.rows, &now.rows)
+        && let Some(difference) = format_difference(before, now)
+    {
+        return Some(difference);
+    }
 
     let knows_sources = !before.source.is_empty() && !now.source.is_empty();
     let shares_source = now.source.iter().any(|topic| before.source.contains(topic));
@@ -194,6 +258,22 @@ fn difference(before: &StoreDescription, now: &StoreDescription) -> Option<Strin
          have moved their former names"
             .to_owned()
     })
+}
+
+fn format_difference(before: &RowFormat, now: &RowFormat) -> Option<String> {
+    let compare = |subject: &str, before: &Option<String>, now: &Option<String>| {
+        let (before, now) = before.as_ref().zip(now.as_ref())?;
+        (before != now).then(|| format!("its {subject} were {before}, and are now {now}"))
+    };
+    // Values need only be readable, and text may be read as JSON or the other way round.
+    let has_text_values =
+        |format: &RowFormat| matches!(format.value_format.as_deref(), Some("String" | JSON_FORMAT));
+    let of_values = compare("values", &before.value_format, &now.value_format)
+        .filter(|_| !(has_text_values(before) && has_text_values(now)));
+
+    compare("windows", &before.windows, &now.windows)
+        .or_else(|| compare("keys", &before.key_format, &now.key_format))
+        .or(of_values)
 }
 
 fn holds(kind: StoreKind) -> String {
@@ -214,6 +294,12 @@ fn holds(kind: StoreKind) -> String {
 fn describe(topology: &Topology, flow: &RecordFlow, store: &StoreEntry) -> StoreDescription {
     let mut description = StoreDescription {
         holds: holds(store.spec.kind),
+        rows: Some(RowFormat {
+            windows: store.spec.windows.map(windows::type_of),
+            key_format: store.spec.key_schema.format().map(str::to_owned),
+            value_format: store.spec.value_schema.format().map(str::to_owned),
+            ..RowFormat::default()
+        }),
         ..StoreDescription::default()
     };
 

@@ -197,13 +197,11 @@ impl StreamThread {
             // A follower keeps its open stores. Any other task opens those in its folder.
             let stores = match self.restorer.remove(task, RestoreStage::Suspended) {
                 Some(follower) => Some(follower.stores),
-                None => dir.claim(
-                    task,
-                    topology.make_stores(&self.plan.part(task).members, config),
-                    &lookup,
-                    config,
-                    now_ms,
-                )?,
+                None => {
+                    let slots = topology.make_stores(&self.plan.part(task).members, config);
+                    self.application
+                        .call_out(|| dir.claim(task, slots, &lookup, config, now_ms))?
+                }
             };
             // If another thread still has the task's folder, a later look-up tries again.
             if let Some(stores) = stores {

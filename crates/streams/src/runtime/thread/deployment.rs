@@ -74,7 +74,7 @@ impl StreamThread {
         let own = [
             (SUBTOPOLOGIES, Some(subtopologies.join(","))),
             (START, Some(self.application.start_id.to_string())),
-            (watermarks::TAG, watermarks::tag(&self.plan)),
+            (watermarks::TAG, watermarks::tag(&self.plan, config)),
             (THREADS, Some(config.stream_threads.to_string())),
             (
                 REJOINS,

@@ -14,6 +14,7 @@ use super::StreamThread;
 use crate::limits::{FAREWELL_PATIENCE, MISSING_TOPIC_PATIENCE, RETRY_PAUSE_MAX};
 use crate::runtime::StreamsError;
 use crate::runtime::application::Application;
+use crate::runtime::lookup::partition_counts;
 use crate::runtime::plan::Plan;
 use crate::runtime::takeover::{Descriptions, take_over};
 use crate::topology::Topics;
@@ -64,7 +65,10 @@ pub(super) async fn prepare(
         ask_for_standbys(admin, &config.application_id, count).await;
     }
     // Sub-topologies keep the ids that the group has for them, and with those their tasks and folders.
-    let made = Plan::new(topology, config, &existing, &descriptions)?.numbered_like(&known);
+    let mut made = Plan::new(topology, config, &existing, &descriptions)?.numbered_like(&known);
+    if config.fixes_repartition_topics {
+        made.fix_partition_counts(partition_counts(admin).await?)?;
+    }
     // The changelogs of a group that exists may have an earlier version's settings.
     if !known.is_empty() {
         warn_of_short_retention(admin, &made).await;
@@ -215,7 +219,7 @@ impl StreamThread {
                         member.rejoin();
                     }
                 }
-                StreamsNews::Status(conditions) => self.note_conditions(conditions)?,
+                StreamsNews::Status(conditions) => self.note_conditions(conditions).await?,
                 StreamsNews::Endpoints(endpoints) => {
                     self.application.change(|board| board.endpoints = endpoints)
                 }
@@ -319,7 +323,19 @@ impl StreamThread {
             .collect()
     }
 
-    fn note_conditions(
+    /// Adds the remedy to the coordinator's complaint about partition counts.
+    async fn explain_partitions(&self, detail: &str) -> StreamsError {
+        // The thread fails in any case, so it waits only briefly.
+        let counts = timeout(FAREWELL_PATIENCE, partition_counts(&self.consumer.admin())).await;
+        let group = &self.application.config.application_id;
+        let advice = match counts {
+            Ok(Ok(counts)) => self.plan.partition_advice(group, &counts),
+            _ => "`klamm manual streams-running` explains how to keep the state".to_owned(),
+        };
+        StreamsError::PartitionCount(format!("{}. {advice}", detail.trim_end_matches('.')))
+    }
+
+    async fn note_conditions(
         &mut self,
         conditions: Vec<(StreamsStatus, String)>,
     ) -> Result<(), StreamsError> {
@@ -332,7 +348,7 @@ impl StreamThread {
                     return Err(StreamsError::ShutdownRequested(detail));
                 }
                 StreamsStatus::IncorrectlyPartitionedTopics => {
-                    return Err(StreamsError::PartitionCount(detail));
+                    return Err(self.explain_partitions(&detail).await);
                 }
                 StreamsStatus::Other(_) => {}
                 StreamsStatus::AssignmentDelayed if self.obstacle.is_some() => {}

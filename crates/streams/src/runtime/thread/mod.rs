@@ -256,7 +256,7 @@ impl StreamThread {
                 &self.active,
             ),
             // The thread has no task that waits for a watermark any more.
-            None if self.watermarks.survey.is_empty() => self.watermarks.holders.clear(),
+            None if self.watermarks.survey.is_empty() => self.watermarks.forget_waits(),
             _ => {}
         }
         Ok(())

@@ -76,6 +76,15 @@ impl StreamThread {
             }));
         }
 
+        if let Some((topic, since)) = &self.watermarks.awaited_topic {
+            stalls.extend(stall("watermark", *since, &|| {
+                format!(
+                    "another version of the application commits no watermarks for {topic}, so the windows \
+                     that read it stay open until the deployment is complete"
+                )
+            }));
+        }
+
         // The tasks of a paused application get no turns, so their last waits are outdated.
         if !self.is_paused() {
             stalls.extend(

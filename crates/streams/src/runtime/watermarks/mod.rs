@@ -9,8 +9,8 @@
 //! - It counts only once the topic is read up to the end that it had after those commits. So it never
 //!   overtakes a record.
 //! - Only an input's own task declares it idle, and only after its leader has confirmed that it has no
-//!   records. The input's time then follows that of the others, so its task closes its own windows
-//!   before those downstream close.
+//!   records. The input's time then follows that of the others. Time in which the brokers were
+//!   unreachable does not count.
 //!
 //! A pipeline is a window, join or `suppress` behind a repartition topic, with all inputs that lead to it.
 
@@ -18,7 +18,7 @@ mod repartition;
 mod source;
 mod survey;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,13 +27,16 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
 pub(super) use self::repartition::RepartitionClock;
-pub(super) use self::source::SourceClock;
-use self::survey::Questions;
-pub(super) use self::survey::{Front, Survey, TAG, tag};
+pub(crate) use self::source::SourceClock;
+pub(crate) use self::survey::Front;
+use self::survey::{Questions, Support};
+pub(super) use self::survey::{Survey, TAG, tag};
 use super::StreamsError;
 use super::active::Active;
 use super::plan::{PartitionCounts, Plan};
-use crate::limits::{MEMBERS_CHECK_INTERVAL, SURVEY_INTERVAL, URGENT_SURVEY_INTERVAL};
+use crate::limits::{
+    IDLE_STEP_MAX, MEMBERS_CHECK_INTERVAL, SURVEY_INTERVAL, URGENT_SURVEY_INTERVAL,
+};
 use crate::task::{InputTime, TaskId};
 
 /// The time of an input partition that a window behind a repartition topic depends on.
@@ -61,8 +64,10 @@ pub(super) struct Watermarks {
     pub survey: JoinSet<Result<Survey, StreamsError>>,
     surveyed_at: Option<Instant>,
     members_checked_at: Option<Instant>,
-    /// The pipelines that go without watermarks, since a member or a right is lacking.
-    unsupported: BTreeSet<usize>,
+    /// Whether windows close as in Java, because a member commits no watermarks or a permission is missing.
+    is_disabled: bool,
+    /// A topic whose windows wait for the end of a deployment, and the start of that wait.
+    pub awaited_topic: Option<(Arc<str>, Instant)>,
     /// The slowest input of each pipeline.
     pub holders: BTreeMap<usize, Holder>,
 }
@@ -83,7 +88,10 @@ impl Watermarks {
         if !self.survey.is_empty() {
             return None;
         }
-        let inputs = tasks.values().flat_map(|active| &active.inputs);
+        let tasks = tasks
+            .values()
+            .filter(|active| active.task.graph.config.uses_watermarks());
+        let inputs = tasks.flat_map(|active| &active.inputs);
         let intervals = inputs.filter_map(|input| match input.clock.as_ref()? {
             InputClock::Source(clock) if clock.is_pressed() => Some(URGENT_SURVEY_INTERVAL),
             _ => Some(SURVEY_INTERVAL),
@@ -120,62 +128,84 @@ impl Watermarks {
         found: Result<Result<Survey, StreamsError>, JoinError>,
         tasks: &mut BTreeMap<TaskId, Active>,
     ) -> Result<(), StreamsError> {
-        self.surveyed_at = Some(Instant::now());
-        let survey = match found.map_err(|error| StreamsError::Panicked(error.to_string()))? {
+        let elapsed = self
+            .surveyed_at
+            .replace(Instant::now())
+            .map(|at| at.elapsed());
+        let mut survey = match found.map_err(|error| StreamsError::Panicked(error.to_string()))? {
             Ok(survey) => survey,
             // Time stands still meanwhile, which loses nothing. The thread's commits and look-ups go to
             // the same brokers, and report the trouble.
             Err(error) if error.is_recoverable() => {
                 tracing::debug!(%error, "could not read the watermarks of other tasks; trying again");
-                return Ok(());
+                Survey::default()
             }
             // A lasting error, such as a missing right, would keep all windows open for ever.
             Err(error) => {
-                let inputs = tasks.values().flat_map(|active| &active.inputs);
-                let pipelines = inputs.filter_map(|input| input.pipeline).collect();
-                self.go_without(pipelines, &format!("cannot read them: {error}"));
+                self.disable(&format!("cannot read them: {error}"));
                 // Only a check of the members ends this state, so the next survey has to make one.
                 self.members_checked_at = None;
                 Survey::default()
             }
         };
 
-        // Only some surveys check the members. An empty set turns all watermarks on again.
-        if let Some(unsupported) = &survey.unsupported {
-            self.members_checked_at = Some(Instant::now());
-            let reason =
-                "a member of the group commits none, as Java's library and earlier versions do";
-            self.go_without(unsupported.clone(), reason);
+        if let Some(support) = survey.support.take() {
+            self.note_support(support);
         }
-        self.note_holders(&survey);
+        // A survey that has failed has no fronts.
+        if !survey.fronts.is_empty() {
+            survey.elapsed = elapsed.unwrap_or_default().min(IDLE_STEP_MAX);
+            self.note_holders(&survey);
+        }
+        if self.is_disabled {
+            self.forget_waits();
+        }
         for active in tasks.values_mut() {
-            // The task passes the new times to its inputs' clocks, or ignores upstream time if it is unsupported.
-            active.hear(&survey, &self.unsupported);
+            active.hear(&survey, self.is_disabled);
         }
         Ok(())
     }
 
-    fn go_without(&mut self, pipelines: BTreeSet<usize>, reason: &str) {
-        if !pipelines.is_subset(&self.unsupported) {
+    /// Stops reporting waits, when no task depends on a watermark any more.
+    pub(super) fn forget_waits(&mut self) {
+        self.holders.clear();
+        self.awaited_topic = None;
+    }
+
+    fn note_support(&mut self, support: Support) {
+        self.members_checked_at = Some(Instant::now());
+        let since = self.awaited_topic.take().map(|(_, since)| since);
+        match support {
+            Support::Missing => {
+                return self.disable(
+                    "a member of the group commits none; it runs Java's library, an earlier release or \
+                     klamm.window.closing=java",
+                );
+            }
+            Support::LacksTopic(topic) => {
+                self.awaited_topic = Some((topic, since.unwrap_or_else(Instant::now)));
+            }
+            Support::Complete => {}
+        }
+        if std::mem::take(&mut self.is_disabled) {
+            tracing::info!(
+                "all members commit watermarks; windows wait for the slowest upstream task"
+            );
+        }
+    }
+
+    fn disable(&mut self, reason: &str) {
+        if !std::mem::replace(&mut self.is_disabled, true) {
             tracing::warn!(
                 "going on without watermarks: {reason}. Windows behind a repartition topic close by the \
                  fastest upstream task, so a backlog may drop records that were on time"
             );
-        } else if pipelines.is_empty() && !self.unsupported.is_empty() {
-            tracing::info!(
-                "all members commit watermarks; windows close by the slowest upstream task"
-            );
         }
-        self.unsupported = pipelines;
     }
 
     fn note_holders(&mut self, survey: &Survey) {
         let before = std::mem::take(&mut self.holders);
         for (pipeline, front) in &survey.fronts {
-            if self.unsupported.contains(pipeline) {
-                continue;
-            }
-
             let unmoved = before.get(pipeline).filter(|holder| {
                 holder.behind_ms > 0
                     && holder.time == front.oldest

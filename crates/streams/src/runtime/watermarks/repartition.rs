@@ -45,13 +45,6 @@ impl RepartitionClock {
         }
     }
 
-    /// Goes by the records' own time. Windows have closed by it, and must not open again when
-    /// watermarks come back.
-    pub(in crate::runtime) fn follow_records(&mut self, highest: i64) {
-        self.time = self.time.max(highest);
-        self.waiting.clear();
-    }
-
     /// Returns the watermarks to commit. Without them, the task's next owner could close no window
     /// until it had read all of the topic.
     pub(in crate::runtime) fn to_commit(&self) -> Vec<Mark> {

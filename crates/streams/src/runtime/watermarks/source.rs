@@ -3,23 +3,22 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use super::Front;
-use crate::config::StreamsConfig;
 use crate::limits::RECORDS_PER_TIME_SAMPLE;
-use crate::task::{InputTime, NO_TIME};
+use crate::task::{InputTime, NO_TIME, QueueTime, Task};
 
-pub(in crate::runtime) struct SourceClock {
+pub(crate) struct SourceClock {
     /// The highest timestamp that was read, or the time of the others while the partition is idle.
     time: i64,
+    /// A future timestamp that was read. It counts once the wall clock is near it.
+    deferred: i64,
     is_idle: bool,
     idle_after: Duration,
-    /// Since when it has had no records while another input was ahead. Only that time counts: when all
-    /// inputs were quiet and one begins again, the others get their full time to follow.
-    behind_since: Option<Instant>,
-    /// Since when no other input has been ahead of it.
-    level_since: Option<Instant>,
+    /// For how long its leader has had no records while another input was ahead. Only that time counts:
+    /// when all inputs were quiet and one begins again, the others get their full time to follow.
+    behind_for: Option<Duration>,
+    /// For how long no other input has been ahead of it.
+    level_for: Duration,
     /// The time of the slowest input that is not idle.
     slowest: i64,
     /// The limit counts records and not time, since records are what fills the stores downstream. A
@@ -38,37 +37,72 @@ struct Sample {
 }
 
 impl SourceClock {
-    pub(in crate::runtime) fn new(time: i64, config: &StreamsConfig) -> Self {
+    /// Returns the clock of a task's queue, which resumes at `time`.
+    pub(crate) fn of_queue(task: &Task, queue: usize, time: i64) -> Self {
+        let config = &task.graph.config;
+        let records_ahead_max = if task.graph.timing.allows_back_pressure {
+            config.records_ahead_max
+        } else {
+            u64::MAX
+        };
+        let idle_after = task.queue(queue).time_limits().idle_after(config);
+        Self::new(time, idle_after, records_ahead_max)
+    }
+
+    fn new(time: i64, idle_after: Duration, records_ahead_max: u64) -> Self {
         Self {
             time,
+            deferred: NO_TIME,
             is_idle: false,
-            idle_after: config.input_idle,
-            behind_since: None,
-            level_since: None,
+            idle_after,
+            behind_for: None,
+            level_for: Duration::ZERO,
             slowest: NO_TIME,
-            records_ahead_max: config.records_ahead_max,
+            records_ahead_max,
             processed: 0,
             passed: 0,
             samples: VecDeque::new(),
         }
     }
 
-    pub(super) fn time(&self) -> InputTime {
+    pub(crate) fn time(&self) -> InputTime {
         InputTime {
             time: self.time,
             idle: self.is_idle,
         }
     }
 
-    fn wake(&mut self) {
+    /// Restarts the idle timer.
+    pub(in crate::runtime) fn wake(&mut self) {
         self.is_idle = false;
-        self.behind_since = None;
-        self.level_since = None;
+        self.behind_for = None;
+        self.level_for = Duration::ZERO;
     }
 
-    /// Notes how many records are processed, their highest timestamp, and that of the next record.
-    pub(in crate::runtime) fn advance(&mut self, processed: u64, highest: i64, next: Option<i64>) {
-        // Records that are skipped tell no time, so they do not keep the partition from being idle.
+    /// Catches up with the records that its queue has read.
+    pub(crate) fn read_queue(&mut self, task: &Task, queue: usize) {
+        let queue = task.queue(queue);
+        let horizon = queue
+            .time_limits()
+            .horizon(&task.graph.config, task.graph.present());
+        if self.deferred <= self.time {
+            self.deferred = queue.partition_time();
+        }
+        if self.deferred <= horizon {
+            self.time = self.time.max(self.deferred);
+        }
+        self.advance(queue.time(horizon));
+    }
+
+    fn advance(
+        &mut self,
+        QueueTime {
+            processed,
+            highest,
+            next,
+        }: QueueTime,
+    ) {
+        // Skipped and future records tell no time, so they do not keep the partition from being idle.
         if processed > self.processed || next.is_some() {
             self.wake();
         }
@@ -104,10 +138,9 @@ impl SourceClock {
         self.processed - self.passed > self.records_ahead_max / 2 && self.limit().is_none()
     }
 
-    /// Returns whether the partition is idle if its leader confirms that it has no records.
+    /// Returns whether its idle timer runs as long as its leader confirms that it has no records.
     pub(super) fn may_be_idle(&self) -> bool {
-        self.behind_since
-            .is_some_and(|since| since.elapsed() >= self.idle_after)
+        self.behind_for.is_some()
     }
 
     /// Takes the time of the slowest input; `i64::MAX` if the others tell none.
@@ -123,31 +156,38 @@ impl SourceClock {
     }
 
     /// Takes the times of all inputs while this one has no records. `is_confirmed` says that its leader
-    /// had none either, after those times were known.
-    pub(in crate::runtime) fn wait_at_end(&mut self, front: &Front, is_confirmed: bool) {
+    /// had none either, after those times were known. `elapsed` is the time since the last call.
+    pub(crate) fn wait_at_end(&mut self, front: &Front, is_confirmed: bool, elapsed: Duration) {
         if self.time >= front.latest {
-            let level_since = self.level_since.get_or_insert_with(Instant::now);
-            if !self.is_idle || level_since.elapsed() >= self.idle_after {
+            self.level_for += elapsed;
+            if !self.is_idle || self.level_for >= self.idle_after {
                 self.wake();
             }
             return;
         }
 
-        self.level_since = None;
-        if is_confirmed && self.may_be_idle() {
+        self.level_for = Duration::ZERO;
+        let behind_for = match self.behind_for {
+            None => Duration::ZERO,
+            Some(before) if is_confirmed => before + elapsed,
+            Some(before) => before,
+        };
+        self.behind_for = Some(behind_for);
+        if is_confirmed && behind_for >= self.idle_after {
             self.is_idle = true;
             self.time = self.time.max(front.slowest);
         }
-        self.behind_since.get_or_insert_with(Instant::now);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use klamm_client::TopicPartition;
-    use tokio::time::sleep;
 
     use super::*;
+
+    const IDLE: Duration = Duration::from_secs(5);
+    const MOMENT: Duration = Duration::from_millis(200);
 
     fn front(time: i64) -> Front {
         Front {
@@ -155,44 +195,41 @@ mod tests {
             oldest: 0,
             slowest: time,
             latest: time,
-            followed: NO_TIME,
             is_backdated: false,
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn an_input_follows_the_others_only_after_it_has_held_them_back() {
-        let config = StreamsConfig::new("app", "");
-        let mut clock = SourceClock::new(100, &config);
-        clock.wait_at_end(&front(100), true);
-        sleep(10 * config.input_idle).await;
-        clock.wait_at_end(&front(200), true);
+    #[test]
+    fn an_input_follows_the_others_only_after_it_has_held_them_back() {
+        let mut clock = SourceClock::new(100, IDLE, u64::MAX);
+        clock.wait_at_end(&front(100), true, 10 * IDLE);
+        clock.wait_at_end(&front(200), true, 10 * IDLE);
         assert_eq!(clock.time().time, 100, "the quiet time does not count");
 
-        sleep(config.input_idle).await;
-        clock.wait_at_end(&front(200), false);
+        clock.wait_at_end(&front(200), false, IDLE);
+        clock.wait_at_end(&front(200), true, MOMENT);
         assert_eq!(clock.time().time, 100, "the leader has not confirmed it");
-        clock.wait_at_end(&front(200), true);
-        clock.wait_at_end(&front(200), true);
-        clock.wait_at_end(&front(300), true);
+        clock.wait_at_end(&front(200), true, IDLE);
+        clock.wait_at_end(&front(200), true, MOMENT);
+        clock.wait_at_end(&front(300), true, MOMENT);
         assert_eq!(clock.time().time, 300);
 
-        clock.wait_at_end(&front(300), true);
-        sleep(config.input_idle).await;
-        clock.wait_at_end(&front(300), true);
-        clock.wait_at_end(&front(400), true);
+        clock.wait_at_end(&front(300), true, IDLE);
+        clock.wait_at_end(&front(400), true, MOMENT);
         assert_eq!(clock.time().time, 300, "all were quiet, so it waits again");
     }
 
     #[test]
     fn only_records_beyond_the_slowest_input_count_as_ahead() {
-        let mut config = StreamsConfig::new("app", "");
-        config.records_ahead_max = 1000;
-        let mut clock = SourceClock::new(NO_TIME, &config);
-        let far_future = 1 << 50;
+        let mut clock = SourceClock::new(NO_TIME, IDLE, 1000);
+        let outlier = 1 << 50;
         for processed in (300..=1200).step_by(300) {
             assert_eq!(clock.limit(), None);
-            clock.advance(processed, far_future, Some(processed as i64));
+            clock.advance(QueueTime {
+                processed,
+                highest: outlier,
+                next: Some(processed as i64),
+            });
         }
         assert_eq!(clock.limit(), Some(NO_TIME));
         clock.follow(299);

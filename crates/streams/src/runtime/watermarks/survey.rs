@@ -9,12 +9,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use klamm_client::unstable::{last_committed, members_tags};
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
 use tokio::time::timeout;
 
 use super::InputClock;
+use crate::config::StreamsConfig;
 use crate::limits::STALL_PATIENCE;
 use crate::runtime::StreamsError;
 use crate::runtime::input::Input;
@@ -24,11 +26,19 @@ use crate::task::{InputTime, Mark, NO_TIME, NameHash, Notes, Progress, Task, Tas
 /// The client tag that lists the repartition topics for which a member commits watermarks.
 pub(in crate::runtime) const TAG: &str = "klamm.watermarks";
 
-/// Returns the value of [`TAG`]; `None` if the topology needs no watermarks.
-pub(in crate::runtime) fn tag(plan: &Plan) -> Option<String> {
+/// Returns the value of [`TAG`]; `None` in Java's mode.
+///
+/// A topology without such topics has the tag too, so that a version which adds its first window waits
+/// for the deployment instead of disabling watermarks.
+pub(in crate::runtime) fn tag(plan: &Plan, config: &StreamsConfig) -> Option<String> {
     let sinks = plan.0.values().flat_map(|part| &part.timed_sinks);
-    let words = BTreeSet::from_iter(sinks.map(|sink| tag_word(&sink.topic)));
-    (!words.is_empty()).then(|| Vec::from_iter(words).join(","))
+    let mut words = BTreeSet::from_iter(sinks.map(|sink| tag_word(&sink.topic)));
+    if words.is_empty() {
+        words.insert("none".to_owned());
+    }
+    config
+        .uses_watermarks()
+        .then(|| Vec::from_iter(words).join(","))
 }
 
 fn tag_word(topic: &str) -> String {
@@ -43,25 +53,64 @@ pub(in crate::runtime) struct Survey {
     pub marks: BTreeMap<TopicPartition, Mark>,
     /// The high watermarks of the thread's inputs that may be idle.
     pub ends: BTreeMap<TopicPartition, i64>,
-    /// The pipelines for which a member commits no watermarks; `None` if that was not checked.
-    pub(super) unsupported: Option<BTreeSet<usize>>,
+    /// The time since the last survey, as far as it counts towards idleness.
+    pub elapsed: Duration,
+    /// `None` if the members were not checked.
+    pub(super) support: Option<Support>,
+}
+
+/// The watermarks that the group's members commit.
+pub(super) enum Support {
+    Complete,
+    /// Another version of the application commits none for this topic, so its windows wait.
+    LacksTopic(Arc<str>),
+    /// A member commits none at all.
+    Missing,
 }
 
 /// The times of all partitions of a pipeline's input topics.
-pub(in crate::runtime) struct Front {
+pub(crate) struct Front {
     /// The partition with the oldest time.
     pub holder: TopicPartition,
     pub oldest: i64,
     /// The oldest time of those that are not idle.
     pub slowest: i64,
     pub latest: i64,
-    /// The highest time that an idle one has taken from the others.
-    pub followed: i64,
     /// Whether a processor in the pipeline has given a record an earlier timestamp.
     pub is_backdated: bool,
 }
 
+impl Front {
+    /// Returns `None` if there are no inputs.
+    pub(crate) fn of(times: &[(&TopicPartition, InputTime)], is_backdated: bool) -> Option<Self> {
+        let (holder, oldest) = times.iter().min_by_key(|(_, input)| input.time)?;
+        let latest = times.iter().map(|(_, input)| input.time).max()?;
+        let busy = times.iter().filter(|(_, input)| !input.idle);
+        Some(Self {
+            holder: (*holder).clone(),
+            oldest: oldest.time,
+            // If all inputs are idle, none holds the others back.
+            slowest: busy.map(|(_, input)| input.time).min().unwrap_or(latest),
+            latest,
+            is_backdated,
+        })
+    }
+
+    /// Passes the fronts of a task's pipelines to its operators. `is_drained` says that the task has
+    /// processed all records of its repartition topics.
+    pub(crate) fn inform(task: &mut Task, fronts: &[&Self], elapsed: Duration, is_drained: bool) {
+        if fronts.iter().any(|front| front.is_backdated) {
+            task.graph.timing.is_backdated.set(true);
+        }
+        let is_level = fronts.iter().all(|front| front.oldest == front.latest);
+        let latest = fronts.iter().map(|front| front.latest).max();
+        task.graph
+            .measure_waits(elapsed, latest.filter(|_| is_level), is_drained);
+    }
+}
+
 pub(super) struct Questions {
+    now_ms: i64,
     group: String,
     plan: Arc<Plan>,
     counts: Arc<PartitionCounts>,
@@ -81,6 +130,7 @@ struct Reading {
     pipeline: usize,
     /// Empty if it has no commit, or one without notes.
     notes: Notes,
+    has_notes: bool,
 }
 
 impl Questions {
@@ -91,6 +141,7 @@ impl Questions {
         checks_members: bool,
     ) -> Self {
         Self {
+            now_ms: 0,
             group: group.to_owned(),
             plan,
             counts,
@@ -104,6 +155,7 @@ impl Questions {
 
     /// Adds one of the thread's inputs.
     pub(super) fn add(&mut self, input: &Input, task: &Task) {
+        self.now_ms = self.now_ms.max(task.graph.present());
         self.pipelines.extend(input.pipeline);
         let partition = || input.partition.clone();
         match &input.clock {
@@ -129,7 +181,7 @@ impl Questions {
     async fn survey(&self, admin: &Admin) -> Result<Survey, StreamsError> {
         let mut survey = Survey::default();
         if self.checks_members {
-            survey.unsupported = Some(self.unsupported(&members_tags(admin, &self.group).await?));
+            survey.support = Some(self.support(&members_tags(admin, &self.group).await?));
         }
 
         let readings = self.readings(admin).await?;
@@ -160,7 +212,11 @@ impl Questions {
         Ok(survey)
     }
 
-    fn unsupported(&self, members: &[BTreeMap<String, String>]) -> BTreeSet<usize> {
+    fn support(&self, members: &[BTreeMap<String, String>]) -> Support {
+        if members.iter().any(|tags| !tags.contains_key(TAG)) {
+            return Support::Missing;
+        }
+
         let all_commit = |topic: &str| {
             let word = tag_word(topic);
             members.iter().all(|tags| {
@@ -168,9 +224,11 @@ impl Questions {
                     .is_some_and(|words| words.split(',').any(|given| given == word))
             })
         };
-        let sinks = self.plan.0.values().flat_map(|part| &part.timed_sinks);
-        let lacking = sinks.filter(|sink| !all_commit(&sink.topic));
-        lacking.map(|sink| sink.pipeline).collect()
+        let mut sinks = self.plan.0.values().flat_map(|part| &part.timed_sinks);
+        let lacking = sinks.find(|sink| !all_commit(&sink.topic));
+        lacking.map_or(Support::Complete, |sink| {
+            Support::LacksTopic(sink.topic.clone())
+        })
     }
 
     /// Returns the input partitions of the thread's pipelines on all instances, with their committed notes.
@@ -194,6 +252,7 @@ impl Questions {
                     },
                     pipeline,
                     notes: Notes::default(),
+                    has_notes: false,
                 }));
             }
         }
@@ -208,9 +267,10 @@ impl Questions {
         for reading in &mut readings {
             let metadata = committed.get(&reading.partition).map(|at| &at.metadata);
             let progress = metadata.and_then(|metadata| Progress::decode(metadata));
-            reading.notes = progress
-                .and_then(|progress| progress.notes)
-                .unwrap_or_default();
+            let notes = progress.and_then(|progress| progress.notes);
+            reading.has_notes = notes.is_some();
+            reading.notes = notes.unwrap_or_default();
+            reading.notes.discard_future(self.now_ms);
         }
         Ok(readings)
     }
@@ -227,32 +287,20 @@ impl Questions {
             let part = self.plan.part(reading.task);
             !part.is_repartition(&reading.partition.topic)
         };
-        // A partition without a committed time counts as the oldest, and so holds the pipeline back.
-        let unknown = InputTime {
-            time: NO_TIME,
-            idle: false,
-        };
         let times = Vec::from_iter(readings().filter(is_source).map(|reading| {
+            // A partition without a committed time counts as the oldest. If it belongs to a version that
+            // has no window for it, it must not pause the inputs of the windows that both versions have.
+            let unknown = InputTime {
+                time: NO_TIME,
+                idle: reading.has_notes,
+            };
             let own = self.own_times.get(&reading.partition).copied();
             (
                 &reading.partition,
                 own.or(reading.notes.input).unwrap_or(unknown),
             )
         }));
-
-        let (holder, oldest) = times.iter().min_by_key(|(_, input)| input.time)?;
-        let latest = times.iter().map(|(_, input)| input.time).max()?;
-        let busy = times.iter().filter(|(_, input)| !input.idle);
-        let idle = times.iter().filter(|(_, input)| input.idle);
-        Some(Front {
-            followed: idle.map(|(_, input)| input.time).max().unwrap_or(NO_TIME),
-            holder: (*holder).clone(),
-            oldest: oldest.time,
-            // If all inputs are idle, none holds the others back.
-            slowest: busy.map(|(_, input)| input.time).min().unwrap_or(latest),
-            latest,
-            is_backdated: readings().any(|reading| reading.notes.backdated),
-        })
+        Front::of(&times, readings().any(|reading| reading.notes.backdated))
     }
 
     /// Returns the committed watermark of the slowest task that writes to a repartition topic.

@@ -110,7 +110,7 @@ impl Buffered {
 
     /// Reads a changelog value: the record, and its buffer time, from which its wait counts. `None` if the
     /// value is malformed.
-    fn decode(bytes: &[u8]) -> Option<(Self, i64)> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, i64)> {
         let (timestamp, rest) = read_i64(bytes)?;
         let (offset, rest) = read_i64(rest)?;
         let (topic, rest) = read_nullable(rest)?;
@@ -172,6 +172,41 @@ fn read_i32(bytes: &[u8]) -> Option<(i32, &[u8])> {
     Some((i32::from_be_bytes(*number), rest))
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct BufferSize {
+    pub records: usize,
+    pub bytes: usize,
+}
+
+/// The size of a buffer, and of its records up to a buffer time.
+#[derive(Default)]
+struct Sizes {
+    total: BufferSize,
+    expired: BufferSize,
+    expired_until: Option<i64>,
+}
+
+impl Sizes {
+    fn covering(&mut self, time: i64) -> impl Iterator<Item = &mut BufferSize> {
+        let expired = (Some(time) <= self.expired_until).then_some(&mut self.expired);
+        expired.into_iter().chain([&mut self.total])
+    }
+
+    fn add(&mut self, time: i64, bytes: usize) {
+        for size in self.covering(time) {
+            size.records += 1;
+            size.bytes += bytes;
+        }
+    }
+
+    fn remove(&mut self, time: i64, bytes: usize) {
+        for size in self.covering(time) {
+            size.records -= 1;
+            size.bytes -= bytes;
+        }
+    }
+}
+
 /// The buffer of `suppress`. It holds the newest record of each key, at the time at which the key
 /// was first buffered.
 #[derive(Default)]
@@ -180,14 +215,39 @@ pub(crate) struct ChangeBuffer {
     records: BTreeMap<(i64, Blob), Box<Buffered>>,
     /// Keys whose changelog record is to be written when the task commits.
     changed: BlobMap<()>,
-    pub weight: usize,
+    sizes: Sizes,
+    newest: i64,
     /// No record has a lower timestamp. It is found again when it is needed after one has left.
     oldest: Option<i64>,
 }
 
 impl ChangeBuffer {
-    pub(crate) fn len(&self) -> usize {
-        self.times.len()
+    pub(crate) fn size(&self) -> BufferSize {
+        self.sizes.total
+    }
+
+    /// Returns the size of the records after a buffer time, which must not decrease between calls.
+    /// Each record is visited once, when the time passes it.
+    pub(crate) fn size_after(&mut self, time: i64) -> BufferSize {
+        let sizes = &mut self.sizes;
+        if Some(time) > sizes.expired_until {
+            let from = sizes.expired_until.map_or(i64::MIN, |until| until + 1);
+            let later = self.records.range((from, Blob::from(&[][..]))..);
+            for ((_, key), record) in later.take_while(|((at, _), _)| *at <= time) {
+                sizes.expired.records += 1;
+                sizes.expired.bytes += record.weight(key);
+            }
+            sizes.expired_until = Some(time);
+        }
+        BufferSize {
+            records: sizes.total.records - sizes.expired.records,
+            bytes: sizes.total.bytes - sizes.expired.bytes,
+        }
+    }
+
+    /// Returns the highest timestamp of all records that it has held, including restored ones.
+    pub(crate) fn newest_timestamp(&self) -> i64 {
+        self.newest
     }
 
     /// The earliest buffer time.
@@ -210,17 +270,18 @@ impl ChangeBuffer {
     }
 
     fn insert(&mut self, time: i64, key: Blob, mut record: Buffered) {
+        self.newest = self.newest.max(record.timestamp);
         let time = *self.times.entry(key.clone()).or_insert(time);
         match self.records.entry((time, key.clone())) {
             Entry::Occupied(mut entry) => {
                 let earlier = entry.get_mut();
-                self.weight -= earlier.weight(&key);
+                self.sizes.remove(time, earlier.weight(&key));
                 record.prior = earlier.prior.take();
-                self.weight += record.weight(&key);
+                self.sizes.add(time, record.weight(&key));
                 **earlier = record;
             }
             Entry::Vacant(entry) => {
-                self.weight += record.weight(&key);
+                self.sizes.add(time, record.weight(&key));
                 entry.insert(Box::new(record));
             }
         }
@@ -235,10 +296,10 @@ impl ChangeBuffer {
 
     /// Takes the record with the earliest buffer time from the buffer.
     pub(crate) fn pop(&mut self) {
-        if let Some(((_, key), record)) = self.records.pop_first() {
+        if let Some(((time, key), record)) = self.records.pop_first() {
             self.oldest = None;
             self.times.swap_remove(&key);
-            self.weight -= record.weight(&key);
+            self.sizes.remove(time, record.weight(&key));
             self.changed.insert(key, ());
         }
     }
@@ -278,9 +339,10 @@ impl ChangeBuffer {
     }
 
     pub(crate) fn restore(&mut self, key: &[u8], value: Option<&[u8]>) {
-        if let Some(time) = self.times.swap_remove(key) {
-            let removed = self.records.remove(&(time, Blob::from(key)));
-            self.weight -= removed.map_or(0, |record| record.weight(key));
+        if let Some(time) = self.times.swap_remove(key)
+            && let Some(removed) = self.records.remove(&(time, Blob::from(key)))
+        {
+            self.sizes.remove(time, removed.weight(key));
         }
         if let Some((record, time)) = value.and_then(Buffered::decode) {
             let prior = record.prior.clone();

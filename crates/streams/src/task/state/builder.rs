@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::{StoreEngine, ValueFormat};
 use crate::config::StreamsConfig;
-use crate::serde::{CheckedKeys, HasSerde, KeySchema, SharedSerde};
-use crate::windows::{TimeWindows, millis};
+use crate::serde::{CheckedKeys, HasSerde, KeySchema, ObservedValues, SharedSerde, StoreSerde};
+use crate::windows::{Windows, millis};
 
 /// What a window store keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,8 +52,8 @@ pub struct StoreBuilder {
     pub(crate) is_of_dsl: bool,
     /// Whether windows that close are read once more, to be sent.
     pub(crate) emits_closed: bool,
-    /// The tumbling or hopping windows of the DSL's aggregate that it belongs to.
-    pub(crate) time_windows: Option<TimeWindows>,
+    /// The windows of the DSL's aggregate that it belongs to.
+    pub(crate) windows: Option<Windows>,
     pub(crate) topic_settings: BTreeMap<String, String>,
     /// A `SharedSerde<K>`.
     pub(crate) key_serde: Arc<dyn Any + Send + Sync>,
@@ -61,12 +61,13 @@ pub struct StoreBuilder {
     pub(crate) value_serde: Arc<dyn Any + Send + Sync>,
     /// The key serde once more, for those who do not know `K`.
     pub(crate) key_schema: Arc<dyn KeySchema>,
+    /// The value serde, likewise.
+    pub(crate) value_schema: Arc<dyn StoreSerde>,
 }
 
-/// Returns a `SharedSerde<K>` that refuses keys without stable bytes.
-fn checked<K: 'static>(serde: SharedSerde<K>, store: &str) -> Arc<dyn Any + Send + Sync> {
-    let checked: SharedSerde<K> = Arc::new(CheckedKeys::new(serde, store));
-    Arc::new(checked)
+/// Hides the type of a serde until an operator downcasts it.
+fn erased<T: 'static>(serde: SharedSerde<T>) -> Arc<dyn Any + Send + Sync> {
+    Arc::new(serde)
 }
 
 impl StoreBuilder {
@@ -78,9 +79,13 @@ impl StoreBuilder {
         value_serde: SharedSerde<V>,
     ) -> Self {
         let name = name.into();
+        let key = Arc::new(CheckedKeys::new(key_serde, &name));
+        let value = Arc::new(ObservedValues::new(value_serde));
         Self {
-            key_schema: Arc::new(key_serde.clone()),
-            key_serde: checked(key_serde, &name),
+            key_schema: key.clone(),
+            key_serde: erased::<K>(key),
+            value_schema: value.clone(),
+            value_serde: erased::<V>(value),
             name,
             kind,
             values,
@@ -90,9 +95,8 @@ impl StoreBuilder {
             logged: true,
             is_of_dsl: false,
             emits_closed: false,
-            time_windows: None,
+            windows: None,
             topic_settings: BTreeMap::new(),
-            value_serde: Arc::new(value_serde),
         }
     }
 
@@ -189,10 +193,13 @@ impl StoreBuilder {
         key: SharedSerde<K>,
         value: SharedSerde<V>,
     ) -> Self {
+        let key = Arc::new(CheckedKeys::new(key, &self.name));
+        let value = Arc::new(ObservedValues::new(value));
         Self {
-            key_schema: Arc::new(key.clone()),
-            key_serde: checked(key, &self.name),
-            value_serde: Arc::new(value),
+            key_schema: key.clone(),
+            key_serde: erased::<K>(key),
+            value_schema: value.clone(),
+            value_serde: erased::<V>(value),
             ..self
         }
     }

@@ -16,12 +16,17 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
+use std::ops::Bound::Unbounded;
 use std::time::{Duration, UNIX_EPOCH};
 
+use super::builder::StoreKind;
 use super::files::{Compaction, Folder};
 use super::slot::{Contents, StoreSlot};
 use super::table::Table;
+use super::versions;
 use crate::error::TableError;
+use crate::limits::KEYS_CHECKED;
+use crate::serde::outage;
 use crate::task::NO_TIME;
 
 const FILE: &str = "checkpoint";
@@ -171,6 +176,7 @@ impl StoreSlot {
         }
 
         let opened = found.and_then(|found| Some((open_tables(&folder, &found)?, found)));
+        let opened = opened.filter(|(tables, _)| !self.has_outdated_keys(tables));
         let (mut tables, checkpoint) = match opened {
             Some(opened) => opened,
             None => {
@@ -209,6 +215,43 @@ impl StoreSlot {
             current_at_ms,
         }));
         Ok(())
+    }
+
+    /// Returns whether a table that is restored from its input topic was saved with another key type.
+    /// It has no changelog to test at startup, and a restore writes its keys with the new serde.
+    fn has_outdated_keys(&self, tables: &BTreeMap<i64, Table>) -> bool {
+        let serde = &self.spec.key_schema;
+        // The schemas of keys from a registry are compared at startup.
+        if self.source.is_none() || !matches!(serde.prefix(), Ok(None)) {
+            return false;
+        }
+
+        let mut tested = 0;
+        let mut mismatch = None;
+        let mut test = |row_key: &[u8], _: &[u8]| {
+            let key = match self.spec.kind {
+                StoreKind::KeyValue { .. } => Some(row_key),
+                StoreKind::Versioned { .. } => versions::record_key(row_key),
+                _ => None,
+            };
+            mismatch = key.and_then(|key| serde.mismatch(key));
+            tested += 1;
+            mismatch.is_none() && tested < KEYS_CHECKED
+        };
+        if let Some(table) = tables.get(&0) {
+            // The folder records any damage, which leads to a restore of its own.
+            let _ = table.scan(Unbounded, Unbounded, /* backwards */ false, &mut test);
+        }
+
+        let Some(mismatch) = mismatch.filter(|_| !outage::has_failure()) else {
+            return false;
+        };
+        tracing::warn!(
+            store = self.spec.name,
+            %mismatch,
+            "the saved keys of a table do not fit its serde; restoring it from its topic"
+        );
+        true
     }
 
     /// Returns the damage that a read has found in the store's files, if a restore can repair it.

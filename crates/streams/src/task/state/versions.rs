@@ -51,6 +51,11 @@ fn row_key(key: &[u8]) -> Vec<u8> {
     [&[1], key].concat()
 }
 
+/// Undoes [`row_key`]; `None` for the row of the store's highest time.
+pub(super) fn record_key(row_key: &[u8]) -> Option<&[u8]> {
+    row_key.get(1..)
+}
+
 fn decode(mut row: &[u8]) -> Option<Vec<StoredVersion>> {
     let mut entries = Vec::new();
     while let Some((time, rest)) = row.split_first_chunk() {

@@ -7,7 +7,7 @@ use klamm_client::partition_for_key;
 use klamm_random::Random;
 
 use crate::config::StreamsConfig;
-use crate::task::{Partitioning, RawRecord, Task, TaskGraph, TaskId};
+use crate::task::{RawRecord, Task, TaskGraph, TaskId};
 use crate::topology::Topology;
 
 const PARTITIONS: i32 = 2;
@@ -176,14 +176,8 @@ impl Cluster {
     fn send(&mut self, id: TaskId) {
         let outputs = self.tasks.get_mut(&id).unwrap().take_outputs();
         for output in outputs.iter() {
-            let partition = match output.partitioning {
-                Partitioning::Producer => None,
-                Partitioning::KeyPrefix(length) => output
-                    .key
-                    .map(|key| partition_for_key(&key[..*length], PARTITIONS)),
-                Partitioning::Exact(partition) => Some(*partition),
-            };
-            self.append(crate::ProducedRecord::new(&output).to_raw(0), partition);
+            let record = crate::ProducedRecord::new(&output, PARTITIONS);
+            self.append(record.to_raw(0), record.partition);
         }
     }
 }
