@@ -6,7 +6,8 @@ use klamm_client::{NewTopic, ProducerRecord};
 use klamm_harness::waiting::PATIENCE;
 use klamm_serdes::{Deserializer, Payload};
 use klamm_streams::{
-    HasSerde, Headers, Produced, SerdeContext, SerdeError, SharedSerde, Streams, StreamsBuilder,
+    HasSerde, Headers, Materialized, Produced, SerdeContext, SerdeError, SharedSerde, Streams,
+    StreamsBuilder,
 };
 use klamm_streams_serdes::Registry;
 use serde::{Deserialize, Serialize};
@@ -100,6 +101,49 @@ async fn counts_go_on_under_a_new_schema_id_and_other_keys_are_refused() -> Outc
         .unwrap_err()
         .to_string();
     assert!(error.contains("is now Customer (id, region)"), "{error}");
+    Ok(())
+}
+
+/// Starts a version that counts in an Avro aggregate with this one field.
+fn spawn_aggregating(stage: &Stage, field: &Value) -> Outcome<Streams> {
+    let schema = json!({"type": "record", "name": "Total", "fields": [field]});
+    let serde = Registry::from(stage.client.clone()).avro::<Value>(&schema.to_string());
+    let name = field["name"].as_str().ok_or("no name")?.to_owned();
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, String>("in")
+        .group_by_key()
+        .aggregate(
+            || json!({}),
+            move |_, _, total| json!({name.as_str(): total[&name].as_i64().unwrap_or(0) + 1}),
+            Materialized::named("totals").value_serde(serde),
+        )
+        .to_stream()
+        .map_values(Value::to_string)
+        .to("out");
+    Ok(Streams::spawn(builder.build()?, stage.config())?)
+}
+
+#[tokio::test]
+async fn an_avro_aggregate_must_resolve_even_if_its_type_accepts_anything() -> Outcome {
+    let stage = Stage::new().await?;
+    let first = json!({"name": "count", "type": "int"});
+    let renamed = json!({"name": "orders", "aliases": ["count"], "type": "long"});
+    let replaced = json!({"name": "visits", "type": "long"});
+
+    for (field, expected) in [(first, r#"{"count":1}"#), (renamed, r#"{"orders":2}"#)] {
+        let streams = spawn_aggregating(&stage, &field)?;
+        let record = ProducerRecord::new("in").key("ada").value("");
+        stage.producer.send(record).await?.await?;
+        let total = timeout(PATIENCE, stage.out.recv()).await??;
+        assert_eq!(total.value(), Some(expected.as_bytes()));
+        streams.close().await?;
+
+        let rejected = spawn_aggregating(&stage, &replaced)?;
+        let error = timeout(PATIENCE, rejected.wait()).await?.unwrap_err();
+        let words = "the field visits is missing and has no default";
+        assert!(error.to_string().contains(words), "{error}");
+    }
     Ok(())
 }
 
