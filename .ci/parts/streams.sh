@@ -3,6 +3,16 @@
 # shellcheck source=.ci/builds.sh
 source .ci/builds.sh
 
+# Seeded topologies and inputs must give the results of Java's Kafka Streams, or of a plain computation.
+streams/differential() {
+  debian procps
+  debian_for javac:default-jdk-headless mvn:maven
+  system_python
+  build_klamm
+  build_debug --example differential
+  KLAMM=$klamm step python3 -m differential.run "$debug/examples/differential" --seeds 0..500
+}
+
 # Nexmark's queries on a small backlog must give the results of DuckDB's SQL.
 streams/duckdb() {
   debian procps
