@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_client::unstable::is_incomplete_dead_letter;
 use klamm_client::{Header, Record, Topic};
 use maud::{Markup, html};
 use tokio::time::Instant;
@@ -54,6 +55,8 @@ struct Details {
     error: Markup,
     /// Whether the record is itself the copy of a letter.
     has_failed_again: bool,
+    /// Whether the record lacks part of its original.
+    is_incomplete: bool,
 }
 
 /// Renders a page of a topic's letters, or of those of one connector.
@@ -79,9 +82,11 @@ pub(super) async fn list(
             .receipts
             .get(&LetterPosition::of(row).letter(name))
     };
-    // Only a letter that names its origin can be sent back in bulk.
-    let is_unsent =
-        |row: &Row| details[&LetterPosition::of(row)].origin.is_some() && receipt(row).is_none();
+    // Only an intact record that specifies its origin can be redriven in bulk.
+    let is_unsent = |row: &Row| {
+        let details = &details[&LetterPosition::of(row)];
+        details.origin.is_some() && !details.is_incomplete && receipt(row).is_none()
+    };
     let rows = found.rows.iter().map(|row| {
         let details = &details[&LetterPosition::of(row)];
         let send = browser::record_address(name, row.partition, row.offset) + "/send";
@@ -98,6 +103,8 @@ pub(super) async fn list(
                 div.letter {
                     @if let Some((receipt, (origin, _))) = receipt(row).zip(details.origin.as_ref()) {
                         (receipt_badge(origin, receipt))
+                    } @else if details.is_incomplete {
+                        (badge(Tone::Warning, "Incomplete"))
                     } @else {
                         @if details.has_failed_again { (badge(Tone::Warning, "Failed again")) }
                         a.button.small.changes href=(send) { "Send back…" }
@@ -277,6 +284,7 @@ async fn details(
         };
         // The reader applies the visitor's masks, since an error may quote the record.
         details.error = error(&reader.read(place.partition, &record).await);
+        details.is_incomplete = is_incomplete_dead_letter(record.headers);
         details.has_failed_again = record
             .headers
             .clone()

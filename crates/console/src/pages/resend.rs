@@ -7,6 +7,7 @@
 //! A dead letter's origin is the topic and partition that its headers name. Its receipt is the console's note that
 //! it was sent back. `visit.record` adds a detail to the audit line of the change.
 
+use klamm_client::unstable::is_incomplete_dead_letter;
 use klamm_client::{AclOperation, Delivered, Header, Producer, ProducerRecord, Record, Topic};
 use klamm_serdes::VALUE_HEADER;
 use maud::{Markup, html};
@@ -51,6 +52,7 @@ pub(super) async fn show(
 ) -> Result<Page> {
     let batch = read_at(visit, topic, partition, offset).await?;
     let record = first(&batch);
+    check_intact(&record)?;
     let index = batch.partition().partition;
     let origin = dead_letter::origin(&record);
     let title = if origin.is_some() {
@@ -159,6 +161,17 @@ pub(super) async fn target(visit: &Visit, name: &str) -> Result<std::sync::Arc<T
         .map_err(|problem| problem.needing(&[Need::topic(AclOperation::Write, name)]))
 }
 
+/// Rejects an incomplete dead-letter record, which consumers would mistake for the original.
+fn check_intact(record: &Record<'_>) -> Result<()> {
+    if is_incomplete_dead_letter(record.headers) {
+        return Err(Problem::invalid(
+            "This dead-letter record is incomplete, because its original was too large or already \
+             deleted. If the original record still exists, open it and send that again.",
+        ));
+    }
+    Ok(())
+}
+
 impl<'v> Sender<'v> {
     pub(super) async fn new(visit: &'v Visit, topic: &'v str) -> Result<Self> {
         let reader = Reader::new(visit, topic).await?;
@@ -180,6 +193,8 @@ impl<'v> Sender<'v> {
         target: &Topic,
         value: Value,
     ) -> Result<Option<Delivered>> {
+        check_intact(record)?;
+
         // A dead letter counts as sent back only if it goes to its origin. Any other copy keeps the headers that
         // name the origin, and with them the origin's masks.
         let origin = dead_letter::origin(record).filter(|origin| origin.topic == &*target.name);

@@ -124,6 +124,55 @@ async fn her_menu_has_only_what_she_may_use_and_refusals_name_the_right() {
 }
 
 #[tokio::test]
+async fn an_incomplete_dead_letter_is_never_redriven() {
+    let site = Site::new().await;
+    let visitor = &site.visitor;
+    let list = "/topics/dead/dead-letters";
+    visitor
+        .post("/new-topic", &[("name", "dead"), ("partitions", "1")])
+        .await
+        .is(303);
+
+    for (offset, mark) in [
+        (0, "klamm-dlq-value-refused"),
+        (1, "klamm-dlq-record-deleted"),
+    ] {
+        let context = headers(&[("__dlq.errors.topic", "t"), (mark, "true")]);
+        let record = ProducerRecord::new("dead")
+            .key("remnant")
+            .timestamp_ms(5)
+            .headers(&context);
+        site.producer.send(record).await.unwrap().await.unwrap();
+
+        let position = format!("0.{offset}.5");
+        visitor
+            .post(list, &[("letters", &position)])
+            .await
+            .is(400)
+            .has("is incomplete");
+        let send = format!("/topics/dead/records/0/{offset}/send");
+        let form = [("topic", "t"), ("timestamp", "5"), ("anyway", "on")];
+        visitor
+            .post(&send, &form)
+            .await
+            .is(400)
+            .has("is incomplete");
+    }
+
+    dead_letter(&site, "intact").await;
+    visitor
+        .get(list)
+        .await
+        .has("Incomplete")
+        .has("Send all 1 back");
+    visitor
+        .get("/topics/t/export.jsonl")
+        .await
+        .is(200)
+        .lacks("remnant");
+}
+
+#[tokio::test]
 async fn dead_letters_go_back_once_in_bulk_or_edited_and_another_console_knows() {
     let site = Site::new().await;
     let (visitor, list) = (&site.visitor, "/topics/dead/dead-letters");

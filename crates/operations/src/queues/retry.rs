@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use klamm_backlog::error::all;
 use klamm_backlog::topics::{Reader, find_topic};
+use klamm_client::unstable::is_incomplete_dead_letter;
 use klamm_client::{
     Admin, ConfigResource, Header, Producer, ProducerRecord, Record, TopicPartition,
 };
@@ -27,8 +28,6 @@ const COPYING_SETTINGS: [&str; 2] = [
     "klamm.share.dead.letters.lossless",
     "errors.deadletterqueue.copy.record.enable",
 ];
-/// A letter with one of these does not have its job.
-const EMPTY_HEADERS: [&[u8]; 2] = [b"klamm-dlq-record-deleted", b"klamm-dlq-value-refused"];
 /// The offsets of the dead-letter topic that are sent back and then deleted in one step.
 const STEP_OFFSETS: i64 = 500;
 
@@ -262,6 +261,10 @@ impl<'a> Origin<'a> {
 impl Job {
     /// `None` if the letter does not have its job.
     fn of(letter: &Record<'_>, origin: &Origin<'_>) -> Option<Self> {
+        if is_incomplete_dead_letter(letter.headers) {
+            return None;
+        }
+
         let mut job = Self {
             partition: None,
             key: letter.key.map(<[u8]>::to_vec),
@@ -269,9 +272,7 @@ impl Job {
             headers: Vec::new(),
         };
         for header in letter.headers {
-            if EMPTY_HEADERS.contains(&header.key) {
-                return None;
-            } else if header.key == PARTITION_HEADER {
+            if header.key == PARTITION_HEADER {
                 let index = header
                     .value
                     .and_then(|text| str::from_utf8(text).ok()?.parse().ok());
