@@ -364,6 +364,21 @@ async fn measured(admin: &Admin, moves: &Moves) -> Vec<Standing> {
 /// Fails unless the partitions have their planned replicas. A move may also have ended because it
 /// was cancelled.
 async fn check_arrived(admin: &Admin, moves: &Moves) -> Result<(), Error> {
+    /// A broker with stale metadata reports the same replicas as after a cancellation. Each attempt
+    /// gives the brokers a few seconds to catch up.
+    const ATTEMPTS: usize = 5;
+
+    let mut astray = Vec::new();
+    for _ in 0..ATTEMPTS {
+        astray = misplaced_partitions(admin, moves).await?;
+        if astray.is_empty() {
+            return Ok(());
+        }
+    }
+    Err(Error::MovedElsewhere(astray))
+}
+
+async fn misplaced_partitions(admin: &Admin, moves: &Moves) -> Result<Vec<TopicPartition>, Error> {
     let names: Vec<String> = topics(moves).into_iter().map(str::to_owned).collect();
     // A partition that was not to move is in place. The order of the replicas is not compared.
     let is_there = |topic: &str, index: i32, replicas: &[i32]| {
@@ -389,12 +404,7 @@ async fn check_arrived(admin: &Admin, moves: &Moves) -> Result<(), Error> {
             }
         }
     }
-
-    if astray.is_empty() {
-        Ok(())
-    } else {
-        Err(Error::MovedElsewhere(astray))
-    }
+    Ok(astray)
 }
 
 fn topics(moves: &Moves) -> BTreeSet<&str> {
