@@ -113,16 +113,17 @@ fn batches(bytes: &[u8]) -> Vec<Range<usize>> {
     found
 }
 
-/// Cuts the last bytes off the metadata log.
+/// Makes one more change, and truncates the log inside its record. The log's very last batch would
+/// not do, since a shutdown on a slow disk does not wait until that is flushed.
 fn tear(data: &Path) {
+    let broker = Broker::start(data);
+    broker.out(&["quota", "set", "--user=torn-user", "producer_byte_rate=1"]);
+    broker.stop();
+
     let path = data.join(LOG);
-    let size = fs::metadata(&path).unwrap().len();
-    fs::OpenOptions::new()
-        .write(true)
-        .open(&path)
-        .unwrap()
-        .set_len(size - 7)
-        .unwrap();
+    let log = fs::read(&path).unwrap();
+    let position = log.windows(9).position(|bytes| bytes == b"torn-user");
+    fs::write(path, &log[..position.unwrap()]).unwrap();
 }
 
 #[test]

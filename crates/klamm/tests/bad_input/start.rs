@@ -63,11 +63,15 @@ fn a_second_process_on_the_folder_is_refused() {
     let data = tempfile::tempdir().unwrap();
     let broker = Broker::start(data.path());
     broker.out_with_input(&["produce", "t", "--create"], b"kept\n");
+
+    // The first broker's own checkpoints must not count as changes by the second.
+    broker.server.pause().unwrap();
     assert_refused(
         data.path(),
         &[],
         &[data.path().to_str().unwrap(), "in use by another process"],
     );
+    broker.server.resume().unwrap();
     assert_eq!(broker.consume("t"), ["0 kept"]);
 }
 

@@ -49,8 +49,8 @@ pub use self::queries::{
     Answer, Instance, KeyMetadata, Position, QueryError, StoreQuery, StoreReader,
 };
 pub use self::stalls::Stall;
-pub(crate) use self::watermarks::{Front, SourceClock};
 use self::state_dir::StateDir;
+pub(crate) use self::watermarks::{Front, SourceClock};
 use crate::config::StreamsConfig;
 use crate::limits::{CLOSE_MARGIN, CLOSE_PATIENCE, HAND_OVER_PATIENCE, IDLE_MAX};
 use crate::restore_event::RestoreStage;

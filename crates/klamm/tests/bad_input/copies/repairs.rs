@@ -222,8 +222,11 @@ fn an_only_replica_is_repaired_from_tiered_storage_and_keeps_its_intact_segments
         let files = contents(&site.folder.path().join(CLUSTER_ID));
         files.into_keys().find(|file| has_record(file, number))
     };
-    until("the second segment is in the store", || {
-        stored(80).is_some()
+    // An object is in the store before its upload is recorded as finished.
+    until("both closed segments are tiered", || {
+        let topics = site.out(&["topic", "describe", TOPIC, "--json"]);
+        let topics: serde_json::Value = serde_json::from_str(&topics).unwrap();
+        topics[0]["partitions"][0]["remote_segments"] == 2
     });
 
     // The store's copy of the first segment is no better than the local one.
