@@ -120,16 +120,13 @@ fn thousands_of_connections_are_cheap() {
     let before = resident_bytes();
     let request = framed(&golden_request("18-ApiVersions", 3));
     let mut peers = Vec::new();
-    for _ in 0..3000 {
-        // As many as this process may open.
-        let Ok(mut peer) = TcpStream::connect(running.node.address(PLAINTEXT)) else {
-            break;
-        };
+    // Both ends of each connection are in this process, and the broker needs descriptors too.
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    for _ in 0..(limit.unwrap_or(u64::MAX) / 3).min(3000) {
+        let mut peer = TcpStream::connect(running.node.address(PLAINTEXT)).unwrap();
         peer.write_all(&request).unwrap();
         peers.push(peer);
     }
-    let reserve = peers.len() / 10;
-    drop(peers.drain(..reserve));
     for peer in &mut peers {
         assert!(read_frame(peer).is_ok());
     }
