@@ -9,9 +9,12 @@ use klamm_http::limits::{CONNECTIONS_MAX, STEP_TIMEOUT};
 use klamm_http::server::{Handler, charge_connection, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Barrier;
+use tokio::sync::{Barrier, Mutex};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
+
+/// Held by a test that fills a port. Two of them together need more than 1,024 file descriptors.
+static FULL_PORT: Mutex<()> = Mutex::const_new(());
 
 /// Starts a server that answers `hello`. For `/slow` it first waits twice at the barrier.
 async fn start() -> (SocketAddr, JoinHandle<Infallible>, Arc<Barrier>) {
@@ -51,6 +54,7 @@ async fn answer(stream: &mut TcpStream) -> String {
 
 #[tokio::test]
 async fn silent_connections_make_way_and_a_busy_one_stays() {
+    let _turn = FULL_PORT.lock().await;
     let (address, _server, barrier) = start().await;
     let mut busy = send(address, "GET /slow HTTP/1.1\r\n\r\n").await;
     barrier.wait().await;
@@ -104,6 +108,7 @@ async fn a_head_that_never_ends_loses_its_connection() {
 
 #[tokio::test]
 async fn the_requests_of_known_users_do_not_fill_the_port() {
+    let _turn = FULL_PORT.lock().await;
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
     let handler: Handler = Arc::new(|request| {
