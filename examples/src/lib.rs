@@ -119,8 +119,6 @@ mod guides {
     struct Consumer;
     #[doc = include_str!("../../docs/client/groups.md")]
     struct Groups;
-    #[doc = include_str!("../../docs/client/handlers.md")]
-    struct Handlers;
     #[doc = include_str!("../../docs/client/transactions.md")]
     struct Transactions;
     #[doc = include_str!("../../docs/client/shares.md")]
