@@ -9,8 +9,12 @@
 //! Invariants:
 //! - `outstanding` holds the first numbers of all batches numbered but not yet acknowledged, in order.
 //! - While `broken`, no new number is given out.
+//! - No batch is numbered that would make the broker forget an outstanding one.
 
 use std::collections::VecDeque;
+
+/// The number of a producer's latest batches that a partition recognizes as duplicates.
+const REMEMBERED_BATCHES: usize = 5;
 
 /// A producer's identity as InitProducerId gave it, or with an epoch raised since.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,19 +36,33 @@ pub(crate) struct Sequences {
     identity: Option<ProducerIdentity>,
     next: i32,
     outstanding: VecDeque<i32>,
+    /// The first numbers of the latest batches, acknowledged or not.
+    latest: VecDeque<i32>,
     broken: bool,
 }
 
 impl Sequences {
-    /// Numbers a batch of `count` records, or `None` while the partition waits to start over.
+    /// Numbers a batch of `count` records, or `None` while the partition waits to start over or
+    /// for an old batch to be acknowledged.
     pub(crate) fn assign(&mut self, current: ProducerIdentity, count: i32) -> Option<Sequence> {
         if self.broken {
             return None;
         }
+
+        // The in-flight limit does not ensure this. If a batch is stored and its retries fail, later
+        // batches succeed and free their slots.
+        if self.latest.len() == REMEMBERED_BATCHES {
+            if self.outstanding.contains(&self.latest[0]) {
+                return None;
+            }
+            self.latest.pop_front();
+        }
+
         let identity = *self.identity.get_or_insert(current);
         let first = self.next;
         self.next = klamm_records::increment_sequence(first, count);
         self.outstanding.push_back(first);
+        self.latest.push_back(first);
         Some(Sequence { identity, first })
     }
 
@@ -95,6 +113,7 @@ impl Sequences {
     pub(crate) fn start_over(&mut self) -> Option<ProducerIdentity> {
         self.next = 0;
         self.outstanding.clear();
+        self.latest.clear();
         self.broken = false;
         self.identity = self.identity.and_then(|identity| {
             let epoch = identity

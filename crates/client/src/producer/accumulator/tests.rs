@@ -294,6 +294,27 @@ fn retries_keep_numbers_and_order() {
 }
 
 #[test]
+fn a_retried_batch_stays_among_the_five_that_the_broker_remembers() {
+    let mut accumulator = accumulator(LIMITS);
+    (0..6).for_each(|_| drop(send(&mut accumulator, 0, 180, 0)));
+    let first = drain(&mut accumulator, 20).remove(0);
+    settle(&mut accumulator, first, lost(), 20);
+
+    let retry = drain(&mut accumulator, 200).remove(0);
+    let later = [(); 4].map(|()| drain(&mut accumulator, 200).remove(0));
+    let rejection = refused(ErrorCode::NOT_ENOUGH_REPLICAS);
+    settle(&mut accumulator, retry, rejection, 200);
+    for batch in later {
+        settle(&mut accumulator, batch, ACK, 200);
+    }
+
+    let retry = drain(&mut accumulator, 500).remove(0);
+    assert!(drain(&mut accumulator, 500).is_empty());
+    settle(&mut accumulator, retry, ACK, 500);
+    assert_eq!(sequence(&drain(&mut accumulator, 500)[0]), (0, 5));
+}
+
+#[test]
 fn a_duplicate_is_a_success_without_an_offset() {
     let mut accumulator = accumulator(LIMITS);
     let delivery = send(&mut accumulator, 0, 1, 0);
