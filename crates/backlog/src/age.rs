@@ -59,7 +59,7 @@ pub fn age_ms<'a>(
                 .ok()?;
 
             if matches!(fetched, Err(ErrorCode::OFFSET_OUT_OF_RANGE)) {
-                // The offset is no longer in the log, so the search goes on at the log start offset.
+                // The offset is no longer in the log, so the search resumes at the log start offset.
                 let spec = OffsetSpec::Earliest;
                 let isolation = IsolationLevel::ReadUncommitted;
                 let starts =

@@ -1,4 +1,4 @@
-//! What a broker deletes and keeps: topics, producer state and share group state.
+//! A broker deletes topics, producer state and share group state only when it should.
 
 use std::time::SystemTime;
 

@@ -25,7 +25,7 @@ impl Log {
     /// Waits for the disk.
     ///
     /// # Errors
-    /// Those of an append. The leader's next append then tries again.
+    /// Returns the errors of an append. The leader's next append then tries again.
     pub fn skip_lost_offsets(&self, leader_epoch: i32, now_ms: i64) -> Result<(), AppendError> {
         let mut state = self.lock_for_append(leader_epoch)?;
         self.skip_lost_offsets_locked(&mut state, leader_epoch, now_ms)

@@ -5,7 +5,7 @@ use klamm_protocol::{
     Decode, Encode, ErrorCode, IntoStatic, Reader, Request, VersionRange, Writer,
 };
 
-/// What a client does with any request: the answer outlives the frame it came in.
+/// A client needs each response to outlive the frame that it came in.
 fn owned_answer<R: Request>(_request: &R, frame: &[u8], version: i16) -> R::Response<'static> {
     let mut r = Reader::new(frame);
     R::Response::decode(&mut r, version)

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{SerdeError, panic_message};
 
-/// What is known about the key serde or the value serde of a store. Later variants override earlier
+/// The known behaviour of the key serde or value serde of a store. Later variants override earlier
 /// ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "u8", into = "u8")]

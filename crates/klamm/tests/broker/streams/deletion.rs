@@ -1,4 +1,4 @@
-//! What an application deletes: store entries, and processed records of repartition topics.
+//! An application deletes store entries, and the processed records of repartition topics.
 
 use std::time::SystemTime;
 
