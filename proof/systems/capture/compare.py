@@ -187,7 +187,7 @@ def main() -> None:
     parser.add_argument("--keep", type=Path, metavar="FOLDER", help="keep Klamm's records in the form of a recording")
     parser.add_argument("--all", action="store_true", help="print every difference on a line of its own")
     options = parser.parse_args()
-    manual = " ".join(word for page in (HERE / "../../../docs").glob("*.md") for word in page.read_text().split())
+    manual = " ".join(word for page in (HERE / "../../../docs").rglob("*.md") for word in page.read_text().split())
     if missing := [known.manual for known in INTENDED if known.manual not in manual]:
         sys.exit(f"the manual lacks these differences: {missing}")
     results = [compare(kind, options) for kind in options.databases]

@@ -20,12 +20,12 @@ INTENDED: list[Intended] = [
     Intended(
         r'\w+ masks users value.row.note: Debezium "ä€.", Klamm "ä€" .*',
         "a truncation does not split a character",
-        "A truncation within an emoji",
+        "A truncation in the middle of an emoji",
     ),
     Intended(
         r'postgres \w+ docs value(.row)?.(body|raw): Debezium "[\w=]{9,40}", Klamm "\w{99,}… \((c|row) {id: 2}\)',
         "a new key's row has its large values",
-        "The create after a change of the key",
+        "The create event after a key change",
     ),
     Intended(
         r"postgres \w+ parted topic: \S+ Debezium 1 records, Klamm 0",
@@ -35,12 +35,12 @@ INTENDED: list[Intended] = [
     Intended(
         r"\w+ \w+ keyless record only of Debezium: tombstone null",
         "a tombstone needs a key",
-        "A delete without a key",
+        "A delete in a table without a key",
     ),
     Intended(
         r"postgres edges edge_arrays value.row.c_integer_array: Debezium \[null, null\], Klamm null .*",
         "an array of several dimensions is null",
-        "An array of several dimensions",
+        "A multidimensional array",
     ),
     Intended(
         r'postgres edges edge_times value.row.\w+: Debezium \S+ Klamm "(-?infinity|24:00:00Z)" .*',
@@ -50,7 +50,7 @@ INTENDED: list[Intended] = [
     Intended(
         r'postgres unknowns unknowns value.row.c_name: Debezium null, Klamm "abc" .*',
         "the type name has its value in the stream too",
-        "The type `name` in the stream",
+        "The type `name` during streaming",
     ),
     Intended(
         r'postgres origins numbers value schema.row.c_numeric.parameters.\S+: Debezium "(131089|0)", Klamm ("0"|nothing) .*',
@@ -70,6 +70,6 @@ INTENDED: list[Intended] = [
     Intended(
         r"(mysql|mariadb) \w+ \(prefix\) value.source.row: Debezium \d+, Klamm 0 .*",
         "a statement has no row",
-        "`source.row` of a change of a table",
+        "`source.row` in a schema change event",
     ),
 ]
