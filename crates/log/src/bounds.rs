@@ -126,3 +126,7 @@ pub(crate) const PREFERRED_DIRECTORIES_MAX: usize = 100_000;
 
 /// A batch header has 31 bits for the distance between its first and last offset.
 pub(crate) const BATCH_OFFSETS_MAX: i64 = i32::MAX as i64;
+
+/// The segment count from which opening a log lists its directory to find the segments without
+/// aborts. In a smaller log, the first `read_committed` fetch looks up each transaction index.
+pub const ABORT_SURVEY_SEGMENTS_MIN: usize = 512;

@@ -108,6 +108,16 @@ impl TransactionIndex {
         self.invalidate(Content::Unread(seal));
     }
 
+    /// Notes that the file does not exist, and returns whether the index is now known to be empty.
+    /// An index whose seal has entries stays unread, so that its first use reports the loss.
+    pub(crate) fn note_missing_file(&self) -> bool {
+        let mut content = self.content.lock();
+        if matches!(*content, Content::Unread(seal) if seal.count == 0) {
+            *content = Content::Read(Vec::new());
+        }
+        matches!(&*content, Content::Read(checksums) if checksums.is_empty())
+    }
+
     /// Refuses every use until the index is cleared or replaced.
     pub(crate) fn distrust(&self) {
         self.invalidate(Content::Distrusted);

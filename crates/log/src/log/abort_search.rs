@@ -2,10 +2,15 @@
 //!
 //! A marker may be in any later segment, so in a log without aborts the search reaches the log end.
 //! Each segment view remembers its longest run of empty transaction indexes, which later searches skip.
+//! A roll keeps that run, and a large log finds it when it is opened.
 
+use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 
+use klamm_layout::names::{FileKind, parse_file_name};
+
 use super::{Log, floor};
+use crate::bounds::ABORT_SURVEY_SEGMENTS_MIN;
 use crate::error::StorageError;
 use crate::index::AbortedTransaction;
 use crate::segment::Segment;
@@ -20,6 +25,44 @@ pub(super) struct AbortFreeRun {
     /// The log's transaction index version from before the indexes were read. The run is valid only
     /// while that is unchanged.
     version: u64,
+}
+
+/// Finds the segments without a transaction index in one directory listing. Otherwise the first
+/// search would look up the file of each. Call it before other threads can use the log.
+pub(super) fn survey(log: &Log) {
+    if log.segments.count() < ABORT_SURVEY_SEGMENTS_MIN {
+        return;
+    }
+    // The survey only saves time. Without it, a search looks up the files and reports any error.
+    let Ok(entries) = log.home.disk().list(&log.home.path()) else {
+        return;
+    };
+    let indexed_offsets: BTreeSet<i64> = entries
+        .iter()
+        .filter_map(|entry| parse_file_name(&entry.name))
+        .filter(|(_, kind, _)| *kind == FileKind::TransactionIndex)
+        .map(|(base_offset, ..)| base_offset)
+        .collect();
+
+    let segments = log.segments.load();
+    let version = log.home.transaction_index_version();
+    let mut run_start = 0;
+    let mut longest: Range<usize> = 0..0;
+    for (position, segment) in segments.iter().enumerate() {
+        let end = position + 1;
+        let is_empty = !indexed_offsets.contains(&segment.base_offset())
+            && segment.transaction_index().note_missing_file();
+        if !is_empty {
+            run_start = end;
+        } else if end - run_start > longest.len() {
+            longest = run_start..end;
+        }
+    }
+
+    *segments.abort_free.lock() = AbortFreeRun {
+        positions: longest,
+        version,
+    };
 }
 
 /// Returns the aborted transactions with records among `offsets`, in the order of their markers.
@@ -88,4 +131,31 @@ fn collect(
                 ControlFlow::Continue(())
             }
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::AbortFreeRun;
+    use crate::log::segment_list::SegmentList;
+    use crate::log::segment_list::tests::empty_segments;
+
+    #[test]
+    fn a_roll_keeps_the_run_and_a_deletion_forgets_it() {
+        let all = empty_segments(5);
+        let list = SegmentList::new(all[..4].to_vec());
+        *list.load().abort_free.lock() = AbortFreeRun {
+            positions: 1..4,
+            version: 7,
+        };
+
+        list.push(Arc::clone(&all[4]));
+        let run = list.load().abort_free.lock().clone();
+        assert_eq!((run.positions, run.version), (1..4, 7));
+
+        list.publish(all[1..].to_vec());
+        let run = list.load().abort_free.lock().clone();
+        assert!(run.positions.is_empty());
+    }
 }

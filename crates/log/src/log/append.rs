@@ -484,13 +484,12 @@ impl<'a> LogWriter<'a> {
         }
         let next = self.prepare_segment(state, base_offset)?;
 
-        let mut rolled = Vec::clone(&segments);
         // An empty segment is replaced, unless it marks where missing offsets begin or end. With the same base offset,
         // the new segment takes over its files.
         let is_needed = active.base_offset() != base_offset
             && self.log.damage().borders_hole(active.base_offset());
         if active.size() == 0 && !is_needed {
-            rolled.pop();
+            let mut rolled = segments[..segments.len() - 1].to_vec();
             if active.base_offset() != base_offset {
                 match rolled.last() {
                     Some(previous) => {
@@ -500,9 +499,11 @@ impl<'a> LogWriter<'a> {
                 }
                 active.remove_files()?;
             }
+            rolled.push(next);
+            self.log.segments.publish(rolled);
+        } else {
+            self.log.segments.push(next);
         }
-        rolled.push(next);
-        self.log.segments.publish(rolled);
         state.appender = Appender::new(now_ms);
         // A follower rolls at its leader's next batch, which lies beyond the log end after
         // compaction. If the disk then refuses that batch, no lower one may get into this segment.

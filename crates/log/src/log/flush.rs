@@ -126,10 +126,10 @@ impl Flusher<'_> {
         // The segment that ends there may have been finished after its last sync, and its indexes with it.
         let first = super::floor(&segments, from - 1);
         let is_due = |segment: &&Arc<Segment>| segment.base_offset() < to;
-        segments[first..]
-            .iter()
-            .filter(is_due)
-            .try_for_each(|segment| segment.sync())
+        let due = Vec::from_iter(segments[first..].iter().filter(is_due).cloned());
+        // Holding the view during the syncs would force a later roll to copy the segment list.
+        drop(segments);
+        due.iter().try_for_each(|segment| segment.sync())
     }
 
     fn sync_snapshots(&self) -> Result<(), StorageError> {

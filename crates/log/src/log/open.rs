@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwap;
 
+use super::abort_search;
 use super::damage::DamageState;
 use super::flush::FlushState;
 use super::journaled::Journaled;
@@ -253,6 +254,7 @@ impl Log {
         };
         // This also publishes the last stable offset, and raises the high watermark to the first local offset.
         log.set_high_watermark(log_start_offset);
+        abort_search::survey(&log);
         log
     }
 }

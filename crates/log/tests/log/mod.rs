@@ -4,6 +4,7 @@ mod appends;
 mod evicted_producers;
 mod flushes;
 mod holes;
+mod many_segments;
 mod open_files;
 mod producers;
 mod reads;
