@@ -25,8 +25,8 @@ pub struct GroupSettings {
     /// `offsets.commit.timeout.ms`: how long an answer waits for its records to be committed.
     pub offsets_commit_timeout_ms: i64,
     /// The most work that a heartbeat does itself; more becomes a [`GroupJob`](crate::GroupJob).
-    /// An assignment counts its partitions, plus its members times its topics. Kafka has no such
-    /// setting.
+    /// An assignment counts its partitions, plus its members times its topics. That of a streams
+    /// group counts its tasks, times its members if it has warm-ups. Kafka has no such setting.
     pub inline_work_max: usize,
     /// The settings of consumer groups.
     pub consumer: ConsumerGroupSettings,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use klamm_coordinator::{
-    Answer, EndMarker, GroupSettings, Moment, OffsetsProducer, Rebalance,
+    Answer, EndMarker, GroupJob, GroupSettings, Moment, OffsetsProducer, Rebalance,
     RequestContext as ShardContext, RequestId, Response, Shard, Step, TransactionalBatch, Write,
 };
 use klamm_log::VerificationGuard;
@@ -32,16 +32,30 @@ pub(crate) struct Caller<'c> {
 }
 
 impl GroupCoordinator {
-    /// Hands a request about a group to the shard of its partition.
+    /// Hands a request about a group to the shard of its partition, and starts the large assignment
+    /// that a streams member or a classic member of a consumer group has made due.
     pub(crate) fn call<'a>(
         &self,
         caller: &Caller<'_>,
         partition: i32,
         input: impl FnOnce(&mut Shard, &ShardContext<'_>) -> Step<'a>,
     ) -> Reply {
-        self.request(partition, caller.now, |shard, request| {
-            input(shard, &caller.shard_context(request)).into()
-        })
+        let mut job_candidate = None;
+        let reply = self.request(partition, caller.now, |shard, request| {
+            let step = input(shard, &caller.shard_context(request));
+            job_candidate = shard.take_job_candidate();
+            step.into()
+        });
+
+        // The job is taken after the request, so that its snapshot has the request's records.
+        if let Some(group_id) = job_candidate {
+            self.run_job(
+                partition,
+                |shard, now| shard.take_assignment_job(&group_id, now),
+                |_| false,
+            );
+        }
+        reply
     }
 
     /// Starts the large assignment or regular expression lookup that a member's heartbeat has
@@ -53,10 +67,23 @@ impl GroupCoordinator {
         member_id: &str,
         may_see: impl Fn(&str) -> bool + Send + 'static,
     ) {
+        self.run_job(
+            partition,
+            |shard, now| shard.take_job(group_id, member_id, now),
+            may_see,
+        );
+    }
+
+    fn run_job(
+        &self,
+        partition: i32,
+        take: impl FnOnce(&mut Shard, Moment) -> Option<GroupJob>,
+        may_see: impl Fn(&str) -> bool + Send + 'static,
+    ) {
         self.offload(
             partition,
             |shard, now| {
-                let job = shard.take_job(group_id, member_id, now)?;
+                let job = take(shard, now)?;
                 Some(move || job.run(&may_see))
             },
             |shard, result, now| shard.finish_job(result, now).into(),

@@ -17,5 +17,6 @@ mod replicated;
 mod replication;
 mod settings;
 mod stale_metadata;
+mod stragglers;
 mod throttles;
 mod transactions;

@@ -103,7 +103,7 @@ impl Draft<'_> {
         }
 
         // Both facts are taken before the member is admitted. A consumer here is a member of the consumer protocol.
-        let had_consumers = self.state.subscriptions.classic_members() < self.state.members.len();
+        let had_consumers = !self.has_only_classic_members();
         let is_replacing = instance_id.is_some_and(|id| self.state.static_members.contains_key(id));
         let member = self.admit_classic(&member_id, instance_id, is_unknown)?;
         let subscription = subscription_of(join, &member.subscription, &offered);
@@ -117,9 +117,10 @@ impl Draft<'_> {
         // If a static member has replaced the last consumer, the group becomes a classic one. Its leader assigns
         // from then on, so no new target is computed.
         let is_downgrade = had_consumers && is_replacing && self.may_downgrade(surroundings);
-        if !is_downgrade && self.is_assignment_due(surroundings) {
-            // Even a large one is not left to a job, or the member would have to join again.
-            self.assign(surroundings);
+        if !is_downgrade {
+            // If a job computes the target, the member joins the previous assignment. Its next
+            // Heartbeat or SyncGroup after the job makes it join again.
+            self.assign_if_due(surroundings);
         }
         // The member takes a step towards its target, unless a downgrade finds the target out of date. The classic
         // group then rebalances instead.
@@ -141,6 +142,10 @@ impl Draft<'_> {
                 records: self.records,
             }
         })
+    }
+
+    pub(crate) fn has_only_classic_members(&self) -> bool {
+        self.state.subscriptions.classic_members() == self.state.members.len()
     }
 
     /// A member has to offer an assignor that all other classic members offer too.

@@ -156,9 +156,7 @@ impl Draft<'_> {
             // If the subscription does not call for it, the epoch rises only if the group's topics have changed.
             self.advance_epoch(surroundings.cluster, change.needs_assignment());
         }
-        if self.is_assignment_due(surroundings) && !self.is_assignment_large(surroundings) {
-            self.assign(surroundings);
-        }
+        self.assign_if_due(surroundings);
         // This is the member after one step of its reconciliation, or `None` if it stays as it is.
         let next = self.next_step(
             surroundings,

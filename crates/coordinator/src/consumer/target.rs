@@ -30,8 +30,13 @@ impl Draft<'_> {
         }
     }
 
-    /// Computes and writes the target assignment of the present epoch.
-    pub(super) fn assign(&mut self, surroundings: &Surroundings<'_>) {
+    /// Computes and writes the target assignment of the present epoch if it is due, unless it is
+    /// left to a job.
+    pub(super) fn assign_if_due(&mut self, surroundings: &Surroundings<'_>) {
+        if !self.is_assignment_due(surroundings) || self.is_assignment_large(surroundings) {
+            return;
+        }
+
         let target = self.new_target(surroundings.cluster, self.assignor(surroundings));
         for record in self.target_records(target, surroundings.now) {
             self.write(record);
@@ -43,7 +48,7 @@ impl Draft<'_> {
         self.state.assignment_epoch < self.state.epoch && self.may_assign(surroundings)
     }
 
-    /// Whether a heartbeat leaves the assignment to a job.
+    /// Whether a heartbeat or a join leaves the assignment to a job.
     pub(crate) fn is_assignment_large(&self, surroundings: &Surroundings<'_>) -> bool {
         let names = self.state.subscriptions.topics();
         let work: usize = names

@@ -298,6 +298,7 @@ impl Shard {
                 downgrade,
             }) => write_downgrade(downgrade, Some(answer(response))),
             Ok(ClassicJoined::Joined { response, records }) => {
+                self.job_candidate = Some(request.group_id.as_ref().into());
                 let member_id: Arc<str> = response.member_id.as_ref().into();
                 // The member's deadline for SyncGroup starts now, or in `take_effect` once its records are
                 // appended.
@@ -396,6 +397,8 @@ impl Shard {
         if refusal.is_none() || refusal == Some(Refusal::RebalanceInProgress) {
             // A classic member has its own session timeout, so the default is not used.
             group.hear_from(&mut turn, &request.member_id, 0);
+            // A join starts no job while another runs or the assignment interval lasts.
+            self.job_candidate = Some(Arc::clone(group.id()));
         }
         if refusal == Some(Refusal::RebalanceInProgress) {
             group.await_rejoin(&mut turn, &request.member_id);

@@ -10,7 +10,8 @@
 //!    the answers that come out;
 //! 4. arranges to call [`Shard::on_timer`] at [`Shard::next_deadline_ms`], which may have moved.
 //!
-//! After each heartbeat of a consumer or share group, it also calls [`Shard::take_job`].
+//! After each heartbeat of a consumer or share group, it also calls [`Shard::take_job`]. After any
+//! request for which [`Shard::take_job_candidate`] returns a group, it calls [`Shard::take_assignment_job`].
 //!
 //! # What it promises
 //! - Every request is answered once, by this step or a later one.
@@ -86,6 +87,8 @@ pub struct Shard {
     regex_refreshes: VecDeque<RegexRefresh>,
     /// The rebalance that the latest write stored, until it is taken.
     rebalance: Option<Rebalance>,
+    /// The group whose assignment the latest request may have left to a job, until it is taken.
+    job_candidate: Option<Arc<str>>,
 }
 
 /// Whether the shard may answer.
@@ -185,6 +188,7 @@ impl Shard {
             cluster: ClusterView::default(),
             regex_refreshes: VecDeque::new(),
             rebalance: None,
+            job_candidate: None,
         }
     }
 

@@ -76,6 +76,7 @@ impl Shard {
             }
             Some(_) => Err(Refusal::NoSuchGroup),
         }?;
+        self.job_candidate = Some(group_id.into());
         Ok(self.follow_streams_beat(context, request, beat))
     }
 

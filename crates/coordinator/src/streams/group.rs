@@ -15,6 +15,7 @@ use super::topics::{self, TopicPlan};
 use super::topology::{self, Topology};
 use crate::bounds::FENCE_RETRY_MS;
 use crate::consumer::Surroundings;
+use crate::job_slot::JobSlot;
 use crate::record::CoordinatorRecord;
 use crate::timer::{DueEntry, Guards, Timer};
 use crate::turn::Turn;
@@ -89,10 +90,12 @@ pub(crate) struct StreamsGroup {
     /// Runs while the first assignment waits for more members.
     initial_delay: Option<Timer>,
     planned: Option<Planned>,
-    offsets: BTreeMap<Arc<str>, TaskOffsets>,
+    /// By member id. The values are shared with snapshots.
+    offsets: BTreeMap<Arc<str>, Arc<TaskOffsets>>,
     /// Rises when the tasks of a member with an endpoint change.
     endpoint_epoch: i32,
     shutdown: Option<Arc<str>>,
+    pub(crate) job: JobSlot,
 }
 
 impl StreamsGroup {
@@ -106,6 +109,17 @@ impl StreamsGroup {
             offsets: BTreeMap::new(),
             endpoint_epoch: 0,
             shutdown: None,
+            job: JobSlot::default(),
+        }
+    }
+
+    /// Returns a group with only the parts that the assignor reads. It costs a few pointers for
+    /// each member.
+    pub(super) fn snapshot(&self) -> Self {
+        Self {
+            state: self.state.clone(),
+            offsets: self.offsets.clone(),
+            ..Self::new(Arc::clone(&self.id))
         }
     }
 
@@ -186,7 +200,7 @@ impl StreamsGroup {
     }
 
     pub(super) fn task_offsets(&self, member_id: &str) -> Option<&TaskOffsets> {
-        self.offsets.get(member_id)
+        self.offsets.get(member_id).map(|offsets| &**offsets)
     }
 
     /// Returns the plan for the topology's topics, and their hash. Both are computed again when the
@@ -240,7 +254,7 @@ impl StreamsGroup {
         self.endpoint_epoch = notes.endpoint_epoch;
         self.shutdown = notes.shutdown;
         if let Some(offsets) = notes.offsets {
-            self.offsets.insert(notes.member_id, offsets);
+            self.offsets.insert(notes.member_id, Arc::new(offsets));
         }
     }
 
@@ -265,29 +279,39 @@ impl StreamsGroup {
                 .is_due(&mut self.initial_delay, entry, turn.now.monotonic_ms)
     }
 
-    /// Returns the records of the first assignment, after the initial rebalance delay.
+    /// Returns the records of the first assignment, after the initial rebalance delay. There are
+    /// none for a large one, whose job starts after the next heartbeat.
     pub(crate) fn first_assignment(
         &self,
         surroundings: &mut Surroundings<'_>,
     ) -> Vec<CoordinatorRecord<'static>> {
-        if self.is_empty() {
-            return Vec::new();
-        }
-        let Some(topology) = self.state.topology.clone() else {
-            return Vec::new();
-        };
-        let Ok((plan, _)) = self.plan_topics(&topology, surroundings) else {
+        let Some((terms, plan)) = self.terms_and_plan(surroundings) else {
             return Vec::new();
         };
 
+        let mut draft = self.draft();
+        draft.assign_if_due(self, surroundings, &terms, &plan);
+        draft.records
+    }
+
+    /// Returns the settings and the tasks for an assignment outside a heartbeat; `None` if the
+    /// group has no members or no usable topology.
+    pub(super) fn terms_and_plan(
+        &self,
+        surroundings: &mut Surroundings<'_>,
+    ) -> Option<(Terms, Arc<TopicPlan>)> {
+        if self.is_empty() {
+            return None;
+        }
+
+        let topology = self.state.topology.as_deref()?;
+        let (plan, _) = self.plan_topics(topology, surroundings).ok()?;
         let terms = Terms::of(
             &self.id,
             &surroundings.settings.streams,
             surroundings.cluster,
         );
-        let mut draft = self.draft();
-        draft.assign_if_due(self, surroundings, &terms, &plan);
-        draft.records
+        Some((terms, plan))
     }
 
     /// A record of this group is in the log: the deadlines follow it.

@@ -151,10 +151,17 @@ impl StreamsGroup {
         let waits = is_first || self.waits_for_members();
         if has_restarted && !waits {
             // The successor's tasks must not run in an epoch in which the dead member had them.
-            draft.assign(self, &terms, &plan, surroundings.now.wall_ms);
+            if draft.is_assignment_large(surroundings, &terms, &plan) {
+                draft.carry_targets_over(&request.member_id);
+            } else {
+                draft.assign(self, &terms, &plan, surroundings.now);
+            }
         }
-        // `assign_if_due` returns false if an assignment has to wait for the assignment interval.
-        let is_delayed = waits || !draft.assign_if_due(self, surroundings, &terms, &plan);
+        let delay = if waits {
+            Some(Status::delayed())
+        } else {
+            draft.assign_if_due(self, surroundings, &terms, &plan)
+        };
         draft.reconcile(&request.member_id, owned.as_ref())?;
 
         let notes = self.notes_after(request, &draft, &member, offsets, surroundings, &plan)?;
@@ -168,7 +175,7 @@ impl StreamsGroup {
         let profile = &member.profile;
         let statuses = [
             stale_topology(profile, &topology),
-            is_delayed.then(Status::delayed),
+            delay,
             plan.problem.clone(),
             notes.shutdown.as_deref().map(Status::shutdown),
             missing_tags(context, profile, &terms),

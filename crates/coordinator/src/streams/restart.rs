@@ -10,10 +10,10 @@
 
 use std::sync::Arc;
 
-use klamm_protocol::messages::StreamsGroupHeartbeatRequest;
+use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupMetadataValue};
 
 use super::draft::Draft;
-use super::member::{JOINING_EPOCH, Member};
+use super::member::{JOINING_EPOCH, Member, Tasks};
 use super::{record, tags};
 
 impl Draft<'_> {
@@ -59,5 +59,35 @@ impl Draft<'_> {
             }
         }
         Some(successor)
+    }
+
+    /// Makes the stored targets those of the present epoch, so that a successor in a large group
+    /// gets its tasks in a new epoch without waiting for a job. Another epoch begins for that job.
+    pub(super) fn carry_targets_over(&mut self, successor_id: &str) {
+        let Some(successor) = self.state.members.get(successor_id) else {
+            return;
+        };
+
+        // The process may have restarted with another version. So it takes on no further active
+        // task before the assignor has run, and keeps only those that its version has.
+        let mut target = Tasks::clone(&self.state.target(successor_id));
+        target
+            .active
+            .retain(|task| successor.assigned.active.contains_key(task));
+        for tasks in [&mut target.active, &mut target.standby, &mut target.warmup] {
+            tasks.retain(|(subtopology, _)| successor.can_run(subtopology));
+        }
+        self.write(record::target(self.group_id, successor_id, &target));
+
+        // The assignor has not run, so its interval does not start again.
+        let epoch = self.state.group.epoch;
+        let assigned_ms = self.state.assigned_ms;
+        self.write(record::target_epoch(self.group_id, epoch, assigned_ms));
+
+        let next = StreamsGroupMetadataValue {
+            epoch: epoch + 1,
+            ..self.state.group.clone()
+        };
+        self.write(record::group(self.group_id, next));
     }
 }

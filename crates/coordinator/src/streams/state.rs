@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use klamm_protocol::coordinator_record::{GroupKey, GroupValue};
 use klamm_protocol::messages::{StreamsGroupMetadataValue, StreamsGroupTopologyValue};
 
@@ -28,7 +29,7 @@ pub(crate) struct StoredStreamsGroup {
     /// When the target assignment was computed, by the wall clock; 0 where the next may follow at once.
     pub(crate) assigned_ms: i64,
     /// By member id.
-    pub(crate) targets: BTreeMap<Arc<str>, Arc<Tasks>>,
+    pub(crate) targets: OrdMap<Arc<str>, Arc<Tasks>>,
 }
 
 impl Default for StoredStreamsGroup {
@@ -47,7 +48,7 @@ impl Default for StoredStreamsGroup {
             static_members: BTreeMap::new(),
             assignment_epoch: FIRST_EPOCH,
             assigned_ms: 0,
-            targets: BTreeMap::new(),
+            targets: OrdMap::new(),
         }
     }
 }

@@ -50,6 +50,14 @@ impl Status {
         }
     }
 
+    /// Has the code of [`Self::delayed`], since a member only has to wait in both cases.
+    pub(super) fn being_computed() -> Self {
+        Self {
+            detail: "The assignment is being computed.".to_owned(),
+            ..Self::delayed()
+        }
+    }
+
     pub(super) fn missing_client_tags(tags: &[&str]) -> Self {
         let detail = format!(
             "Client tags that standby tasks are assigned by are missing: {}.",

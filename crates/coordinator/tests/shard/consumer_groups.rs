@@ -9,7 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_coordinator::{
-    Answer, ConsumerGroupSettings, GroupJob, GroupSettings, Ranged, Response, Shard, Step,
+    Answer, ConsumerGroupSettings, GroupJob, GroupSettings, MigrationPolicy, Ranged, Response,
+    Shard, Step,
 };
 use klamm_metadata::MetadataRecord;
 use klamm_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -138,6 +139,10 @@ impl World {
     }
 
     fn with_inline_work_max(inline_work_max: usize) -> Self {
+        Self::with(inline_work_max, MigrationPolicy::Bidirectional)
+    }
+
+    fn with(inline_work_max: usize, migration_policy: MigrationPolicy) -> Self {
         let range = |default| Ranged {
             default,
             min: 0,
@@ -146,6 +151,7 @@ impl World {
         let consumer = ConsumerGroupSettings {
             session_timeout_ms: range(SESSION_MS as i32),
             assignment_interval_ms: range(500),
+            migration_policy,
             ..ConsumerGroupSettings::default()
         };
         let settings = GroupSettings {
@@ -337,6 +343,7 @@ impl World {
             self.driver.shard.heartbeat(&context, &request)
         };
         self.drive(index, step, events);
+        self.jobs.extend(self.driver.take_assignment_job());
     }
 
     fn subscription(&self, member: &Member) -> Vec<u8> {
@@ -670,4 +677,91 @@ fn a_job_is_discarded_after_a_reload_or_the_replacement_of_a_static_member() {
         assert_eq!(world.driver.log.len(), logged);
         world.settle();
     }
+}
+
+#[test]
+fn a_classic_member_of_a_large_group_rejoins_for_the_result_of_a_job() {
+    let classic = FIRST_CLASSIC;
+    let mut world = World::with_inline_work_max(0);
+    world.run(Op::Beat { member: 0 });
+    world.run(Op::FinishJobs);
+    world.run(Op::Beat { member: 0 });
+
+    // The member gets an id, joins and syncs while the job runs.
+    (0..3).for_each(|_| world.run(Op::Beat { member: classic }));
+    let joined = world.members[classic].clone();
+    assert_eq!(world.jobs.len(), 1);
+    assert!(joined.owned.is_empty() && !joined.has_to_join && !joined.has_to_sync);
+
+    world.run(Op::FinishJobs);
+    for _ in 0..4 {
+        world.run(Op::Beat { member: 0 });
+        world.run(Op::Beat { member: classic });
+    }
+    let member = &world.members[classic];
+    assert_eq!(member.id, joined.id, "the member was not fenced");
+    assert!(member.epoch > joined.epoch && !member.owned.is_empty());
+    assert!(world.jobs.is_empty());
+}
+
+#[test]
+fn a_classic_heartbeat_starts_the_job_that_was_not_due_at_the_join() {
+    let classic = FIRST_CLASSIC;
+    let mut world = World::with_inline_work_max(0);
+    world.run(Op::Advance { ms: 1_000 });
+    world.run(Op::Beat { member: 0 });
+    world.run(Op::FinishJobs);
+    (0..3).for_each(|_| world.run(Op::Beat { member: classic }));
+    assert!(world.jobs.is_empty(), "the assignment interval lasts");
+
+    world.run(Op::Advance { ms: 1_000 });
+    world.run(Op::Beat { member: classic });
+    assert_eq!(world.jobs.len(), 1);
+    world.settle();
+}
+
+#[test]
+fn a_classic_member_gets_the_partitions_of_the_last_consumer_without_a_downgrade() {
+    let mut world = World::with(usize::MAX, MigrationPolicy::Upgrade);
+    let partition_count = |world: &World| -> usize {
+        let owned = world.members[FIRST_CLASSIC].owned.values();
+        owned.map(BTreeSet::len).sum()
+    };
+    let run_rounds = |world: &mut World, members: &[usize]| {
+        for _ in 0..10 {
+            world.run(Op::Advance { ms: 1_000 });
+            for &member in members {
+                world.run(Op::Beat { member });
+            }
+            world.run(Op::FinishJobs);
+        }
+    };
+    run_rounds(&mut world, &[0, FIRST_CLASSIC]);
+    assert!((1..3).contains(&partition_count(&world)));
+
+    world.run(Op::Leave {
+        member: 0,
+        is_for_good: true,
+    });
+    run_rounds(&mut world, &[FIRST_CLASSIC]);
+    assert_eq!(partition_count(&world), 3);
+}
+
+/// The broker does not know a classic member's permissions when it starts the job.
+#[test]
+fn a_classic_member_starts_no_regular_expression_lookup() {
+    let classic = FIRST_CLASSIC;
+    let mut world = World::with_inline_work_max(0);
+    world.run(Op::Resubscribe {
+        member: 0,
+        topics: 3,
+    });
+    world.jobs.clear();
+    (0..3).for_each(|_| world.run(Op::Beat { member: classic }));
+    world.run(Op::FinishJobs);
+
+    (0..4).for_each(|_| world.run(Op::Beat { member: classic }));
+    assert!(world.jobs.is_empty());
+    world.run(Op::Beat { member: 0 });
+    assert_eq!(world.jobs.len(), 1, "the lookup was due");
 }

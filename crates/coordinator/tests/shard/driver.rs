@@ -123,6 +123,12 @@ impl Driver {
         self.shard.take_job(group_id, member_id, self.now())
     }
 
+    /// Returns the job that a broker starts after a request of the streams or classic protocol.
+    pub(crate) fn take_assignment_job(&mut self) -> Option<GroupJob> {
+        let group_id = self.shard.take_job_candidate()?;
+        self.shard.take_assignment_job(&group_id, self.now())
+    }
+
     pub(crate) fn finish_job(&mut self, job: GroupJob, events: &mut Vec<Event>) {
         let step = self.shard.finish_job(job.run(&|_| true), self.now());
         self.drive(step, events);

@@ -7,7 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use klamm_coordinator::{Answer, GroupSettings, Ranged, Response, Shard, StreamsGroupSettings};
+use klamm_coordinator::{
+    Answer, GroupJob, GroupSettings, Ranged, Response, Shard, StreamsGroupSettings,
+};
 use klamm_metadata::MetadataRecord;
 use klamm_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use klamm_protocol::messages::streams_group_heartbeat_request::{
@@ -51,6 +53,7 @@ enum Op {
         ms: i64,
     },
     Grow,
+    FinishJobs,
     Hold,
     Release,
     FailNextAppend,
@@ -67,6 +70,7 @@ fn op() -> impl Strategy<Value = Op> {
         1 => member.prop_map(|member| Op::Crash { member }),
         3 => prop_oneof![Just(1), Just(1_000), Just(6_000), Just(12_000)].prop_map(|ms| Op::Advance { ms }),
         1 => Just(Op::Grow),
+        5 => Just(Op::FinishJobs),
         1 => Just(Op::Hold),
         3 => Just(Op::Release),
         1 => Just(Op::FailNextAppend),
@@ -100,10 +104,16 @@ struct World {
     asks_for_help: bool,
     /// How often each process has started again.
     restarts: BTreeMap<&'static str, usize>,
+    /// Running jobs, also those of shards that were unloaded since.
+    jobs: Vec<GroupJob>,
 }
 
 impl World {
     fn new() -> Self {
+        Self::with_inline_work_max(GroupSettings::default().inline_work_max)
+    }
+
+    fn with_inline_work_max(inline_work_max: usize) -> Self {
         let range = |default| Ranged {
             default,
             min: 0,
@@ -118,6 +128,7 @@ impl World {
         };
         let settings = GroupSettings {
             streams,
+            inline_work_max,
             ..GroupSettings::default()
         };
         let driver = Driver::new(settings.clone());
@@ -130,6 +141,7 @@ impl World {
             steps: 0,
             asks_for_help: false,
             restarts: BTreeMap::new(),
+            jobs: Vec::new(),
         };
         for (topic, name) in [SOURCE, CHANGELOG].into_iter().enumerate() {
             let record = TopicRecord {
@@ -180,6 +192,11 @@ impl World {
             Op::Crash { member } => self.members[member] = self.newcomer(),
             Op::Advance { ms } => self.driver.advance(ms, &mut events),
             Op::Grow => self.grow(),
+            Op::FinishJobs => {
+                for job in self.jobs.drain(..) {
+                    self.driver.finish_job(job, &mut events);
+                }
+            }
             Op::Hold => self.driver.holds_commits = true,
             Op::Release => {
                 self.driver.holds_commits = false;
@@ -225,13 +242,14 @@ impl World {
         .into()
     }
 
-    /// Lets these members send a heartbeat each second.
+    /// Lets these members send a heartbeat each second. Jobs finish within that second.
     fn beat_for(&mut self, seconds: usize, members: &[usize]) {
         for _ in 0..seconds {
             self.run(Op::Advance { ms: 1_000 });
             members
                 .iter()
                 .for_each(|&member| self.run(Op::Beat { member }));
+            self.run(Op::FinishJobs);
         }
     }
 
@@ -265,6 +283,7 @@ impl World {
             .streams_group_heartbeat(&context, &request);
         self.members[index].waits_for = Some(self.driver.last_request());
         self.driver.drive(step, events);
+        self.jobs.extend(self.driver.take_assignment_job());
     }
 
     fn leave(&mut self, index: usize, is_for_good: bool, events: &mut Vec<Event>) {
@@ -621,6 +640,103 @@ fn the_task_of_a_dead_member_goes_to_its_standby() {
 }
 
 #[test]
+fn a_job_assigns_the_tasks_of_a_large_group_after_the_initial_delay() {
+    const ASSIGNMENT_DELAYED: i8 = 5;
+    for asks_for_help in [false, true] {
+        let mut world = World {
+            asks_for_help,
+            ..World::with_inline_work_max(0)
+        };
+        world.run(Op::Beat { member: 0 });
+        assert!(world.jobs.is_empty());
+
+        world.run(Op::Advance { ms: 1_000 });
+        for _ in 0..2 {
+            world.run(Op::Beat { member: 0 });
+            assert_eq!(world.jobs.len(), 1);
+            assert!(world.members[0].active.is_empty());
+            assert!(world.members[0].statuses.contains(&ASSIGNMENT_DELAYED));
+        }
+
+        world.run(Op::FinishJobs);
+        world.run(Op::Beat { member: 0 });
+        assert_eq!(world.members[0].active.len(), 3);
+        assert!(!world.members[0].statuses.contains(&ASSIGNMENT_DELAYED));
+        assert!(world.jobs.is_empty());
+    }
+}
+
+#[test]
+fn a_large_group_is_assigned_although_members_join_and_leave_during_every_job() {
+    let assignment_epoch = |world: &World| {
+        let group = world.driver.shard.describe_streams_group(GROUP);
+        group.assignment_epoch
+    };
+    let join = Op::Beat { member: 3 };
+    let leave = Op::Leave {
+        member: 3,
+        is_for_good: true,
+    };
+
+    let mut world = World::with_inline_work_max(0);
+    world.run(Op::Beat { member: 0 });
+    for meanwhile in [&join, &leave, &join, &leave] {
+        world.run(Op::Advance { ms: 1_000 });
+        world.run(Op::Beat { member: 0 });
+        world.run(meanwhile.clone());
+
+        let before = assignment_epoch(&world);
+        world.run(Op::FinishJobs);
+        assert!(assignment_epoch(&world) > before);
+    }
+    world.settle();
+}
+
+#[test]
+fn a_streams_job_is_discarded_after_a_reload_or_the_replacement_of_a_static_member() {
+    let reload = vec![Op::Restart {
+        loses_uncommitted: false,
+    }];
+    let replacement = vec![
+        Op::Leave {
+            member: 2,
+            is_for_good: false,
+        },
+        Op::Beat { member: 2 },
+    ];
+    for meanwhile in [reload, replacement] {
+        let mut world = World::with_inline_work_max(0);
+        world.beat_for(3, &[2]);
+        world.run(Op::Beat { member: 0 });
+        meanwhile.into_iter().for_each(|op| world.run(op));
+        assert_eq!(world.jobs.len(), 1);
+
+        let logged = world.driver.log.len();
+        world.run(Op::FinishJobs);
+        assert_eq!(world.driver.log.len(), logged);
+        world.settle();
+    }
+}
+
+#[test]
+fn a_restarted_process_of_a_large_group_has_its_tasks_in_a_new_epoch_before_the_job_ends() {
+    let mut world = World {
+        asks_for_help: true,
+        ..World::with_inline_work_max(0)
+    };
+    world.beat_for(8, &[0, 1, 2, 3]);
+    let dead = world.members[3].clone();
+    assert!(!dead.active.is_empty());
+
+    world.run(Op::Crash { member: 3 });
+    world.run(Op::Beat { member: 3 });
+    assert_eq!(world.members[3].active, dead.active);
+    assert!(world.members[3].epoch > dead.epoch);
+    assert_eq!(world.jobs.len(), 1);
+    world.settle();
+}
+
+#[test]
 fn a_task_runs_once_whatever_happens() {
     run_random_operations(12);
 }
@@ -637,10 +753,13 @@ fn run_random_operations(cases: u32) {
         ..ProptestConfig::with_cases(cases)
     };
     proptest!(config, |(ops in prop::collection::vec(op(), 1..120), asks_for_help in any::<bool>())| {
-        let mut world = World { asks_for_help, ..World::new() };
-        for op in ops {
-            world.run(op);
+        // All assignments are computed by jobs, or none.
+        for inline_work_max in [0, usize::MAX] {
+            let mut world = World { asks_for_help, ..World::with_inline_work_max(inline_work_max) };
+            for op in &ops {
+                world.run(op.clone());
+            }
+            world.settle();
         }
-        world.settle();
     });
 }

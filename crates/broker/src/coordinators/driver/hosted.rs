@@ -477,14 +477,36 @@ impl<M: Machine> HostedState<M> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use klamm_coordinator::{EndMarker, GroupSettings, RequestContext, Response, Shard};
 
     use super::*;
+    use crate::environment::{Executors, TaskMaker};
     use crate::replicas::partition::tests::{environment, led_partition};
 
-    /// Returns a loaded group coordinator, and the pending answer to an abort marker that it wrote at offset 0.
-    fn aborting() -> (Arc<Hosted<Shard>>, oneshot::Receiver<Response>) {
-        let environment = environment();
+    /// Keeps the work for other threads, so that a test can run it piece by piece.
+    #[derive(Default)]
+    struct HeldWork {
+        tasks: Mutex<Vec<(TaskThread, TaskMaker)>>,
+        jobs: Mutex<Vec<Box<dyn FnOnce() + Send>>>,
+    }
+
+    impl Executors for HeldWork {
+        fn workers(&self) -> usize {
+            1
+        }
+
+        fn spawn(&self, thread: TaskThread, task: TaskMaker) {
+            self.tasks.lock().push((thread, task));
+        }
+
+        fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+            self.jobs.lock().push(work);
+        }
+    }
+
+    /// Returns a group coordinator that has loaded an empty log.
+    fn loaded(environment: Environment) -> Arc<Hosted<Shard>> {
         let now = moment(&environment);
         let hosted = Arc::new(Hosted::<Shard>::new(
             led_partition(Shard::TOPIC),
@@ -498,7 +520,13 @@ mod tests {
         Machine::start_loading(&mut shard, hosted.leader_epoch());
         Machine::finish_loading(&mut shard, 0, now);
         hosted.loaded(shard);
+        hosted
+    }
 
+    /// Returns a loaded group coordinator, and the pending answer to an abort marker that it wrote at offset 0.
+    fn aborting() -> (Arc<Hosted<Shard>>, oneshot::Receiver<Response>) {
+        let hosted = loaded(environment());
+        let now = moment(&hosted.environment);
         let marker = EndMarker {
             producer_id: 7,
             producer_epoch: 0,
@@ -520,6 +548,35 @@ mod tests {
             panic!("the marker must wait for the follower");
         };
         (hosted, answer)
+    }
+
+    #[test]
+    fn a_job_is_finished_on_a_worker_and_not_on_its_helper_thread() {
+        fn finish(_: &mut Shard, done: oneshot::Sender<()>, _: Moment) -> Step<'static, Shard> {
+            done.send(()).unwrap();
+            klamm_coordinator::Step::default().into()
+        }
+
+        let held = Arc::new(HeldWork::default());
+        let hosted = loaded(Environment {
+            executors: held.clone(),
+            ..environment()
+        });
+        let (done, mut finished) = oneshot::channel::<()>();
+        hosted.offload(|_, _| Some(move || done), finish);
+
+        let job = held
+            .jobs
+            .lock()
+            .pop()
+            .expect("the job is on a helper thread");
+        job();
+        assert!(finished.try_recv().is_err());
+
+        let (thread, task) = held.tasks.lock().pop().expect("the result is handed on");
+        assert_eq!(thread, TaskThread::Worker(0));
+        assert_eq!(task().now_or_never(), Some(()));
+        assert!(finished.try_recv().is_ok());
     }
 
     #[test]
