@@ -38,17 +38,20 @@ pub(crate) fn keep(
             .set_size(wanted)
             .map(|()| true)
     } else if size < wanted - wanted / 8 && space.usable_bytes >= 2 * wanted - size {
-        grow(&*disk.open(&path, access)?, wanted).map(|()| true)
+        let file = disk.open(&path, access)?;
+        file.allocate(wanted)
+            .or_else(|error| fill_instead(&*file, wanted, error))
+            .map(|()| true)
     } else {
         Ok(size > 0)
     }
 }
 
-/// Grows the file towards `wanted` bytes, by writing if the file system lacks `fallocate`.
-fn grow(file: &dyn File, wanted: u64) -> io::Result<()> {
-    match file.allocate(wanted) {
-        Err(error) if !is_full(&error) => {}
-        allocated => return allocated,
+/// Grows the file towards `wanted` bytes by writing, after `fallocate` has failed with `error`. Some file systems
+/// lack that call.
+fn fill_instead(file: &dyn File, wanted: u64, error: io::Error) -> io::Result<()> {
+    if is_full(&error) {
+        return Err(error);
     }
 
     // Zeros would occupy no space on a file system that compresses.
@@ -279,46 +282,13 @@ mod tests {
 
     use super::*;
 
-    #[derive(Debug)]
-    struct FileWithoutFallocate(Box<dyn File>);
-
-    impl File for FileWithoutFallocate {
-        fn allocate(&self, _size: u64) -> io::Result<()> {
-            Err(io::ErrorKind::Unsupported.into())
-        }
-
-        fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-            self.0.read_at(buffer, position)
-        }
-
-        fn write_vectored_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-            self.0.write_vectored_at(parts, position)
-        }
-
-        fn size(&self) -> io::Result<u64> {
-            self.0.size()
-        }
-
-        fn set_size(&self, size: u64) -> io::Result<()> {
-            self.0.set_size(size)
-        }
-
-        fn sync_data(&self) -> io::Result<()> {
-            self.0.sync_data()
-        }
-
-        fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-            None
-        }
-    }
-
     #[test]
     fn without_fallocate_the_reserve_is_written_in_steps() {
         let disk = SimulatedDisk::seeded(1);
-        let file = FileWithoutFallocate(disk.open(Path::new("/reserve"), Access::Create).unwrap());
+        let file = disk.open(Path::new("/reserve"), Access::Create).unwrap();
         let wanted = FILL_BYTES_MAX + 1000;
         for expected in [FILL_BYTES_MAX, wanted] {
-            grow(&file, wanted).unwrap();
+            fill_instead(&*file, wanted, io::ErrorKind::Unsupported.into()).unwrap();
             assert_eq!(file.size().unwrap(), expected);
         }
 

@@ -88,6 +88,7 @@ pub(crate) mod produce;
 mod produce_from_mirror;
 mod produce_in_transaction;
 mod produce_later;
+mod produce_partition;
 mod produce_refusal;
 pub(crate) mod push_telemetry;
 pub(crate) mod relay_pointers;
