@@ -161,7 +161,7 @@ pub(crate) fn all() -> Vec<Scenario> {
     all.extend([end_to_end::scenario(), cold_reader::scenario()]);
     all.extend(recompress::scenarios());
     all.extend([transactions::scenario(), rebalance::scenario()]);
-    all.push(tls::scenario());
+    all.extend(tls::scenarios());
     all.push(tiered::scenario());
     all.extend([
         start::scenario(),

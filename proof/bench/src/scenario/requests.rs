@@ -4,7 +4,7 @@ use super::Goal::AtLeast;
 use super::{Figures, Metric, Scenario, Stage};
 use crate::failure::Result;
 use crate::load::ProduceLoad;
-use crate::target::Target;
+use crate::target::{Node, Target};
 use crate::wire::{BatchShape, PreparedBatch};
 
 const VALUE_BYTES: usize = 100;
@@ -37,19 +37,23 @@ fn scenario(name: &'static str, connections: usize, depth: usize) -> Scenario {
             Metric::new("requests/s"),
         ],
         rounds_max: u32::MAX,
-        run: Box::new(move |stage| run(stage, connections, depth)),
+        run: Box::new(move |stage| measure(stage, &*stage.node()?, connections, depth)),
     }
 }
 
-fn run(stage: &Stage<'_>, connections: usize, depth: usize) -> Result<Figures> {
-    let node = stage.node()?;
+pub(super) fn measure(
+    stage: &Stage<'_>,
+    node: &Node,
+    connections: usize,
+    depth: usize,
+) -> Result<Figures> {
     let batch = PreparedBatch::new(BatchShape::single(VALUE_BYTES));
     let load = ProduceLoad {
         depth,
         ..ProduceLoad::new(batch, connections)
     };
-    stage.with_topic(&node, PARTITIONS, &[], |topic| {
-        let reading = load.measure(&node, topic, stage.warm_up(), stage.counted())?;
+    stage.with_topic(node, PARTITIONS, &[], |topic| {
+        let reading = load.measure(node, topic, stage.warm_up(), stage.counted())?;
         let per_second = reading.requests / reading.seconds;
         Ok(Figures::of(
             &reading,
