@@ -2,9 +2,12 @@
 //!
 //! Requests and responses have separate parts of the budget, so that slow readers cannot stop producers.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::coop::unconstrained;
 
 /// Requests get one part in so many of the memory limit, and so do responses. The rest is left for their copies,
 /// the node's state, socket buffers and the page cache.
@@ -29,6 +32,12 @@ pub(crate) struct MemoryBudget {
 pub(crate) struct MemoryPool {
     free_bytes: Arc<Semaphore>,
     total_bytes: usize,
+}
+
+/// Bytes that are in use, whether or not their pool had them. Dropping this returns them.
+pub(crate) struct Claim {
+    /// A place in the pool's queue, which collects bytes as they become free without being polled.
+    _turn: Pin<Box<dyn Future<Output = ()>>>,
 }
 
 impl MemoryBudget {
@@ -78,6 +87,18 @@ impl MemoryPool {
             .ok()
     }
 
+    /// Counts `bytes` that are in use already. It never waits, but later reservations wait for what the pool lacks.
+    pub(crate) fn claim(&self, bytes: usize) -> Claim {
+        // A task that has used up its time slice would otherwise yield before it joins the queue.
+        let reservation = unconstrained(self.reserve(bytes));
+        let mut turn = Box::pin(async move {
+            let _reserved = reservation.await;
+            std::future::pending::<()>().await;
+        });
+        let _ = turn.as_mut().now_or_never();
+        Claim { _turn: turn }
+    }
+
     /// True while any reservation waits, since it takes all free bytes as a part of itself.
     pub(crate) fn is_used_up(&self) -> bool {
         self.free_bytes.available_permits() == 0
@@ -90,8 +111,6 @@ impl MemoryPool {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
-
     use super::*;
 
     #[test]
@@ -117,5 +136,18 @@ mod tests {
         drop(first);
         assert!(large.now_or_never().is_some());
         assert!(!pool.is_used_up());
+    }
+
+    #[test]
+    fn a_claim_takes_the_bytes_that_it_lacks_as_they_become_free() {
+        let pool = MemoryPool::new(100).unwrap();
+        let first = pool.try_reserve(80).unwrap();
+        let claim = pool.claim(70);
+        assert!(pool.is_used_up());
+
+        drop(first);
+        assert_eq!(pool.free_bytes.available_permits(), 30);
+        drop(claim);
+        assert_eq!(pool.free_bytes.available_permits(), 100);
     }
 }

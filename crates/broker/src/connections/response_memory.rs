@@ -4,8 +4,11 @@
 //! dropped, and its request is handled again when its size has been reserved. Small responses never wait, and
 //! neither do fetches, whose records stay in their files.
 //!
-//! Only a connection's last request can wait. Its earlier responses still leave and free their bytes, so a waiting
-//! connection depends only on clients that read.
+//! Other large responses cannot be built twice, such as that of a join. They never wait, but they count until they
+//! are sent, so that descriptions wait for them.
+//!
+//! The responses before a waiting one still leave and free their bytes, and those behind it lose their reservations
+//! when the send queue is empty. So a waiting connection depends only on clients that read.
 
 use std::cell::RefCell;
 use std::pin::Pin;
@@ -21,7 +24,7 @@ use tokio::time::{Instant, Sleep, sleep};
 use crate::broker::Broker;
 use crate::handlers::dispatch;
 use crate::limits::UNCOUNTED_REQUEST_BYTES_MAX;
-use crate::memory_budget::MemoryPool;
+use crate::memory_budget::{Claim, MemoryPool};
 use crate::response::{HandlerResult, LaterResponse, Outcome, Response};
 use crate::security::peer::{ListenerRole, Peer};
 
@@ -48,6 +51,9 @@ const REPEATABLE: &[ApiKey] = &[
     ApiKey::ListTransactions,
 ];
 
+/// The requests of the data path, whose responses hold no records in memory. They skip the cost of being counted.
+const UNCOUNTED: &[ApiKey] = &[ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetch];
+
 /// A client holds memory that others wait for, and does not read.
 #[derive(Debug, thiserror::Error)]
 #[error("it does not read a large response, while the memory for responses is used up")]
@@ -64,6 +70,8 @@ struct Reservations {
     /// Those of the responses that are built. They end together, since the send queue frees its memory only when
     /// it is empty.
     held: RefCell<Vec<OwnedSemaphorePermit>>,
+    /// Those of the responses that could not wait. They end with `held`.
+    claims: RefCell<Vec<Claim>>,
 }
 
 impl ResponseMemory {
@@ -78,6 +86,7 @@ impl ResponseMemory {
             reservations: Rc::new(Reservations {
                 pool,
                 held: RefCell::default(),
+                claims: RefCell::default(),
             }),
             next_check: None,
         }
@@ -92,24 +101,65 @@ impl ResponseMemory {
         outcome: Outcome,
     ) -> Outcome {
         let is_of = |api: &ApiKey| frame.starts_with(&api.as_i16().to_be_bytes());
-        // The copy of a large request would hold memory itself while it waits.
-        if frame.len() > UNCOUNTED_REQUEST_BYTES_MAX || !REPEATABLE.iter().any(is_of) {
+        if UNCOUNTED.iter().any(is_of) {
             return outcome;
         }
+        // The copy of a large request would hold memory itself while it waits.
+        if frame.len() > UNCOUNTED_REQUEST_BYTES_MAX || !REPEATABLE.iter().any(is_of) {
+            return self.count(outcome);
+        }
 
-        let first: LaterResponse = match outcome {
-            Outcome::Respond(response) if !self.reservations.try_add(&response) => {
-                Box::pin(std::future::ready(Ok(response)))
+        self.admit_repeatable(outcome, || {
+            let broker = broker.clone();
+            let peer = peer.clone();
+            let frame = frame.to_vec();
+            move |received_at: Instant| {
+                dispatch::handle_admitted(&broker, &peer, &frame, received_at)
             }
-            Outcome::BlocksConnection(later) => later,
-            admitted => return admitted,
-        };
-        let broker = broker.clone();
-        let peer = peer.clone();
-        let frame = frame.to_vec();
-        let repeat =
-            move |received_at| dispatch::handle_admitted(&broker, &peer, &frame, received_at);
-        Outcome::BlocksConnection(self.when_reserved(first, repeat))
+        })
+    }
+
+    /// `copy_request` returns a function that handles the request again. A response that can leave at once needs none.
+    fn admit_repeatable<R: FnOnce(Instant) -> HandlerResult + 'static>(
+        &self,
+        outcome: Outcome,
+        copy_request: impl FnOnce() -> R,
+    ) -> Outcome {
+        match outcome {
+            Outcome::Respond(response) if !self.reservations.try_add(&response) => {
+                let first: LaterResponse = Box::pin(std::future::ready(Ok(response)));
+                Outcome::BlocksConnection(self.when_reserved(first, copy_request()))
+            }
+            Outcome::BlocksConnection(first) => {
+                Outcome::BlocksConnection(self.when_reserved(first, copy_request()))
+            }
+            Outcome::Later(first) => Outcome::Later(self.when_reserved(first, copy_request())),
+            admitted => admitted,
+        }
+    }
+
+    /// Counts the response of a request that cannot be handled again, without delaying it.
+    fn count(&self, outcome: Outcome) -> Outcome {
+        match outcome {
+            Outcome::Respond(response) => {
+                self.reservations.claim(&response);
+                Outcome::Respond(response)
+            }
+            Outcome::Later(later) => Outcome::Later(self.count_when_built(later)),
+            Outcome::BlocksConnection(later) => {
+                Outcome::BlocksConnection(self.count_when_built(later))
+            }
+            Outcome::Last(_) | Outcome::Silent => outcome,
+        }
+    }
+
+    fn count_when_built(&self, later: LaterResponse) -> LaterResponse {
+        let reservations = self.reservations.clone();
+        Box::pin(async move {
+            let response = later.await?;
+            reservations.claim(&response);
+            Ok(response)
+        })
     }
 
     fn when_reserved(
@@ -138,6 +188,7 @@ impl ResponseMemory {
 
     /// Frees the reservations. Call it when the connection's send queue is empty.
     pub(super) fn release(&mut self) {
+        self.reservations.claims.borrow_mut().clear();
         self.reservations.held.borrow_mut().clear();
         self.next_check = None;
     }
@@ -148,7 +199,7 @@ impl ResponseMemory {
         cx: &mut Context<'_>,
         last_active: Instant,
     ) -> Result<(), NotReading> {
-        if self.reservations.held.borrow().is_empty() {
+        if self.reservations.is_empty() {
             return Ok(());
         }
 
@@ -166,6 +217,18 @@ impl ResponseMemory {
 }
 
 impl Reservations {
+    fn is_empty(&self) -> bool {
+        self.held.borrow().is_empty() && self.claims.borrow().is_empty()
+    }
+
+    /// Counts a response that is queued whether or not memory is free.
+    fn claim(&self, response: &Response) {
+        if response.bytes.len() > UNCOUNTED_BYTES_MAX {
+            let claim = self.pool.claim(response.bytes.len());
+            self.claims.borrow_mut().push(claim);
+        }
+    }
+
     /// Returns whether the response may be queued now.
     fn try_add(&self, response: &Response) -> bool {
         if response.bytes.len() <= UNCOUNTED_BYTES_MAX {
@@ -202,8 +265,24 @@ mod tests {
         memory.when_reserved(first, move |_| Ok(Outcome::Respond(response(size, 2))))
     }
 
-    fn builds(later: &mut LaterResponse) -> Option<u8> {
-        later.now_or_never().map(|built| built.unwrap().bytes[0])
+    fn later(size: usize) -> Outcome {
+        Outcome::Later(Box::pin(std::future::ready(Ok(response(size, 1)))))
+    }
+
+    fn unblocked(outcome: Outcome) -> LaterResponse {
+        let Outcome::Later(waiting) = outcome else {
+            panic!("the connection's later requests must not wait");
+        };
+        waiting
+    }
+
+    fn describe_later(memory: &ResponseMemory, size: usize) -> LaterResponse {
+        let repeat = move |_: Instant| -> HandlerResult { Ok(Outcome::Respond(response(size, 2))) };
+        unblocked(memory.admit_repeatable(later(size), || repeat))
+    }
+
+    fn builds(waiting: &mut LaterResponse) -> Option<u8> {
+        waiting.now_or_never().map(|built| built.unwrap().bytes[0])
     }
 
     #[test]
@@ -219,5 +298,34 @@ mod tests {
         slow.release();
         assert_eq!(builds(&mut waiting), Some(2));
         assert_eq!(builds(&mut ask(&slow, 100_000)), None);
+    }
+
+    #[test]
+    fn a_later_description_waits_for_memory_but_not_for_the_response_behind_it() {
+        let pool = MemoryBudget::new(None, Some(1 << 20)).responses.unwrap();
+        let mut memory = ResponseMemory::new(pool);
+        let mut earlier = describe_later(&memory, 100_000);
+        assert_eq!(builds(&mut describe_later(&memory, 100_000)), Some(1));
+        assert_eq!(builds(&mut earlier), None);
+
+        // Nothing can be sent before the earlier response, so the send queue is empty.
+        memory.release();
+        assert_eq!(builds(&mut earlier), Some(2));
+    }
+
+    #[test]
+    fn a_response_that_cannot_be_built_again_counts_but_never_waits() {
+        let pool = MemoryBudget::new(None, Some(1 << 20)).responses.unwrap();
+        let [mut slow, mut joining, other] =
+            [pool.clone(), pool.clone(), pool].map(ResponseMemory::new);
+        assert_eq!(builds(&mut ask(&slow, 100_000)), Some(1));
+        let mut join = unblocked(joining.count(later(100_000)));
+        assert_eq!(builds(&mut join), Some(1));
+
+        slow.release();
+        let mut waiting = ask(&other, 100_000);
+        assert_eq!(builds(&mut waiting), None);
+        joining.release();
+        assert_eq!(builds(&mut waiting), Some(2));
     }
 }
