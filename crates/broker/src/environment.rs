@@ -14,7 +14,7 @@ use klamm_net::Network;
 use klamm_protocol::Uuid;
 use tokio::sync::oneshot;
 
-use crate::limits::Bounds;
+use crate::limits::{BLOCKING_THREADS_MAX, Bounds};
 use crate::log_level::LogLevel;
 
 /// A task of one thread.
@@ -60,8 +60,13 @@ pub trait Executors: Send + Sync {
     fn is_load_light(&self, _now: tokio::time::Instant) -> bool {
         false
     }
-    /// Returns an idle worker if a connection that has just received a request should leave its saturated one.
+    /// Returns an idle worker if an active connection or fetcher should leave its saturated one.
     fn relieving_worker(&self, _worker: usize, _connection_id: u64) -> Option<usize> {
+        None
+    }
+    /// Returns the least busy worker, and counts a new fetcher as load on it. Among equally busy workers, `number`
+    /// decides. `None` unless the workers have been compared under the present heavy load.
+    fn place_fetcher(&self, _number: usize, _now: tokio::time::Instant) -> Option<usize> {
         None
     }
     /// Runs a task on a thread. A task of an executor that has stopped is dropped.
@@ -74,9 +79,16 @@ pub trait Executors: Send + Sync {
     fn disk_threads(&self, wanted: usize) -> usize {
         wanted
     }
+    /// Returns how many jobs of [`Self::run_blocking`] can run at a time.
+    fn disk_pool_size(&self) -> usize {
+        BLOCKING_THREADS_MAX
+    }
     /// Returns the bounds that a simulation lowers.
     fn bounds(&self) -> Bounds {
-        Bounds::default()
+        Bounds {
+            follower_flushes_max: self.disk_pool_size(),
+            ..Bounds::default()
+        }
     }
     /// Returns the bytes of memory that the process may use. `None` if it has no limit, as in a simulation.
     fn memory_limit(&self) -> Option<u64> {
@@ -155,6 +167,15 @@ impl Environment {
         } else {
             number % self.executors.workers()
         })
+    }
+
+    /// Returns the new number for a connection or fetcher on `thread`, if that is a saturated worker and another one
+    /// is idle.
+    pub(crate) fn relieving_worker(&self, thread: TaskThread, connection_id: u64) -> Option<usize> {
+        let TaskThread::Worker(worker) = thread else {
+            return None;
+        };
+        self.executors.relieving_worker(worker, connection_id)
     }
 
     /// Returns the host that others dial for an advertised listener. A listener without a host gets

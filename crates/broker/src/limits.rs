@@ -21,7 +21,7 @@ pub struct Bounds {
     pub elections_per_step_max: usize,
     /// Replicas whose directories one request tells the controller. The rest waits for the next.
     pub assignments_per_request_max: usize,
-    /// Partitions that one fetcher flushes at the same time.
+    /// Partitions that one fetcher flushes at the same time. A real node uses the size of its disk pool.
     pub follower_flushes_max: usize,
     /// Fetches that a follower may have in flight on one connection. With 1, it is offered no pipeline.
     pub fetches_in_flight_max: usize,
@@ -342,7 +342,7 @@ pub(crate) const SHARE_COUNTED_GROUPS_MAX: usize = 1000;
 /// The waits of back-off that are remembered for share groups without members, at 24 bytes each.
 pub(crate) const SHARE_KEPT_WAITS_MAX: usize = 100_000;
 
-/// Helper threads that tiered storage uses at a time.
+/// Helper threads that tiered storage uses at a time. A larger disk pool gives it more in proportion.
 pub(crate) const TIER_DISK_JOBS_MAX: usize = 4;
 /// Objects of one segment that are uploaded at a time.
 pub(crate) const TIER_REQUESTS_PER_REPLICA_MAX: usize = 4;

@@ -2,7 +2,8 @@
 //! work does (docs/decisions/038-one-worker-for-a-light-load.md).
 //!
 //! Under a heavy load, connections go to the workers in turn. If the busy ones meet on a few workers, each saturated
-//! worker passes one a second to an idle worker.
+//! worker passes one a second to an idle worker. Fetchers move in the same way, and a new one starts on the least busy
+//! worker.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -27,6 +28,9 @@ const COMPARISON_MS: u64 = 1000;
 const SATURATED_PERCENT: u64 = 80;
 /// A worker is idle below this share. A connection's cost is unknown, so only an idle worker surely has room for it.
 const IDLE_PERCENT: u64 = 10;
+/// A new fetcher counts for this share until the next comparison has measured it. Otherwise all the fetchers that a
+/// failover starts would choose the same worker.
+const NEW_FETCHER_PERCENT: u64 = 25;
 const NO_WORKER: usize = usize::MAX;
 const NO_CONNECTION: u64 = u64::MAX;
 
@@ -68,6 +72,9 @@ struct Judge {
     comparison_start_ms: u64,
     /// The busy time of each worker since then.
     compared_busy: Vec<Duration>,
+    /// Each worker's busy share in the last comparison, with the fetchers that were placed since. It is empty until
+    /// the first comparison under a heavy load.
+    percents: Vec<u64>,
 }
 
 impl WorkerLoad {
@@ -118,6 +125,15 @@ impl WorkerLoad {
     pub(crate) fn relieving_worker(&self, worker: usize, connection_id: u64) -> Option<usize> {
         self.offers.get(worker)?.take(connection_id)
     }
+
+    /// Returns the worker for a new fetcher. `None` unless the workers have been compared under a heavy load.
+    pub(crate) fn place_fetcher(&self, number: usize, now: Instant) -> Option<usize> {
+        // Asking for the verdict also renews the comparison.
+        if self.is_light(now) {
+            return None;
+        }
+        self.judge.lock().place_fetcher(number)
+    }
 }
 
 impl Offer {
@@ -159,12 +175,28 @@ impl Judge {
         self.comparison_start_ms = now_ms;
         let busy = std::mem::take(&mut self.compared_busy);
         let percent = |worker: usize| busy[worker].as_millis() as u64 * 100 / elapsed_ms;
+        self.percents = if self.is_heavy {
+            (0..busy.len()).map(percent).collect()
+        } else {
+            Vec::new()
+        };
+
         let mut idle = (0..busy.len()).filter(|worker| percent(*worker) < IDLE_PERCENT);
         let relieve = |worker| {
             let is_saturated = self.is_heavy && percent(worker) >= SATURATED_PERCENT;
             if is_saturated { idle.next() } else { None }
         };
         (0..busy.len()).map(relieve).collect()
+    }
+
+    /// Returns the least busy worker, and adds a fetcher to its load. The search begins at `number`, so equally busy
+    /// workers get fetchers in turn.
+    fn place_fetcher(&mut self, number: usize) -> Option<usize> {
+        let count = self.percents.len();
+        let in_turn = (0..count).map(|step| (number + step) % count);
+        let worker = in_turn.min_by_key(|worker| self.percents[*worker])?;
+        self.percents[worker] += NEW_FETCHER_PERCENT;
+        Some(worker)
     }
 
     /// Takes the workers' counters at the end of a window, and returns the verdict. The busy times are summed, so the
@@ -257,6 +289,24 @@ mod tests {
         };
         assert!(judge.compare(COMPARISON_MS - 1).is_empty());
         assert_eq!(judge.compare(COMPARISON_MS), [Some(2), None, None, None]);
+    }
+
+    #[test]
+    fn new_fetchers_start_on_the_least_busy_worker_and_many_spread_over_all() {
+        let mut judge = Judge {
+            is_heavy: true,
+            compared_busy: [600, 300, 0].map(Duration::from_millis).into(),
+            ..Judge::default()
+        };
+        assert_eq!(judge.place_fetcher(0), None, "nothing is measured yet");
+
+        judge.compare(COMPARISON_MS);
+        let workers = [0, 1, 2, 3, 4, 5].map(|number| judge.place_fetcher(number).unwrap());
+        assert_eq!(workers, [2, 2, 1, 2, 1, 0]);
+
+        judge.is_heavy = false;
+        judge.compare(COMPARISON_MS + WINDOW_MS);
+        assert_eq!(judge.place_fetcher(6), None, "the load is light");
     }
 
     #[test]

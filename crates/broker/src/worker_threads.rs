@@ -31,6 +31,7 @@ const HELPERS_PER_LOG_DIR: usize = 4;
 pub struct WorkerThreads {
     workers: Vec<UnboundedSender<TaskMaker>>,
     load: WorkerLoad,
+    disk_threads_max: usize,
     control: UnboundedSender<TaskMaker>,
     quorum: UnboundedSender<TaskMaker>,
     heavy: UnboundedSender<TaskMaker>,
@@ -85,6 +86,7 @@ impl WorkerThreads {
         Ok(Self {
             workers,
             load: WorkerLoad::new(runtimes.iter().map(Handle::metrics).collect()),
+            disk_threads_max,
             control,
             quorum,
             heavy,
@@ -137,6 +139,10 @@ impl Executors for WorkerThreads {
         self.load.relieving_worker(worker, connection_id)
     }
 
+    fn place_fetcher(&self, number: usize, now: Instant) -> Option<usize> {
+        self.load.place_fetcher(number, now)
+    }
+
     fn spawn(&self, thread: TaskThread, task: TaskMaker) {
         let tasks = match thread {
             TaskThread::Worker(index) => &self.workers[index % self.workers.len()],
@@ -150,6 +156,10 @@ impl Executors for WorkerThreads {
 
     fn spawn_heavy(&self, task: TaskMaker) {
         let _ = self.heavy.send(task);
+    }
+
+    fn disk_pool_size(&self) -> usize {
+        self.disk_threads_max
     }
 
     fn memory_limit(&self) -> Option<u64> {
@@ -310,4 +320,19 @@ fn start_thread(
     })?);
 
     Ok((sender, handle.recv().map_err(io::Error::other)??))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fetcher_flushes_as_many_partitions_as_the_disk_pool_has_threads() {
+        for (log_dirs, disk_threads) in [(1, BLOCKING_THREADS_MAX), (12, 48)] {
+            let threads = WorkerThreads::start(1, log_dirs).unwrap();
+            let flushes_max = threads.bounds().follower_flushes_max;
+            threads.stop();
+            assert_eq!(flushes_max, disk_threads);
+        }
+    }
 }

@@ -37,10 +37,8 @@ pub(super) struct Client {
 impl Seat {
     /// Selects another worker if this one is saturated and that one is idle.
     pub(super) fn rebalance(&mut self, broker: &Broker, connection_id: u64) {
-        let executors = &broker.environment().executors;
-        if let TaskThread::Worker(worker) = self.thread
-            && let Some(idle_worker) = executors.relieving_worker(worker, connection_id)
-        {
+        let environment = broker.environment();
+        if let Some(idle_worker) = environment.relieving_worker(self.thread, connection_id) {
             self.number = idle_worker;
         }
     }

@@ -154,7 +154,7 @@ pub async fn start_with_progress(
     } = loaded;
     // Without a store, this also turns tiered storage off in the settings' `layers`.
     let tier = if node.roles.broker {
-        TierState::configured(&mut layers, store, environment.executors.workers())
+        TierState::configured(&mut layers, store, &*environment.executors)
     } else {
         None
     };

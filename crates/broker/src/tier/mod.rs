@@ -37,9 +37,10 @@ use tokio::sync::{Notify, Semaphore};
 pub(crate) use fetches::RemoteWish;
 pub(crate) use metadata_topic::new_metadata_topic;
 
-use crate::environment::{ExecutorStopped, TaskThread};
+use crate::environment::{ExecutorStopped, Executors, TaskThread};
 use crate::limits::{
-    TIER_DISK_JOBS_MAX, TIER_PEER_WAIT_MS_MAX, TIER_RETRY_MS, TIER_UNCLAIMED_MS_MAX,
+    BLOCKING_THREADS_MAX, TIER_DISK_JOBS_MAX, TIER_PEER_WAIT_MS_MAX, TIER_RETRY_MS,
+    TIER_UNCLAIMED_MS_MAX,
 };
 use crate::peers::PeerError;
 use crate::replicas::partition::Partition;
@@ -118,7 +119,7 @@ impl TierState {
     pub(crate) fn configured(
         layers: &mut Layers,
         store: Option<Arc<dyn RemoteStore>>,
-        cores: usize,
+        executors: &dyn Executors,
     ) -> Option<Arc<Self>> {
         let config = Some(RemoteConfig::new(layers)).filter(|config| config.is_enabled)?;
         if store.is_none() {
@@ -129,10 +130,11 @@ impl TierState {
             file.remove("remote.log.storage.system.enable");
             *layers = Layers::new(file).ok()?;
         }
-        Some(Arc::new(Self::new(store?, config, cores)))
+        Some(Arc::new(Self::new(store?, config, executors)))
     }
 
-    fn new(store: Arc<dyn RemoteStore>, config: RemoteConfig, cores: usize) -> Self {
+    fn new(store: Arc<dyn RemoteStore>, config: RemoteConfig, executors: &dyn Executors) -> Self {
+        let disk_jobs_max = TIER_DISK_JOBS_MAX * executors.disk_pool_size() / BLOCKING_THREADS_MAX;
         let state = Self {
             cache: Cache::new(store.clone(), config.cache_bytes as u64),
             store,
@@ -142,10 +144,10 @@ impl TierState {
             counters: Mutex::default(),
             running: Mutex::default(),
             round_due: Notify::new(),
-            disk_jobs: Semaphore::new(TIER_DISK_JOBS_MAX),
+            disk_jobs: Semaphore::new(disk_jobs_max),
             copies: Slots::new(),
             uploads: Uploads::new(),
-            upload_cores: UploadCores::new(cores),
+            upload_cores: UploadCores::new(executors.workers()),
             removals: Slots::new(),
             reads: Slots::new(),
             copy_quota: Quota::new(config.copy_quota_window_seconds, config.copy_quota_windows),

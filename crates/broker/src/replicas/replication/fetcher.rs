@@ -88,7 +88,7 @@ impl FetcherError {
 
 /// Starts to fetch the partitions of the slot, for ever.
 pub(super) fn start(replicas: Arc<Replicas>, slot: Arc<Slot>) {
-    let thread = slot.thread(&replicas);
+    let thread = slot.thread(replicas.node().environment());
     move_to(
         thread,
         Task {
@@ -165,8 +165,7 @@ async fn run(mut task: Task, thread: TaskThread) {
             task.round(NO_BEAT).await;
         }
 
-        let better_thread = task.slot.thread(&replicas);
-        if better_thread != thread {
+        if let Some(better_thread) = slot.better_thread(replicas.node().environment(), thread) {
             return move_to(better_thread, task);
         }
 

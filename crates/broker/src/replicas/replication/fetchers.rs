@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use klamm_metadata::MetadataImage;
 use klamm_replica::FetchKey;
@@ -18,10 +18,13 @@ use tokio::time::Instant;
 use super::budget::Budget;
 use super::fetcher;
 use super::lost_leaders::LostLeaders;
-use crate::environment::TaskThread;
+use crate::environment::{Environment, TaskThread};
 use crate::node::Distance;
 use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
+
+/// Fetchers' ids start here, so that they differ from those of accepted connections.
+const FIRST_CONNECTION_ID: u64 = 1 << 63;
 
 /// A fetcher: the leader's broker id, and which of its partitions.
 type SlotId = (i32, Lane);
@@ -55,8 +58,10 @@ pub(super) struct Slot {
     pub(super) lane: Lane,
     /// Whether the leader has offered no pipeline, as Kafka does. A new partition then waits behind its long poll.
     pub(super) is_plain: AtomicBool,
-    /// Spreads the fetchers over the workers.
-    number: usize,
+    /// Selects its worker under a heavy load.
+    number: AtomicUsize,
+    /// Distinguishes it from the other fetchers and the connections of a saturated worker.
+    connection_id: u64,
     changes: Mutex<Vec<Change>>,
     pub(super) woken: Notify,
 }
@@ -69,15 +74,34 @@ pub(super) enum Change {
 
 impl Slot {
     /// Returns the worker that should run the fetcher now. That of relayed partitions never moves.
-    pub(super) fn thread(&self, replicas: &Replicas) -> TaskThread {
+    pub(super) fn thread(&self, environment: &Environment) -> TaskThread {
+        let number = self.number.load(Relaxed);
         if self.lane == Lane::Relayed {
-            TaskThread::Worker(self.number)
+            TaskThread::Worker(number)
         } else {
-            replicas
-                .node()
-                .environment()
-                .worker_for(self.number, Instant::now())
+            environment.worker_for(number, Instant::now())
         }
+    }
+
+    /// Returns the worker to which the fetcher on `current` should move, if any. Like a connection, it leaves a
+    /// saturated worker for an idle one.
+    pub(super) fn better_thread(
+        &self,
+        environment: &Environment,
+        current: TaskThread,
+    ) -> Option<TaskThread> {
+        let thread = self.thread(environment);
+        // A fetcher that is about to move, or that cannot, must not use up an idle worker's offer.
+        if thread != current {
+            return Some(thread);
+        }
+        if self.lane == Lane::Relayed {
+            return None;
+        }
+
+        let idle_worker = environment.relieving_worker(current, self.connection_id)?;
+        self.number.store(idle_worker, Relaxed);
+        Some(TaskThread::Worker(idle_worker))
     }
 
     pub(super) fn take(&self) -> Vec<Change> {
@@ -146,8 +170,7 @@ impl Fetchers {
         }
 
         if !state.slots.contains_key(&id) {
-            let slot = Slot::new(id, state.next_number(id.1));
-            state.slots.insert(id, slot.clone());
+            let slot = state.add_slot(replicas.node().environment(), id);
             fetcher::start(replicas.clone(), slot);
         }
         state.tell(id, Change::Follow(partition));
@@ -199,6 +222,19 @@ impl Fetchers {
 }
 
 impl Assignments {
+    /// Adds the slot of a new fetcher. Under a heavy load it gets the least busy worker, and otherwise the next one in
+    /// turn, which it uses once the load is heavy.
+    fn add_slot(&mut self, environment: &Environment, id: SlotId) -> Arc<Slot> {
+        let in_turn = self.next_number(id.1);
+        let by_load = environment.executors.place_fetcher(in_turn, Instant::now());
+        // Slots are never removed, so their count is unique.
+        let connection_id = FIRST_CONNECTION_ID + self.slots.len() as u64;
+
+        let slot = Slot::new(id, by_load.unwrap_or(in_turn), connection_id);
+        self.slots.insert(id, slot.clone());
+        slot
+    }
+
     /// Numbers the fetchers of each kind consecutively, so that they use all workers whatever the leaders' ids.
     fn next_number(&self, lane: Lane) -> usize {
         let lanes = self.slots.values().map(|slot| discriminant(&slot.lane));
@@ -218,12 +254,13 @@ impl Assignments {
 }
 
 impl Slot {
-    fn new((leader_id, lane): SlotId, number: usize) -> Arc<Self> {
+    fn new((leader_id, lane): SlotId, number: usize, connection_id: u64) -> Arc<Self> {
         Arc::new(Self {
             leader_id,
             lane,
             is_plain: AtomicBool::new(false),
-            number,
+            number: AtomicUsize::new(number),
+            connection_id,
             changes: Mutex::default(),
             woken: Notify::new(),
         })
@@ -269,4 +306,79 @@ fn spread(key: FetchKey) -> usize {
         sum.wrapping_mul(31).wrapping_add(usize::from(*byte))
     });
     topic.wrapping_add(key.partition.unsigned_abs() as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::environment::{Executors, TaskMaker};
+    use crate::replicas::partition::tests::environment;
+
+    const SATURATED_WORKER: usize = 1;
+    const IDLE_WORKER: usize = 2;
+
+    /// Three workers under a load that the test chooses.
+    #[derive(Clone, Copy, PartialEq, Eq)]
+    enum Load {
+        Light,
+        Unmeasured,
+        Uneven,
+    }
+
+    impl Executors for Load {
+        fn workers(&self) -> usize {
+            3
+        }
+
+        fn is_load_light(&self, _: Instant) -> bool {
+            *self == Self::Light
+        }
+
+        fn relieving_worker(&self, worker: usize, _: u64) -> Option<usize> {
+            (*self == Self::Uneven && worker == SATURATED_WORKER).then_some(IDLE_WORKER)
+        }
+
+        fn place_fetcher(&self, _: usize, _: Instant) -> Option<usize> {
+            (*self == Self::Uneven).then_some(IDLE_WORKER)
+        }
+
+        fn spawn(&self, _: TaskThread, _: TaskMaker) {}
+
+        fn run_blocking(&self, _: Box<dyn FnOnce() + Send>) {}
+    }
+
+    fn under(load: Load) -> Environment {
+        Environment {
+            executors: Arc::new(load),
+            ..environment()
+        }
+    }
+
+    #[test]
+    fn fetchers_share_one_worker_under_a_light_load_and_follow_a_heavy_one() {
+        let mut state = Assignments::default();
+        let slots = [3, 6, 9]
+            .map(|leader_id| state.add_slot(&under(Load::Light), (leader_id, Lane::InSync(0))));
+        let threads = |load: Load| slots.each_ref().map(|slot| slot.thread(&under(load)));
+        assert_eq!(threads(Load::Light), [TaskThread::Worker(0); 3]);
+        assert_eq!(threads(Load::Unmeasured), [0, 1, 2].map(TaskThread::Worker));
+
+        let uneven = under(Load::Uneven);
+        let idle = TaskThread::Worker(IDLE_WORKER);
+        let moves = slots
+            .each_ref()
+            .map(|slot| slot.better_thread(&uneven, slot.thread(&uneven)));
+        assert_eq!(moves, [None, Some(idle), None]);
+        assert_eq!(threads(Load::Uneven), [0, 2, 2].map(TaskThread::Worker));
+
+        let latest = state.add_slot(&uneven, (12, Lane::InSync(0)));
+        assert_eq!(latest.thread(&uneven), idle);
+    }
+
+    #[test]
+    fn the_fetcher_of_relayed_partitions_stays_on_a_saturated_worker() {
+        let slot = Slot::new((1, Lane::Relayed), SATURATED_WORKER, FIRST_CONNECTION_ID);
+        let current = TaskThread::Worker(SATURATED_WORKER);
+        assert_eq!(slot.better_thread(&under(Load::Uneven), current), None);
+    }
 }

@@ -166,9 +166,10 @@ impl Task {
                 in_flight.give_up_at.get_or_insert(give_up_at);
             }
 
+            let environment = self.replicas.node().environment();
             let must_be_idle = !questions.is_empty()
                 || connection.is_login_due()
-                || self.slot.thread(&self.replicas) != thread;
+                || self.slot.better_thread(environment, thread).is_some();
             if must_be_idle && drain == Drain::NotDue {
                 drain = Drain::Due;
             }
