@@ -54,6 +54,7 @@ broker/simulation() {
   step "$sim" --explore "$CARGO_TARGET_DIR/kept-runs.txt" --seeds "$(seed_range "$first" 2000)" || status=1
   for nodes in one three five separate; do
     step "$sim" --nodes $nodes --focus damage --seeds "$(seed_range "$first" 200)" || status=1
+    step "$sim" --nodes $nodes --focus large --seeds "$(seed_range "$first" 100)" || status=1
     step "$sim" --nodes $nodes --suite outages --seeds "$(seed_range "$first" 300)" || status=1
   done
   for nodes in three separate; do

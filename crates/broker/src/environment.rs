@@ -50,6 +50,8 @@ pub enum Help {
     Compact,
     /// Building a broker heartbeat, which takes the locks of damaged and leaderless logs.
     Heartbeat,
+    /// Decisions of a large cluster's controller, and the decoding and replay of many metadata records.
+    Metadata,
 }
 
 /// Threads.

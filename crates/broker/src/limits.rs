@@ -45,6 +45,8 @@ pub struct Bounds {
     pub relay_slot_ms: i64,
     /// Bytes of a Produce request that a worker compresses with their topic's codec. More go to a helper thread.
     pub light_compressed_bytes_max: usize,
+    /// Metadata records or image entries that the quorum thread works on at once. More go to a helper thread.
+    pub inline_metadata_entries_max: usize,
 }
 
 impl Default for Bounds {
@@ -67,6 +69,7 @@ impl Default for Bounds {
             relay_late_ms: 2000,
             relay_slot_ms: 20_000,
             light_compressed_bytes_max: 4096,
+            inline_metadata_entries_max: 4096,
         }
     }
 }

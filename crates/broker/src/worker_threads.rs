@@ -27,6 +27,9 @@ const HELPERS_PER_WORKER: usize = 2;
 /// A machine with many disks has so many of each for each log directory.
 const HELPERS_PER_LOG_DIR: usize = 4;
 
+/// One each for a decision, a replay and a response to decode, and one for a decision that was discarded.
+const METADATA_THREADS_MAX: usize = 4;
+
 /// The threads. They end, and with them all tasks, when [`WorkerThreads::stop`] is called.
 pub struct WorkerThreads {
     workers: Vec<UnboundedSender<TaskMaker>>,
@@ -43,6 +46,7 @@ pub struct WorkerThreads {
     computing: Helpers,
     compacting: Helpers,
     heartbeats: Helpers,
+    metadata: Helpers,
     threads: Mutex<Vec<JoinHandle<()>>>,
     stopping: tokio::sync::watch::Sender<bool>,
 }
@@ -68,6 +72,7 @@ impl WorkerThreads {
         // The internal topics have a thread beside those of `log.cleaner.threads`.
         let compacting = Helpers::new("klamm-cleaner", CLEANER_THREADS_MAX + 1, Priority::Normal)?;
         let heartbeats = Helpers::new("klamm-heartbeat", 1, Priority::Normal)?;
+        let metadata = Helpers::new("klamm-metadata", METADATA_THREADS_MAX, Priority::Normal)?;
 
         let (stopping, _) = tokio::sync::watch::channel(false);
         let mut threads = Vec::new();
@@ -98,6 +103,7 @@ impl WorkerThreads {
             computing,
             compacting,
             heartbeats,
+            metadata,
             threads: Mutex::new(threads),
             stopping,
         })
@@ -117,6 +123,7 @@ impl WorkerThreads {
             &self.computing,
             &self.compacting,
             &self.heartbeats,
+            &self.metadata,
         ];
         threads.extend(helpers.into_iter().filter_map(Helpers::stop));
 
@@ -180,6 +187,7 @@ impl Executors for WorkerThreads {
             Help::Compute => &self.computing,
             Help::Compact => &self.compacting,
             Help::Heartbeat => &self.heartbeats,
+            Help::Metadata => &self.metadata,
         };
         drop(helpers.handle.spawn_blocking(work));
     }

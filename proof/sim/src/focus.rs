@@ -35,6 +35,8 @@ pub enum Focus {
     Long,
     /// A swarm in which files are also damaged, removed or replaced by old copies.
     Damage,
+    /// A swarm whose nodes decide and replay metadata on helper threads, as those of a large cluster do.
+    Large,
 }
 
 impl Focus {
@@ -52,7 +54,7 @@ impl Focus {
 
     /// Whether the seed draws the settings and the kinds of misfortune. The other foci rely on fixed time-outs.
     pub(crate) fn is_swarm(self) -> bool {
-        matches!(self, Self::Swarm | Self::Long | Self::Damage)
+        matches!(self, Self::Swarm | Self::Long | Self::Damage | Self::Large)
     }
 
     /// Whether the nodes are always far apart. Those of a swarm are in some runs.
@@ -70,7 +72,7 @@ impl Focus {
         match self {
             Self::Mixed | Self::Failover | Self::Deposed | Self::Stranded | Self::Sick => 60,
             Self::Swarm | Self::Long | Self::Storm | Self::Calm | Self::Damage => 60,
-            Self::Distant | Self::Throttled => 60,
+            Self::Distant | Self::Throttled | Self::Large => 60,
             Self::Dwindling => 30,
             Self::Power => 100,
             Self::Unflushed => 0,
@@ -92,7 +94,7 @@ impl Focus {
     fn all_kinds(self) -> &'static [Kind] {
         use Kind::*;
         match self {
-            Self::Swarm | Self::Long | Self::Damage => &[
+            Self::Swarm | Self::Long | Self::Damage | Self::Large => &[
                 Kill, Kill, Power, Restart, Fall, Shortage, IoError, Clock, Cut, Weather, SlowDisk,
                 Pause, DiskFails, Block, Block, Sick, Sick, Sick, Reject, Overload, Overload,
                 Storm, LookUps, LookUps,

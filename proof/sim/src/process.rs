@@ -396,6 +396,11 @@ impl Executors for OneThread {
             }
             Help::Compute | Help::Compact => self.run_blocking(work),
             Help::Heartbeat => self.run_computing(work),
+            // Most of this work is brief. Some lasts long enough for Raft's requests and elections to come between.
+            Help::Metadata => {
+                let delay_ms_max = *self.dice.pick(&[1, 1, 1, 1, 1, 1, 5, 5, 20, 200]);
+                self.run_after(self.dice.below(delay_ms_max), TaskThread::Quorum, work)
+            }
         }
     }
 

@@ -173,6 +173,10 @@ impl Run {
             }
             let draws_bounds = focus.is_swarm() || focus.is_distant();
             machine.bounds = settings::bounds(seed, draws_bounds, machine.is_crowded);
+            if focus == Focus::Large {
+                let dice = Dice::new(seed, "inline metadata");
+                machine.bounds.inline_metadata_entries_max = *dice.pick(&[0, 0, 1, 10]);
+            }
             machine.name_server = schedule.has_look_ups().then(NameServer::default);
             machine.descriptors_max = schedule.has_storm().then_some(STORM_DESCRIPTORS_MAX);
             machine

@@ -90,5 +90,6 @@ pub(crate) fn bounds(seed: u64, is_swarm: bool, is_crowded: bool) -> Bounds {
         fetch_window_bytes_min: draw(real.fetch_window_bytes_min, [1, 1000]),
         fetch_budget_bytes: draw(real.fetch_budget_bytes, [0, 4000]),
         light_compressed_bytes_max: draw(real.light_compressed_bytes_max, [0, 200]),
+        inline_metadata_entries_max: real.inline_metadata_entries_max,
     }
 }

@@ -1,20 +1,69 @@
-//! The active controller: requests, periodic decisions, activation and resignation.
+//! The active controller's life: activation, its steps, and resignation.
 //!
 //! A controller begins with the image that every node has replayed, so a node that takes the lead over reads
 //! nothing again. When this node loses the lead, the controller is dropped with its uncommitted decisions.
 //! Waiting requests get NOT_CONTROLLER.
+//!
+//! In a large cluster, each step runs on a helper thread. The driver serves Raft meanwhile, and queues the
+//! requests that need the controller or the log end.
 
-use klamm_controller::{Appended, Controller, ControllerConfig, Step, bootstrap_records};
+use std::sync::Arc;
+
+use klamm_controller::{Controller, ControllerConfig, bootstrap_records};
 use klamm_metadata::MetadataRecord;
-use klamm_metadata::log_batch::{BatchContents, LogBatch, encode_metadata_batch};
-use klamm_protocol::messages::NoOpRecord;
 use klamm_quorum::Leadership;
 
+use super::decider::{Decider, EncodedBatch, Proposal, StepContext, StepResult, Upkeep};
 use super::decision::{Decide, Decided};
 use super::driver::{Driver, DriverError};
-use super::explanations::{Cause, Changes};
+use super::explanations::Cause;
+use super::offload::{self, Job};
 use super::publication::Answer;
+use super::replay::record_count;
 use crate::events::{Event, EventKind};
+
+/// A leader whose step or replay has run for this many broker sessions is stuck.
+const STUCK_SESSIONS: i64 = 2;
+
+/// The state of this node's controller.
+#[derive(Default)]
+pub(super) enum ControllerState {
+    /// This node does not lead the quorum.
+    #[default]
+    Inactive,
+    /// This node leads, and is still replaying the batches of earlier leaders.
+    Elected,
+    Ready(Box<Decider>),
+    /// A helper thread has the controller for one step.
+    Busy(Job<FinishedStep>),
+}
+
+pub(super) struct FinishedStep {
+    decider: Box<Decider>,
+    result: Result<StepResult, DriverError>,
+}
+
+impl ControllerState {
+    /// Returns the controller if it is active and between two steps.
+    pub(super) fn ready(&self) -> Option<&Controller> {
+        match self {
+            Self::Ready(decider) => Some(&decider.controller),
+            Self::Inactive | Self::Elected | Self::Busy(_) => None,
+        }
+    }
+
+    /// Whether a request for the controller has to wait.
+    pub(super) fn is_occupied(&self) -> bool {
+        matches!(self, Self::Elected | Self::Busy(_))
+    }
+
+    pub(super) fn job(&mut self) -> Option<&mut Job<FinishedStep>> {
+        match self {
+            Self::Busy(job) => Some(job),
+            Self::Inactive | Self::Elected | Self::Ready(_) => None,
+        }
+    }
+}
 
 /// The node that led the quorum last.
 #[derive(Clone, Copy)]
@@ -50,106 +99,181 @@ impl Driver {
     /// Decides a request and appends its records. Without an active controller the request is
     /// dropped, which its caller sees as NOT_CONTROLLER.
     pub(super) fn decide(&mut self, cause: Cause, request: Decide) -> Result<(), DriverError> {
-        let now_ms = self.now_ms();
-        let Some(controller) = &mut self.controller else {
-            return Ok(());
-        };
-
-        let random = self.parts.environment.random.clone();
-        let mut step = Step {
-            now_ms,
-            next_offset: self.parts.quorum.log().end_offset,
-            random: &mut move || random.next_u128() as u64,
-        };
-        let Decided { records, answer } = request(controller, &mut step);
-        let is_heartbeat = matches!(
-            cause,
-            Cause::Heartbeat { .. } | Cause::FailedDirectory { .. }
-        );
-        if is_heartbeat && records.is_empty() {
-            self.answer_heartbeat(answer);
-            return self.append_because(cause, records, None);
-        }
-        self.append_because(cause, records, Some(answer))
+        self.step(move |decider, context| {
+            let Decided { records, answer } =
+                context.decide(|step| request(&mut decider.controller, step));
+            Proposal {
+                answer: Some(answer),
+                ..Proposal::unanswered(cause, records)
+            }
+        })
     }
 
-    /// Fences a broker whose session has expired, or else runs the periodic elections that are due.
-    pub(super) fn decide_what_is_due(&mut self) -> Result<(), DriverError> {
+    /// Does the controller's periodic work for the tick at `tick_ms`.
+    pub(super) fn upkeep(&mut self, tick_ms: i64) -> Result<(), DriverError> {
         let now_ms = self.now_ms();
-        let Some(controller) = &self.controller else {
-            return Ok(());
+        let upkeep = Upkeep {
+            tick_ms,
+            resumed_ms: self.resumed_ms.take(),
+            is_noop_due: self.parts.noop_records.is_over(now_ms),
+            status: self.parts.status.clone(),
+        };
+        // The timer also restarts on a single node, which writes no no-op records.
+        if upkeep.is_noop_due {
+            self.parts.noop_records.begin(now_ms);
+        }
+        self.step(move |decider, context| decider.upkeep(&upkeep, context))
+    }
+
+    /// Appends records that are decided already, and calls `answer` when they are committed.
+    pub(super) fn append(
+        &mut self,
+        records: Vec<MetadataRecord<'static>>,
+        answer: Answer,
+    ) -> Result<(), DriverError> {
+        self.step(move |_, _| Proposal {
+            answer: Some(answer),
+            ..Proposal::unanswered(Cause::Upkeep, records)
+        })
+    }
+
+    /// Runs one step of the controller, or drops it if the controller is not ready.
+    fn step(
+        &mut self,
+        propose: impl FnOnce(&mut Decider, &StepContext) -> Proposal + Send + 'static,
+    ) -> Result<(), DriverError> {
+        match std::mem::take(&mut self.controller) {
+            ControllerState::Ready(decider) => {
+                let entry_count = offload::entry_count(decider.controller.image());
+                self.start_step(entry_count, move || decider, propose)
+            }
+            state => {
+                self.controller = state;
+                Ok(())
+            }
+        }
+    }
+
+    fn start_step(
+        &mut self,
+        entry_count: usize,
+        decider: impl FnOnce() -> Box<Decider> + Send + 'static,
+        propose: impl FnOnce(&mut Decider, &StepContext) -> Proposal + Send + 'static,
+    ) -> Result<(), DriverError> {
+        let quorum = &self.parts.quorum;
+        let context = StepContext {
+            node_id: quorum.local().key.id,
+            is_only_voter: quorum.current_voters().len() == 1,
+            base_offset: quorum.log().end_offset,
+            epoch: quorum.epoch(),
+            now_ms: self.now_ms(),
+            timestamp_ms: self.timestamp_ms(),
+            random: self.parts.environment.random.clone(),
+        };
+        let work = move || {
+            let mut decider = decider();
+            let proposal = propose(&mut decider, &context);
+            let result = decider.apply(proposal, &context);
+            FinishedStep { decider, result }
         };
 
-        if let Some(overdue) = controller.overdue_broker(now_ms) {
-            let records = controller.fence_overdue(overdue).records;
-            return self.append_because(Cause::Overdue { broker_id: overdue }, records, None);
+        if offload::is_large(&self.parts.environment, entry_count) {
+            self.controller = ControllerState::Busy(Job::start(&self.parts.environment, work));
+            return Ok(());
         }
+        self.finish_step(work())
+    }
 
-        if let Some(event) = self
-            .awaited_brokers
-            .look(now_ms, controller, &self.parts.status)
-        {
+    /// Appends a step's batch, and has its answer wait for the commit.
+    ///
+    /// A decision without records waits for the log end too. It was made on the controller's image,
+    /// so its answer may reveal uncommitted records.
+    pub(super) fn finish_step(&mut self, step: FinishedStep) -> Result<(), DriverError> {
+        self.controller = ControllerState::Ready(step.decider);
+        let StepResult {
+            cause,
+            batch,
+            answer,
+            event,
+        } = step.result?;
+        if let Some(event) = event {
             self.parts.events.tell(self.timestamp_ms(), event);
         }
 
-        if let Some(records) = self.parts.elections.hold(now_ms, controller) {
-            self.append_because(Cause::Periodic, records, None)?;
+        let is_idle_heartbeat = batch.is_none()
+            && matches!(
+                cause,
+                Cause::Heartbeat { .. } | Cause::FailedDirectory { .. }
+            );
+        if let Some(batch) = batch
+            && !self.append_batch(cause, batch)?
+        {
+            // The dropped answer tells the caller that this node is not the active controller.
+            self.controller = ControllerState::Inactive;
+            return Ok(());
         }
-        if self.parts.noop_records.is_over(now_ms) {
-            self.end_idleness(now_ms)?;
+        self.check_controller();
+
+        match answer {
+            Some(answer) if is_idle_heartbeat => self.answer_heartbeat(answer),
+            Some(answer) => self.answer_at(self.parts.quorum.log().end_offset, answer),
+            None => {}
         }
         Ok(())
     }
 
-    /// Writes a no-op record, so that a node which has fallen behind can be told from an idle
-    /// cluster. A controller that is the only node writes none.
-    fn end_idleness(&mut self, now_ms: i64) -> Result<(), DriverError> {
-        let Some(controller) = &self.controller else {
-            return Ok(());
+    /// Returns false if this node does not lead, and nothing was appended.
+    fn append_batch(&mut self, cause: Cause, encoded: EncodedBatch) -> Result<bool, DriverError> {
+        let EncodedBatch {
+            batch,
+            bytes,
+            changes,
+        } = encoded;
+        // The quorum only reserves the offsets.
+        let Ok(slot) = self.parts.quorum.append(record_count(&batch)) else {
+            return Ok(false);
         };
-        let own_id = self.parts.quorum.local().key.id;
-        let is_alone = self.parts.quorum.current_voters().len() == 1
-            && controller
-                .image()
-                .cluster
-                .brokers()
-                .all(|broker| broker.id == own_id);
+        assert_eq!(
+            (slot.base_offset, slot.epoch),
+            (batch.base_offset, batch.leader_epoch),
+            "the metadata log changed during a step of the controller"
+        );
+        self.parts
+            .log
+            .append(&bytes, slot.epoch, batch.timestamp_ms)?;
 
+        // Any append restarts the idle time after which a no-op record is due.
+        let now_ms = self.now_ms();
         self.parts.noop_records.begin(now_ms);
-        if is_alone {
-            return Ok(());
-        }
-        self.append(vec![MetadataRecord::NoOp(NoOpRecord::default())], None)
+        self.explanations
+            .appended(batch.last_offset + 1, cause, changes);
+        self.unapplied.push_back(Arc::new(batch));
+        Ok(true)
     }
 
-    /// Appends the records of a decision, and has them explained once they are committed.
-    fn append_because(
-        &mut self,
-        cause: Cause,
-        records: Vec<MetadataRecord<'static>>,
-        answer: Option<Answer>,
-    ) -> Result<(), DriverError> {
-        let own_id = self.parts.quorum.local().key.id;
-        let is_voter_alone = self.parts.quorum.current_voters().len() == 1;
-        // The start and the stop of a node that is alone need no explanation. That it fences itself does.
-        let is_worth_telling = |controller: &&Controller| {
-            let has_others = controller
-                .image()
-                .cluster
-                .brokers()
-                .any(|broker| broker.id != own_id);
-            !is_voter_alone || has_others || matches!(cause, Cause::Overdue { .. })
+    /// Resigns if this leader's step or replay does not end. Raft would otherwise keep it elected for ever.
+    pub(super) async fn resign_if_stuck(&mut self, now_ms: i64) -> Result<(), DriverError> {
+        let step_ms = self.controller.job().map(|job| job.started_ms);
+        let replay_ms = self.replay.as_ref().map(|job| job.started_ms);
+        let Some(started_ms) = step_ms.into_iter().chain(replay_ms).min() else {
+            return Ok(());
         };
 
-        if let Some(controller) = self.controller.as_ref().filter(is_worth_telling) {
-            let end_offset = self.parts.quorum.log().end_offset + records.len() as i64;
-            self.explanations.appended(
-                end_offset,
-                cause,
-                Changes::of(controller.image(), &records),
-            );
+        let busy_ms = now_ms - started_ms;
+        let busy_ms_max = STUCK_SESSIONS * self.parts.controller_config.session_timeout_ms;
+        let quorum = &self.parts.quorum;
+        if busy_ms <= busy_ms_max || !quorum.is_leader() || quorum.current_voters().len() == 1 {
+            return Ok(());
         }
-        self.append(records, answer)
+
+        let own_id = quorum.local().key.id;
+        let text = format!(
+            "controller {own_id} resigns, because it has been working on one metadata change for {busy_ms} ms"
+        );
+        let event = Event::new(EventKind::Controller, own_id, &text).warning_if(true);
+        self.parts.events.tell(self.timestamp_ms(), event);
+        let outputs = self.parts.quorum.resign(now_ms);
+        self.carry_out(outputs).await
     }
 
     /// Tells the events that are due.
@@ -188,83 +312,13 @@ impl Driver {
         }
     }
 
-    /// Appends the records of a decision, and calls `answer` when they are committed.
-    ///
-    /// A decision without records waits for the log end too. It was made on the controller's image,
-    /// so its answer may reveal uncommitted records.
-    pub(super) fn append(
-        &mut self,
-        records: Vec<MetadataRecord<'static>>,
-        answer: Option<Answer>,
-    ) -> Result<(), DriverError> {
-        if !records.is_empty() && !self.append_records(records)? {
-            // The dropped answer tells the caller that this node is not the active controller.
-            return Ok(());
-        }
-        self.check_controller();
-
-        let end_offset = self.parts.quorum.log().end_offset;
-        if let Some(answer) = answer {
-            self.answer_at(end_offset, answer);
-        }
-        Ok(())
-    }
-
-    /// False when this node does not lead, and nothing was appended.
-    fn append_records(
-        &mut self,
-        records: Vec<MetadataRecord<'static>>,
-    ) -> Result<bool, DriverError> {
-        let now_ms = self.now_ms();
-        let timestamp_ms = self.timestamp_ms();
-        let Some(controller) = &mut self.controller else {
-            return Ok(false);
-        };
-        let version = controller.image().metadata_version();
-        // The quorum only reserves the offsets, and refuses if this node does not lead.
-        let Ok(slot) = self.parts.quorum.append(records.len()) else {
-            return Ok(false);
-        };
-
-        let bytes = encode_metadata_batch(
-            slot.base_offset,
-            slot.epoch,
-            timestamp_ms,
-            &records,
-            version,
-        )?;
-        self.parts.log.append(&bytes, slot.epoch, timestamp_ms)?;
-        // Any append restarts the idle time after which a no-op record is due.
-        self.parts.noop_records.begin(now_ms);
-
-        // The controller applies its records before they are committed, so that the next decision
-        // builds on them.
-        controller.apply_all(
-            Appended {
-                offset: slot.base_offset,
-                timestamp_ms,
-                now_ms,
-            },
-            &records,
-        )?;
-
-        // The batch is replayed into the node's published image once it is committed.
-        self.uncommitted.push_back(LogBatch {
-            base_offset: slot.base_offset,
-            last_offset: slot.base_offset + records.len() as i64 - 1,
-            leader_epoch: slot.epoch,
-            timestamp_ms,
-            contents: BatchContents::Metadata(records),
-        });
-        Ok(true)
-    }
-
     /// Starts or stops the controller as leadership comes and goes.
     pub(super) fn follow(&mut self, leadership: Leadership) -> Result<(), DriverError> {
         self.leadership = Some(leadership);
-        let now_ms = self.now_ms();
         let Leadership::Leading { epoch } = leadership else {
-            if self.controller.take().is_some() {
+            // This also discards a running step.
+            let former = std::mem::take(&mut self.controller);
+            if !matches!(former, ControllerState::Inactive) {
                 tracing::info!("the controller of this node is no longer active");
             }
             if let Leadership::Following { leader_id, .. } = leadership {
@@ -285,6 +339,16 @@ impl Driver {
         };
 
         self.tell_of_takeover(epoch);
+        self.controller = ControllerState::Elected;
+        self.activate()
+    }
+
+    /// Starts the controller of an elected node, once the image has the batches of all earlier leaders.
+    pub(super) fn activate(&mut self) -> Result<(), DriverError> {
+        if !matches!(self.controller, ControllerState::Elected) || self.replay.is_some() {
+            return Ok(());
+        }
+
         let image = self.loader.image().clone();
         // These records abort a metadata transaction that was left open, and give a new cluster its first metadata.
         let first = bootstrap_records(
@@ -294,21 +358,23 @@ impl Driver {
             self.parts.min_insync_replicas,
         );
 
-        let quorum_node_ids = self.parts.quorum.current_voters().ids().collect();
         let config = ControllerConfig {
-            quorum_node_ids,
+            quorum_node_ids: self.parts.quorum.current_voters().ids().collect(),
             ..self.parts.controller_config.clone()
         };
-        self.controller = Some(Controller::new(
-            config,
-            self.parts.rules.clone(),
-            image,
-            now_ms,
-        ));
+        let rules = self.parts.rules.clone();
+        let elections = self.parts.elections.clone();
+        let entry_count = offload::entry_count(&image);
+        let now_ms = self.now_ms();
+        let decider = move || {
+            let controller = Controller::new(config, rules, image, now_ms);
+            Box::new(Decider::new(controller, elections, now_ms))
+        };
 
-        // The timers of the periodic elections and of the no-op record start now.
-        self.parts.elections.begin(now_ms);
         self.parts.noop_records.begin(now_ms);
-        self.append(first, None)
+        self.resumed_ms = None;
+        self.start_step(entry_count, decider, move |_, _| {
+            Proposal::unanswered(Cause::Upkeep, first)
+        })
     }
 }

@@ -42,7 +42,7 @@ pub(crate) enum Request {
 }
 
 impl Request {
-    fn is_urgent(&self) -> bool {
+    pub(super) fn is_urgent(&self) -> bool {
         match self {
             Self::Decide(Cause::Request(api), _) => matches!(
                 api,

@@ -7,7 +7,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use klamm_log::disk::{self, File};
-use klamm_metadata::snapshot::{Snapshot, SnapshotId};
+use klamm_metadata::snapshot::{QuorumRecords, Snapshot, SnapshotId};
+use klamm_metadata::{ApplyError, MetadataImage, Provenance};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::FetchSnapshotResponse;
 use klamm_quorum::ReplicaKey;
@@ -27,7 +28,27 @@ pub(super) struct Download {
     pub(super) from: i32,
     /// The epoch it leads.
     pub(super) epoch: i32,
-    pub(super) loading: Pin<Box<dyn Future<Output = Result<Snapshot, DownloadError>>>>,
+    pub(super) loading: Pin<Box<dyn Future<Output = Result<LoadedSnapshot, DownloadError>>>>,
+}
+
+/// A downloaded snapshot, replayed into an image.
+pub(super) struct LoadedSnapshot {
+    pub(super) image: Result<MetadataImage, ApplyError>,
+    pub(super) quorum: QuorumRecords,
+}
+
+impl LoadedSnapshot {
+    fn new(id: SnapshotId, snapshot: Snapshot) -> Self {
+        let provenance = Provenance {
+            last_offset: id.end_offset - 1,
+            last_epoch: id.epoch,
+            last_timestamp_ms: snapshot.last_contained_log_timestamp_ms,
+        };
+        Self {
+            image: MetadataImage::from_snapshot(&snapshot.records, provenance),
+            quorum: snapshot.quorum,
+        }
+    }
 }
 
 /// Why a snapshot could not be loaded.
@@ -97,7 +118,7 @@ struct Loader {
 }
 
 impl Loader {
-    async fn load(self) -> Result<Snapshot, DownloadError> {
+    async fn load(self) -> Result<LoadedSnapshot, DownloadError> {
         let log = self.log.clone();
         let id = self.source.id;
         // `blocking` runs disk work on a helper thread. Its own error says that the node is stopping.
@@ -129,12 +150,13 @@ impl Loader {
             }
         }
 
-        // The file is synced and decoded here, and gets its name when the driver installs it.
+        // The file is synced and replayed here, and gets its name when the driver installs it.
         let log = self.log.clone();
-        Ok(self
-            .environment
-            .blocking_for_quorum(move || log.check_snapshot(id, &*file))
-            .await??)
+        let load = move || {
+            let snapshot = log.check_snapshot(id, &*file);
+            snapshot.map(|snapshot| LoadedSnapshot::new(id, snapshot))
+        };
+        Ok(self.environment.blocking_for_quorum(load).await??)
     }
 
     async fn piece(&self, position: i64) -> Result<(SnapshotPiece, Vec<u8>), DownloadError> {

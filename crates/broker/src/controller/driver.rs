@@ -9,7 +9,8 @@
 //! replaced). Flushes, snapshots, publishing and other nodes' answers come back as its inputs.
 //!
 //! It shares the quorum thread with the connections of other nodes. Clients' changes are decided in short turns, and
-//! those connections, the timers and the urgent requests are served between two turns.
+//! those connections, the timers and the urgent requests are served between two turns. Work that grows with the
+//! cluster runs on a helper thread (`offload`), and comes back as an input too.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
@@ -20,19 +21,18 @@ use std::time::Duration;
 use klamm_controller::{ConfigRules, Controller, ControllerConfig};
 use klamm_metadata::loader::MetadataLoader;
 use klamm_metadata::log_batch::LogBatch;
-use klamm_metadata::snapshot::Snapshot;
 use klamm_metadata::{MetadataDelta, MetadataImage, MetadataRecord};
 use klamm_protocol::EncodeError;
 use klamm_quorum::role::Role;
 use klamm_quorum::{Leadership, Output, Quorum, QuorumDescription};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::active::{FormerLeader, LeadEnd};
-use super::awaited_logs::AwaitedBrokers;
+use super::active::{ControllerState, FormerLeader, LeadEnd};
+use super::backlog::{Backlog, Task};
 use super::decision::{Request, Requests};
-use super::download::{Download, DownloadError};
+use super::download::{Download, DownloadError, LoadedSnapshot};
 use super::explanations::Explanations;
-use super::fetched::{self, FetchedBatches, FetchedError};
+use super::fetched::{FetchedBatches, FetchedError};
 use super::history::{History, OtherHistory, last_change};
 use super::invariants::Checkers;
 use super::joining::Joining;
@@ -40,10 +40,12 @@ use super::known_commits::KnownCommits;
 use super::metadata_log::{MetadataLog, MetadataLogError};
 use super::noop_records::NoopRecords;
 use super::obstacles::Obstacles;
+use super::offload::Job;
 use super::outbound::{Answered, Outbound, OutboundConfig, PeerAnswer, PeerAnswers};
 use super::periodic_elections::PeriodicElections;
 use super::publication::{Answer, Publication, publish_all};
 use super::repair::{Checked, Checks};
+use super::replay::ReplayJob;
 use super::snapshots::{SnapshotPolicy, WrittenSnapshot};
 use super::status::Status;
 use super::stored::Reached;
@@ -151,11 +153,15 @@ pub(crate) struct Driver {
     peer_answers: PeerAnswers,
     /// The image of the committed records.
     pub(super) loader: MetadataLoader,
-    /// `Some` while this node is the active controller. Its image is ahead of the loader's by the
-    /// uncommitted records.
-    pub(super) controller: Option<Controller>,
+    /// The running replay of committed batches into the loader.
+    pub(super) replay: Option<ReplayJob>,
+    pub(super) controller: ControllerState,
+    /// The work that waits for the controller's running step.
+    backlog: Backlog,
+    /// When this task resumed after a stall, until the controller has extended the sessions for it.
+    pub(super) resumed_ms: Option<i64>,
     /// The batches that are in the log and not in the loader's image yet, in the log's order.
-    pub(super) uncommitted: VecDeque<LogBatch>,
+    pub(super) unapplied: VecDeque<Arc<LogBatch>>,
     /// Answers that wait until everything before an offset is committed.
     pub(super) answers: BTreeMap<i64, Vec<Answer>>,
     /// The same for heartbeats that changed nothing. They do not wait for the image to be published.
@@ -181,7 +187,6 @@ pub(crate) struct Driver {
     /// For the event that explains this node's next election.
     pub(super) former_leader: Option<FormerLeader>,
     pub(super) explanations: Explanations,
-    pub(super) awaited_brokers: AwaitedBrokers,
     /// Adds this controller to the voters, and keeps its entry there up to date.
     joining: Joining,
     pub(super) known_commits: KnownCommits,
@@ -214,13 +219,16 @@ impl Driver {
         Self {
             history: History::new(&parts.quorum, last_change),
             loader: MetadataLoader::new(std::mem::take(&mut parts.snapshot)),
-            uncommitted: std::mem::take(&mut parts.batches).into(),
+            unapplied: parts.batches.drain(..).map(Arc::new).collect(),
             joining: Joining::new(parts.joins_automatically, parts.joining_period_ms, now_ms),
             next_tick_ms: now_ms + TICK_MS,
             parts,
             outbound,
             peer_answers,
-            controller: None,
+            replay: None,
+            controller: ControllerState::Inactive,
+            backlog: Backlog::default(),
+            resumed_ms: None,
             answers: BTreeMap::new(),
             heartbeat_answers: BTreeMap::new(),
             fetched: FetchedBatches::default(),
@@ -236,7 +244,6 @@ impl Driver {
             leadership: None,
             former_leader: None,
             explanations: Explanations::default(),
-            awaited_brokers: AwaitedBrokers::default(),
             known_commits: KnownCommits::default(),
             resigned: Vec::new(),
             checkers: Checkers::default(),
@@ -265,6 +272,7 @@ impl Driver {
     }
 
     async fn write_last_snapshot(&mut self) -> Result<(), DriverError> {
+        self.finish_replay().await?;
         self.finish_snapshot().await?;
         let log = self.parts.log.clone();
         let timestamp_ms = self.timestamp_ms();
@@ -296,6 +304,7 @@ impl Driver {
         loop {
             // Each turn checks the invariants, starts the disk work that is due, and publishes the status and the
             // events about committed decisions.
+            self.work_off_backlog().await?;
             self.check_quorum();
             self.start_flush();
             self.start_check();
@@ -322,6 +331,7 @@ impl Driver {
 
             // Finished work and other nodes' responses come before new requests, so that a flood of
             // requests cannot delay commits or elections.
+            let accepts_clients = self.backlog.accepts_clients();
             tokio::select! {
                 biased;
                 _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
@@ -329,9 +339,16 @@ impl Driver {
                 written = end_of(&mut self.snapshot) => self.on_snapshot_written(written??),
                 checked = end_of(&mut self.check) => self.on_checked(checked?).await?,
                 loaded = end_of_download(&mut self.download) => self.on_downloaded(loaded).await?,
+                step = end_of_job(self.controller.job()) => self.finish_step(step?)?,
+                replayed = end_of_job(self.replay.as_mut()) => {
+                    self.on_replayed(replayed??)?;
+                    self.activate()?;
+                }
                 Some(answer) = self.peer_answers.recv() => self.on_answer(answer).await?,
                 Some(request) = self.parts.requests.urgent.recv() => self.handle_urgent(request).await?,
-                Some(request) = self.parts.requests.of_clients.recv() => self.handle_clients(request).await?,
+                Some(request) = self.parts.requests.of_clients.recv(), if accepts_clients => {
+                    self.handle_clients(request).await?;
+                }
                 () = tokio::time::sleep(wait) => self.tick().await?,
             }
         }
@@ -351,14 +368,9 @@ impl Driver {
     /// Returns the time until the next timer is due.
     fn time_to_deadline(&self) -> Duration {
         let quorum = self.parts.quorum.deadline_ms();
-        let session = self
-            .controller
-            .as_ref()
-            .and_then(Controller::next_session_end_ms);
-        let idle = self
-            .controller
-            .as_ref()
-            .and_then(|_| self.parts.noop_records.due_ms());
+        let controller = self.controller.ready();
+        let session = controller.and_then(Controller::next_session_end_ms);
+        let idle = controller.and_then(|_| self.parts.noop_records.due_ms());
         let next = [quorum, session, idle]
             .into_iter()
             .flatten()
@@ -374,14 +386,15 @@ impl Driver {
         self.carry_out(outputs).await?;
 
         let carried_out_ms = self.now_ms();
-        if let Some(controller) = self.controller.as_mut()
-            && carried_out_ms - due_ms >= STALL_MS
-        {
-            controller.resume_sessions(carried_out_ms);
-            self.check_controller();
+        if carried_out_ms - due_ms >= STALL_MS {
+            self.resumed_ms = Some(carried_out_ms);
         }
+        self.resign_if_stuck(carried_out_ms).await?;
 
-        self.decide_what_is_due()?;
+        let upkeep = Task::Upkeep {
+            tick_ms: carried_out_ms,
+        };
+        self.submit(upkeep).await?;
         self.joining
             .tick(now_ms, &self.parts.quorum, &self.outbound);
         self.known_commits.forget_silent(now_ms);
@@ -403,7 +416,7 @@ impl Driver {
             self.handle(request).await?;
         }
 
-        if let Ok(request) = self.parts.requests.of_clients.try_recv() {
+        if let Some(request) = self.next_client_request() {
             // The responses leave before a decision that may be slow.
             self.yield_to_connections().await;
             self.handle_clients(request).await?;
@@ -416,7 +429,7 @@ impl Driver {
         let end_ms = self.now_ms() + CLIENT_TURN_MS;
         self.handle(first).await?;
         while self.now_ms() < end_ms {
-            let Ok(request) = self.parts.requests.of_clients.try_recv() else {
+            let Some(request) = self.next_client_request() else {
                 return Ok(());
             };
             self.check_quorum();
@@ -433,7 +446,41 @@ impl Driver {
         tokio::task::yield_now().await;
     }
 
+    fn next_client_request(&mut self) -> Option<Request> {
+        if !self.backlog.accepts_clients() {
+            return None;
+        }
+        self.parts.requests.of_clients.try_recv().ok()
+    }
+
     async fn handle(&mut self, request: Request) -> Result<(), DriverError> {
+        self.submit(Task::Request(request)).await
+    }
+
+    /// Runs a task now, or queues it behind the controller's running step.
+    async fn submit(&mut self, task: Task) -> Result<(), DriverError> {
+        let is_occupied = self.controller.is_occupied() || !self.backlog.is_empty();
+        if is_occupied && task.needs_controller() {
+            self.backlog.push(task);
+            return Ok(());
+        }
+        self.run_task(task).await
+    }
+
+    async fn work_off_backlog(&mut self) -> Result<(), DriverError> {
+        while !self.controller.is_occupied()
+            && let Some(task) = self.backlog.pop()
+        {
+            self.run_task(task).await?;
+        }
+        Ok(())
+    }
+
+    async fn run_task(&mut self, task: Task) -> Result<(), DriverError> {
+        let request = match task {
+            Task::Upkeep { tick_ms } => return self.upkeep(tick_ms),
+            Task::Request(request) => request,
+        };
         match request {
             Request::Decide(cause, request) => self.decide(cause, request)?,
             Request::DescribeQuorum(respond) => {
@@ -609,14 +656,14 @@ impl Driver {
                 quorum.on_snapshot_progress(now_ms);
                 return Ok(());
             }
-            Answered::Fetch(response) => {
+            Answered::Fetch(fetch) => {
                 // The address of an earlier epoch's leader may belong to another node by now.
-                if let Some((epoch, address)) = klamm_quorum::wire::leader_in_fetch(&response)
+                if let Some((epoch, address)) = fetch.leader
                     && epoch >= quorum.epoch()
                 {
                     self.outbound.learn(address);
                 }
-                return self.on_fetched(from, fetched::read(*response)).await;
+                return self.on_fetched(from, fetch.contents).await;
             }
         };
         self.carry_out(outputs).await
@@ -667,7 +714,7 @@ impl Driver {
 
     async fn on_downloaded(
         &mut self,
-        loaded: Result<Snapshot, DownloadError>,
+        loaded: Result<LoadedSnapshot, DownloadError>,
     ) -> Result<(), DriverError> {
         // The result comes from this download, so there always is one.
         let Some(Download {
@@ -709,7 +756,14 @@ async fn end_of<T>(work: &mut Option<Work<T>>) -> T {
     }
 }
 
-async fn end_of_download(download: &mut Option<Download>) -> Result<Snapshot, DownloadError> {
+async fn end_of_job<T>(job: Option<&mut Job<T>>) -> Stopped<T> {
+    match job {
+        Some(job) => (&mut job.result).await,
+        None => std::future::pending().await,
+    }
+}
+
+async fn end_of_download(download: &mut Option<Download>) -> Result<LoadedSnapshot, DownloadError> {
     match download {
         Some(download) => (&mut download.loading).await,
         None => std::future::pending().await,

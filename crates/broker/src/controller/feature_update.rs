@@ -15,7 +15,7 @@ impl Driver {
         request: &UpdateFeaturesRequest<'_>,
         respond: oneshot::Sender<UpdateFeaturesResponse<'static>>,
     ) -> Result<(), DriverError> {
-        let Some(controller) = &self.controller else {
+        let Some(controller) = self.controller.ready() else {
             return Ok(());
         };
 
@@ -48,6 +48,6 @@ impl Driver {
 
         // The caller may be gone.
         let answer = Box::new(move || drop(respond.send(response)));
-        self.append(records, Some(answer))
+        self.append(records, answer)
     }
 }

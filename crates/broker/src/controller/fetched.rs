@@ -6,9 +6,46 @@ use klamm_metadata::snapshot::SnapshotId;
 use klamm_protocol::messages::FetchResponse;
 use klamm_protocol::{ErrorCode, Records};
 use klamm_quorum::OffsetAndEpoch;
-use klamm_quorum::message::{EpochInfo, Fetched, FetchedBatch, FetchedContents};
-use klamm_quorum::wire::{PARTITION, TOPIC_ID};
+use klamm_quorum::message::{EpochInfo, Fetched, FetchedBatch, FetchedContents, NodeAddress};
+use klamm_quorum::wire::{PARTITION, TOPIC_ID, leader_in_fetch};
 use klamm_records::{BatchError, batches};
+
+use super::offload;
+use crate::environment::{Environment, Stopped};
+
+/// The usual size of a metadata record, from which a response's records are estimated.
+const RECORD_BYTES: usize = 64;
+
+/// A Fetch response whose batches are decoded.
+pub(super) struct DecodedFetch {
+    /// The epoch and the address of the leader that the response points to.
+    pub(super) leader: Option<(i32, NodeAddress)>,
+    pub(super) contents: Result<(Fetched, FetchedBatches), FetchedError>,
+}
+
+impl DecodedFetch {
+    pub(super) async fn new(
+        environment: &Environment,
+        response: FetchResponse<'static>,
+    ) -> Stopped<Self> {
+        let partitions = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
+        let bytes: usize = partitions
+            .map(|partition| match &partition.records {
+                Some(Records::Bytes(bytes)) => bytes.len(),
+                _ => 0,
+            })
+            .sum();
+
+        let decode = move || Self {
+            leader: leader_in_fetch(&response),
+            contents: read(response),
+        };
+        offload::run(environment, bytes / RECORD_BYTES, decode).await
+    }
+}
 
 /// An answer to a Fetch that cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -61,9 +98,7 @@ impl FetchedBatches {
 /// Reads a Fetch response. A partial batch at the end is dropped, and comes whole with the next
 /// Fetch.
 /// `Fetched` has only the offsets and epochs, for the quorum. The driver appends the `FetchedBatches`.
-pub(super) fn read(
-    response: FetchResponse<'static>,
-) -> Result<(Fetched, FetchedBatches), FetchedError> {
+fn read(response: FetchResponse<'static>) -> Result<(Fetched, FetchedBatches), FetchedError> {
     // The response must have exactly one topic with one partition.
     let mut topics = response.responses;
     let (Some(mut topic), true) = (topics.pop(), topics.is_empty()) else {

@@ -1,9 +1,9 @@
 //! Checks the invariants of the quorum, the metadata log, the controller and the image.
 
 use klamm_invariants::Checker;
-use klamm_metadata::MetadataImage;
 
 use super::driver::Driver;
+use super::offload::entry_count;
 
 /// Each machine has its own pace, so that a large image does not thin out the quorum's checks.
 #[derive(Default)]
@@ -26,7 +26,7 @@ impl Driver {
 
     /// Checks the active controller, if this node has it.
     pub(super) fn check_controller(&self) {
-        let Some(controller) = &self.controller else {
+        let Some(controller) = self.controller.ready() else {
             return;
         };
         self.checkers.controller.after_step(|| {
@@ -43,8 +43,4 @@ impl Driver {
             entry_count(image)
         });
     }
-}
-
-fn entry_count(image: &MetadataImage) -> usize {
-    image.topics.len() + image.topics.partition_count()
 }

@@ -14,9 +14,11 @@
 
 mod active;
 mod awaited_logs;
+mod backlog;
 mod channel;
 pub(crate) mod config_rules;
 pub(crate) mod dead_brokers;
+mod decider;
 mod decision;
 mod deletions;
 mod download;
@@ -31,11 +33,13 @@ mod known_commits;
 mod metadata_log;
 mod noop_records;
 mod obstacles;
+mod offload;
 mod outbound;
 mod outputs;
 mod periodic_elections;
 mod publication;
 mod repair;
+mod replay;
 mod replica_request;
 mod snapshots;
 mod status;
@@ -57,9 +61,9 @@ pub(crate) use metadata_log::{
 };
 pub(crate) use noop_records::NoopRecords;
 pub(crate) use outbound::{OutboundConfig, bootstrap_ids};
-pub(crate) use outputs::apply;
 pub(crate) use periodic_elections::PeriodicElections;
 pub(crate) use repair::Checks;
+pub(crate) use replay::apply;
 pub(crate) use replica_request::{ReplicaRequest, Told};
 pub(crate) use snapshots::SnapshotPolicy;
 pub(crate) use status::{ActiveController, ReplicaStatus};

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use klamm_protocol::ErrorCode;
-use klamm_protocol::messages::FetchResponse;
 use klamm_quorum::message::{EpochInfo, NodeAddress, Request, VoteResponse};
 use klamm_quorum::{VoterEndpoint, VoterSet};
 use klamm_text::endpoint::HostPort;
 use tokio::sync::mpsc;
 
+use super::fetched::DecodedFetch;
 use crate::environment::{Environment, TaskThread};
 use crate::peers::{Dialer, PeerError, Peers};
 
@@ -102,7 +102,7 @@ pub(super) enum Answered {
     Vote(VoteResponse),
     BeginEpoch(EpochInfo),
     EndEpoch(EpochInfo),
-    Fetch(Box<FetchResponse<'static>>),
+    Fetch(Box<DecodedFetch>),
     /// A piece of the snapshot that is being loaded.
     SnapshotProgress,
     /// Nothing usable.
@@ -220,9 +220,11 @@ impl Outbound {
         let peers = self.peers.clone();
         let config = self.config.clone();
         let endpoints = self.endpoints.clone();
+        let environment = self.environment.clone();
         self.environment
             .spawn(TaskThread::Quorum, move || async move {
                 let exchange = Exchange {
+                    environment: &environment,
                     peers: &peers,
                     config: &config,
                     endpoints: &endpoints,
@@ -259,6 +261,7 @@ impl PeerAnswer {
 }
 
 struct Exchange<'e> {
+    environment: &'e Environment,
     peers: &'e Peers,
     config: &'e OutboundConfig,
     endpoints: &'e [VoterEndpoint],
@@ -318,7 +321,9 @@ impl Exchange<'_> {
                     .call(&request.to_wire(cluster_id, FETCH_WAIT_MS_MAX, bytes_max))
                     .await?;
                 response.error_code.check().map_err(refused)?;
-                Ok(Answered::Fetch(Box::new(response)))
+                // The decoding fails only if this node is stopping.
+                let decoded = DecodedFetch::new(self.environment, response).await;
+                Ok(decoded.map_or(Answered::Failed, |fetch| Answered::Fetch(Box::new(fetch))))
             }
         }
     }

@@ -3,18 +3,19 @@
 
 use std::sync::Arc;
 
-use klamm_metadata::loader::{MetadataLoader, Published};
+use klamm_metadata::loader::MetadataLoader;
 use klamm_metadata::log_batch::{BatchContents, LogBatch, encode_control_batch};
-use klamm_metadata::snapshot::{Snapshot, SnapshotId};
-use klamm_metadata::{ApplyError, ControlRecord, MetadataDelta, MetadataImage, Provenance};
+use klamm_metadata::snapshot::SnapshotId;
+use klamm_metadata::{ApplyError, ControlRecord, MetadataDelta, MetadataImage};
 use klamm_quorum::{Output, VoterSet};
 
-use super::deletions::topic_events;
-use super::download::{Download, Source};
+use super::active::ControllerState;
+use super::download::{Download, LoadedSnapshot, Source};
 use super::driver::{Driver, DriverError};
 use super::fetched::control_records;
 use super::history::is_unrelated;
-use super::publication::{Answer, Publication};
+use super::offload;
+use super::replay::apply;
 
 impl Driver {
     pub(super) async fn carry_out(&mut self, outputs: Vec<Output>) -> Result<(), DriverError> {
@@ -80,7 +81,7 @@ impl Driver {
     /// Removes uncommitted records that the current leader does not have.
     async fn truncate(&mut self, end_offset: i64) -> Result<(), DriverError> {
         tracing::info!("truncated the metadata log to offset {end_offset} to match its leader");
-        self.uncommitted
+        self.unapplied
             .retain(|batch| batch.last_offset < end_offset);
         self.call_check_off();
         self.finish_flush().await?;
@@ -119,7 +120,7 @@ impl Driver {
             contents: BatchContents::Control(records),
         };
         self.note_voters(&batch);
-        self.uncommitted.push_back(batch);
+        self.unapplied.push_back(Arc::new(batch));
         Ok(())
     }
 
@@ -135,7 +136,7 @@ impl Driver {
                 self.parts.quorum.on_control_record(offset, record);
             }
             self.note_voters(&batch);
-            self.uncommitted.push_back(batch);
+            self.unapplied.push_back(Arc::new(batch));
         }
         Ok(())
     }
@@ -146,8 +147,9 @@ impl Driver {
         if control_records(batch).any(is_voters) {
             let voters = self.parts.quorum.current_voters();
             self.outbound.voters_changed(voters);
-            if let Some(controller) = &mut self.controller {
-                controller.follow_voters(voters.ids().collect());
+            // Voter changes wait for the running step, so an active controller is ready here.
+            if let ControllerState::Ready(decider) = &mut self.controller {
+                decider.controller.follow_voters(voters.ids().collect());
             }
         }
     }
@@ -181,34 +183,36 @@ impl Driver {
     pub(super) async fn install(
         &mut self,
         id: SnapshotId,
-        snapshot: Snapshot,
+        snapshot: LoadedSnapshot,
     ) -> Result<(), DriverError> {
-        let provenance = Provenance {
-            last_offset: id.end_offset - 1,
-            last_epoch: id.epoch,
-            last_timestamp_ms: snapshot.last_contained_log_timestamp_ms,
-        };
-        let image = MetadataImage::from_snapshot(&snapshot.records, provenance)?;
+        self.finish_replay().await?;
+        let image = snapshot.image?;
         // A snapshot that knows neither this broker nor any of its topics has another history, as after the
         // controllers were formatted again. It must not replace what may be the last copy of the metadata.
-        let own = self.committed_image()?;
-        if is_unrelated(&own, &image, self.parts.quorum.local().key.id) {
-            return Err(self.refuse_leader(own.provenance.last_offset + 1).await);
+        if let Some(end_offset) = self.unrelated_end_offset(&image).await? {
+            return Err(self.refuse_leader(end_offset).await);
         }
         self.history.confirm();
 
         // A running check of the files and a running flush are about the log that is replaced now.
-        self.uncommitted.clear();
+        self.unapplied.clear();
         self.call_check_off();
         self.finish_flush().await?;
         let log = self.parts.log.clone();
         let timestamp_ms = self.timestamp_ms();
-        self.parts
+        let published = self.has_published.then(|| self.loader.image().clone());
+        let new = image.clone();
+        let install = move || {
+            let installed = log.install_snapshot(id, timestamp_ms);
+            installed.map(|()| published.map(|old| MetadataDelta::between(&old, &new)))
+        };
+        let delta = self
+            .parts
             .environment
-            .blocking_for_quorum(move || log.install_snapshot(id, timestamp_ms))
+            .blocking_for_quorum(install)
             .await??;
 
-        let old = std::mem::replace(&mut self.loader, MetadataLoader::new(image.clone()));
+        self.loader = MetadataLoader::new(image.clone());
         // This checks the invariants of the new image.
         self.check_image();
         let voters = snapshot.quorum.voters.as_ref().map(VoterSet::from_record);
@@ -220,157 +224,38 @@ impl Driver {
         self.outbound
             .voters_changed(self.parts.quorum.current_voters());
 
-        if self.has_published {
-            let delta = MetadataDelta::between(old.image(), &image);
-            self.publish(image, Some(delta));
+        if delta.is_some() {
+            self.publish(image, delta);
         } else {
             self.publish_first();
         }
         self.carry_out(outputs).await
     }
 
-    /// Returns the image of all records that this run or an earlier one has seen committed.
-    fn committed_image(&self) -> Result<MetadataImage, DriverError> {
+    /// Returns the end of this node's committed records, if a snapshot's image has another history.
+    async fn unrelated_end_offset(
+        &self,
+        image: &MetadataImage,
+    ) -> Result<Option<i64>, DriverError> {
+        // An earlier run may have seen more batches committed than this one has.
+        let committed: Vec<_> = self
+            .unapplied
+            .iter()
+            .take_while(|batch| batch.last_offset < self.parts.committed_offset)
+            .cloned()
+            .collect();
         let mut loader = self.loader.clone();
-        for batch in &self.uncommitted {
-            if batch.last_offset < self.parts.committed_offset {
+        let node_id = self.parts.quorum.local().key.id;
+        let entry_count = offload::entry_count(image);
+        let image = image.clone();
+
+        let compare = move || -> Result<_, ApplyError> {
+            for batch in &committed {
                 apply(&mut loader, batch)?;
             }
-        }
-        Ok(loader.image().clone())
-    }
-
-    /// Applies the newly committed batches, and queues their images and then the answers that
-    /// waited for them.
-    fn commit(&mut self, high_watermark: i64) -> Result<(), DriverError> {
-        // Another thread publishes, and whoever sees a change must also find its event and its election count.
-        self.explain();
-
-        while self
-            .uncommitted
-            .front()
-            .is_some_and(|batch| batch.last_offset < high_watermark)
-        {
-            let Some(batch) = self.uncommitted.pop_front() else {
-                break;
-            };
-            self.parts.snapshots.note(&batch);
-            if let Some(Published { image, delta }) = self.replay(batch)?
-                && self.has_published
-            {
-                self.publish(image, Some(delta));
-            }
-        }
-
-        self.publish_first();
-        // The answers follow the images in one queue. So a client that gets its answer finds the
-        // change on this node.
-        let later = self.answers.split_off(&(high_watermark + 1));
-        let due = std::mem::replace(&mut self.answers, later);
-        self.give(due.into_values().flatten().collect());
-
-        let later = self.heartbeat_answers.split_off(&(high_watermark + 1));
-        let due = std::mem::replace(&mut self.heartbeat_answers, later);
-        due.into_values().flatten().for_each(|answer| answer());
-        Ok(())
-    }
-
-    fn replay(&mut self, batch: LogBatch) -> Result<Option<Published>, DriverError> {
-        let before = self.loader.image().clone();
-        let published = apply(&mut self.loader, &batch)?;
-        self.check_image();
-        if let Some(published) = &published {
-            self.note_deletions(&before, published);
-        }
-        Ok(published)
-    }
-
-    /// Keeps the proofs of a committed batch for the replicas. The leader of the quorum also tells its events, unless
-    /// it only replays its log after a start.
-    fn note_deletions(&self, before: &MetadataImage, published: &Published) {
-        let node_id = self.parts.quorum.local().key.id;
-        let deletions = self.parts.status.deletions();
-        deletions.note(node_id, before, published);
-
-        if self.has_published && self.parts.quorum.is_leader() {
-            for event in topic_events(published) {
-                self.parts.events.tell(self.timestamp_ms(), event);
-            }
-        }
-    }
-
-    /// Publishes the first image once it has all records that are known to be committed. A node
-    /// that was down for long must not act on old metadata.
-    pub(super) fn publish_first(&mut self) {
-        let committed = if self.parts.quorum.is_leader() {
-            Some(self.parts.quorum.high_watermark())
-        } else {
-            self.heard_high_watermark
+            let own = loader.image();
+            Ok(is_unrelated(own, &image, node_id).then_some(own.provenance.last_offset + 1))
         };
-        let image = self.loader.image();
-        let is_caught_up =
-            committed.is_some_and(|committed| image.provenance.last_offset + 1 >= committed);
-        if !self.has_published && is_caught_up {
-            self.publish(image.clone(), None);
-        }
+        Ok(offload::run(&self.parts.environment, entry_count, compare).await??)
     }
-
-    fn publish(&mut self, image: MetadataImage, delta: Option<MetadataDelta>) {
-        self.has_published = true;
-        // The publishing task may have been stopped before this one.
-        let _ = self.publications.send(Publication {
-            image: Some((Arc::new(image), delta)),
-            answers: Vec::new(),
-        });
-    }
-
-    /// Queues answers behind the images that were published before.
-    pub(super) fn give(&mut self, answers: Vec<Answer>) {
-        if !answers.is_empty() {
-            let _ = self.publications.send(Publication {
-                image: None,
-                answers,
-            });
-        }
-    }
-
-    /// Answers a heartbeat once the log end is committed. A broker that had to wait for this node's publisher would
-    /// conclude that it has lost its cluster.
-    pub(super) fn answer_heartbeat(&mut self, answer: Answer) {
-        let end_offset = self.parts.quorum.log().end_offset;
-        if self.parts.quorum.high_watermark() >= end_offset {
-            answer()
-        } else {
-            self.heartbeat_answers
-                .entry(end_offset)
-                .or_default()
-                .push(answer)
-        }
-    }
-
-    /// Has `answer` called once everything before an offset is committed and published.
-    pub(super) fn answer_at(&mut self, end_offset: i64, answer: Answer) {
-        if self.parts.quorum.high_watermark() >= end_offset {
-            self.give(vec![answer])
-        } else {
-            self.answers.entry(end_offset).or_default().push(answer)
-        }
-    }
-}
-
-/// Replays a batch of the log. Returns `None` while an open transaction hides the result.
-pub(crate) fn apply(
-    loader: &mut MetadataLoader,
-    batch: &LogBatch,
-) -> Result<Option<Published>, ApplyError> {
-    let provenance = Provenance {
-        last_offset: batch.last_offset,
-        last_epoch: batch.leader_epoch,
-        last_timestamp_ms: batch.timestamp_ms,
-    };
-    let records = match &batch.contents {
-        BatchContents::Metadata(records) => &records[..],
-        BatchContents::Control(_) => &[],
-    };
-    loader.apply(records, provenance)
 }

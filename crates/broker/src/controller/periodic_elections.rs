@@ -14,6 +14,7 @@ use crate::limits::ANNOUNCEMENT_MS;
 const MAINTENANCE_INTERVAL_MS: i64 = 1000;
 
 /// The times at which the elections are due.
+#[derive(Clone)]
 pub(crate) struct PeriodicElections {
     /// None without `auto.leader.rebalance.enable`.
     balance_interval_ms: Option<i64>,
@@ -25,6 +26,7 @@ pub(crate) struct PeriodicElections {
 }
 
 /// Elections that replace working leaders, and so are announced first.
+#[derive(Clone)]
 struct Planned {
     next_ms: i64,
     is_announced: bool,

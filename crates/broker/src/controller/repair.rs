@@ -229,7 +229,7 @@ impl Driver {
         // The version in which a record is written depends on the records before it.
         let mut loader = self.loader.clone();
         let mut batches = Vec::new();
-        for batch in &self.uncommitted {
+        for batch in &self.unapplied {
             let offset = batch.base_offset;
             let epoch = batch.leader_epoch;
             batches.extend(match &batch.contents {
@@ -246,7 +246,7 @@ impl Driver {
         }
 
         let end_offset = quorum.log().end_offset;
-        let first = self.uncommitted.front();
+        let first = self.unapplied.front();
         Ok(Contents {
             snapshot,
             batches,

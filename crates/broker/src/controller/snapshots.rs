@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use klamm_config::BrokerConfig;
 use klamm_metadata::MetadataImage;
-use klamm_metadata::log_batch::LogBatch;
 use klamm_metadata::snapshot::{QuorumRecords, Snapshot, SnapshotId};
 use klamm_quorum::{Quorum, VoterSet};
 
@@ -85,8 +84,8 @@ impl SnapshotPolicy {
         }
     }
 
-    /// A batch was committed.
-    pub(super) fn note(&mut self, _batch: &LogBatch) {
+    /// The image has new committed batches.
+    pub(super) fn note_commit(&mut self) {
         self.has_new = true;
     }
 

@@ -5,5 +5,6 @@ mod accidents;
 mod leader;
 mod recovery;
 mod repair;
+mod slow_decisions;
 mod stored;
 mod voters;

@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 
-use klamm_broker::environment::{Clock, Environment, SystemClock, SystemRandom, TaskThread};
+use klamm_broker::environment::{
+    Clock, Environment, Random, SystemClock, SystemRandom, TaskThread,
+};
 use klamm_broker::{
     FormatError, FormatOptions, FormattedDirectory, InitialControllers, Recovery, RecoveryError,
     StartError, WorkerThreads,
@@ -39,6 +41,8 @@ pub struct Node {
     pub network: Arc<dyn Network>,
     /// Its clocks.
     pub clock: Arc<dyn Clock>,
+    /// Its source of random numbers.
+    pub random: Arc<dyn Random>,
     /// The store for tiered topics.
     pub store: Option<Arc<dyn RemoteStore>>,
     /// How many threads serve connections. With one, connections are served in their order.
@@ -97,6 +101,7 @@ impl Node {
             settings: vec![ON_LOOPBACK.to_owned()],
             network: Arc::new(TcpNetwork),
             clock: Arc::new(SystemClock),
+            random: Arc::new(SystemRandom),
             store: None,
             workers: 1,
             disk,
@@ -283,7 +288,7 @@ impl Node {
                 None => Arc::new(RealDisk),
             },
             clock: self.clock.clone(),
-            random: Arc::new(SystemRandom),
+            random: self.random.clone(),
             executors: threads.clone(),
             log_level: Arc::default(),
         };
