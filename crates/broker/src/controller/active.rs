@@ -22,7 +22,7 @@ use super::publication::Answer;
 use super::replay::record_count;
 use crate::events::{Event, EventKind};
 
-/// A leader whose step or replay has run for this many broker sessions is stuck.
+/// A node whose step or replay has run for this many broker sessions is stuck.
 const STUCK_SESSIONS: i64 = 2;
 
 /// The state of this node's controller.
@@ -251,16 +251,21 @@ impl Driver {
         Ok(true)
     }
 
-    /// Resigns if this leader's step or replay does not end. Raft would otherwise keep it elected for ever.
-    pub(super) async fn resign_if_stuck(&mut self, now_ms: i64) -> Result<(), DriverError> {
-        let step_ms = self.controller.job().map(|job| job.started_ms);
-        let replay_ms = self.replay.as_ref().map(|job| job.started_ms);
-        let Some(started_ms) = step_ms.into_iter().chain(replay_ms).min() else {
-            return Ok(());
-        };
-
-        let busy_ms = now_ms - started_ms;
+    /// Resigns if this leader's step or replay does not end, since Raft would keep it elected for ever. A replay
+    /// that does not end also pauses the broker's heartbeats.
+    pub(super) async fn step_down_if_stuck(&mut self, now_ms: i64) -> Result<(), DriverError> {
         let busy_ms_max = STUCK_SESSIONS * self.parts.controller_config.session_timeout_ms;
+        let step_ms = self
+            .controller
+            .job()
+            .map_or(0, |job| now_ms - job.started_ms);
+        let replay_ms = self
+            .replay
+            .as_ref()
+            .map_or(0, |job| now_ms - job.started_ms);
+        self.parts.status.set_replay_stuck(replay_ms > busy_ms_max);
+
+        let busy_ms = step_ms.max(replay_ms);
         let quorum = &self.parts.quorum;
         if busy_ms <= busy_ms_max || !quorum.is_leader() || quorum.current_voters().len() == 1 {
             return Ok(());

@@ -21,7 +21,7 @@ use super::status::{ActiveController, ReplicaStatus, Status};
 #[error("there is no active controller")]
 pub(crate) struct Unavailable;
 
-/// What the driver can be asked for.
+/// A request to the driver.
 pub(crate) enum Request {
     /// A decision of the controller.
     Decide(Cause, Decide),
@@ -122,8 +122,9 @@ impl ControllerHandle {
         self.is_suspended.send_replace(is_suspended)
     }
 
-    /// Waits until the node is not suspended.
+    /// Waits until the node is not suspended, and applies metadata.
     pub(crate) async fn resumed(&self) {
+        self.status.wait_while_replay_is_stuck().await;
         let mut changes = self.is_suspended.subscribe();
         let _ = changes.wait_for(|is_suspended| !is_suspended).await;
     }
@@ -213,7 +214,7 @@ impl ControllerHandle {
         response.await.map_err(|_| Unavailable)
     }
 
-    /// Where this node's replica of the metadata log is.
+    /// Returns the status of this node's replica of the metadata log.
     pub(crate) fn replica_status(&self) -> watch::Receiver<ReplicaStatus> {
         self.status.replica()
     }

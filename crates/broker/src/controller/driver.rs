@@ -27,7 +27,7 @@ use klamm_quorum::role::Role;
 use klamm_quorum::{Leadership, Output, Quorum, QuorumDescription};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::active::{ControllerState, FormerLeader, LeadEnd};
+use super::active::{ControllerState, FinishedStep, FormerLeader, LeadEnd};
 use super::backlog::{Backlog, Task};
 use super::decision::{Request, Requests};
 use super::download::{Download, DownloadError, LoadedSnapshot};
@@ -105,12 +105,12 @@ pub enum DriverError {
     Stopped(#[from] ExecutorStopped),
 }
 
-/// What the driver starts with.
+/// The inputs of a new driver.
 pub(crate) struct DriverParts {
     pub(crate) environment: Environment,
     pub(crate) log: Arc<MetadataLog>,
     pub(crate) quorum: Quorum,
-    /// What opening the quorum asked for.
+    /// The outputs of opening the quorum.
     pub(crate) outputs: Vec<Output>,
     /// The image of the latest snapshot.
     pub(crate) snapshot: MetadataImage,
@@ -170,7 +170,7 @@ pub(crate) struct Driver {
     pub(super) fetched: FetchedBatches,
     pub(super) download: Option<Download>,
     flush: Option<Work<Flushed>>,
-    /// What the last flush was to write into the ledger.
+    /// The ledger update of the last flush.
     reached: Option<Reached>,
     pub(super) snapshot: Option<Work<SnapshotEnd>>,
     /// The running check of the log's files for damage.
@@ -272,7 +272,6 @@ impl Driver {
     }
 
     async fn write_last_snapshot(&mut self) -> Result<(), DriverError> {
-        self.finish_replay().await?;
         self.finish_snapshot().await?;
         let log = self.parts.log.clone();
         let timestamp_ms = self.timestamp_ms();
@@ -339,7 +338,7 @@ impl Driver {
                 written = end_of(&mut self.snapshot) => self.on_snapshot_written(written??),
                 checked = end_of(&mut self.check) => self.on_checked(checked?).await?,
                 loaded = end_of_download(&mut self.download) => self.on_downloaded(loaded).await?,
-                step = end_of_job(self.controller.job()) => self.finish_step(step?)?,
+                step = end_of_job(self.controller.job()) => self.on_step_finished(step?)?,
                 replayed = end_of_job(self.replay.as_mut()) => {
                     self.on_replayed(replayed??)?;
                     self.activate()?;
@@ -389,7 +388,7 @@ impl Driver {
         if carried_out_ms - due_ms >= STALL_MS {
             self.resumed_ms = Some(carried_out_ms);
         }
-        self.resign_if_stuck(carried_out_ms).await?;
+        self.step_down_if_stuck(carried_out_ms).await?;
 
         let upkeep = Task::Upkeep {
             tick_ms: carried_out_ms,
@@ -467,6 +466,27 @@ impl Driver {
         self.run_task(task).await
     }
 
+    /// Takes the controller back from a helper thread.
+    fn on_step_finished(&mut self, step: FinishedStep) -> Result<(), DriverError> {
+        let now_ms = self.now_ms();
+        let started_ms = self.controller.job().map_or(now_ms, |job| job.started_ms);
+        self.finish_step(step)?;
+        let ControllerState::Ready(decider) = &mut self.controller else {
+            return Ok(());
+        };
+
+        // No heartbeat was handled during the step, as during a stall of this task.
+        if now_ms - started_ms >= STALL_MS {
+            decider.controller.resume_sessions(now_ms);
+        }
+        // Under load the next step starts at once, so the timer would not see an expired session.
+        let session_end_ms = decider.controller.next_session_end_ms();
+        if session_end_ms.is_some_and(|end_ms| end_ms <= now_ms) {
+            self.backlog.push(Task::Upkeep { tick_ms: now_ms });
+        }
+        Ok(())
+    }
+
     async fn work_off_backlog(&mut self) -> Result<(), DriverError> {
         while !self.controller.is_occupied()
             && let Some(task) = self.backlog.pop()
@@ -523,7 +543,11 @@ impl Driver {
         if self.parts.quorum.is_leader() {
             self.history.confirm();
         }
-        let leadership = self.leadership.filter(|_| self.history.is_confirmed());
+        let leadership = if self.history.is_confirmed() {
+            self.leadership
+        } else {
+            None
+        };
         self.parts
             .status
             .update(&self.parts.quorum, leadership, &self.outbound);
@@ -591,7 +615,8 @@ impl Driver {
 
     /// Writes a snapshot on a helper thread, if one is due, and removes what is deleted.
     fn start_snapshot(&mut self) {
-        if self.snapshot.is_some() || self.check.is_some() {
+        // During a replay, the image lacks the batches that have made a snapshot due.
+        if self.snapshot.is_some() || self.check.is_some() || self.replay.is_some() {
             return;
         }
 

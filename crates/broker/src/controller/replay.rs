@@ -20,6 +20,8 @@ struct Replay {
     loader: MetadataLoader,
     batches: Vec<Arc<LogBatch>>,
     high_watermark: i64,
+    /// False until the first image is published. A node that replays its log after a start needs only the last one.
+    keeps_images: bool,
     node_id: i32,
     status: Arc<Status>,
 }
@@ -41,7 +43,9 @@ impl Replay {
             if let Some(published) = apply(&mut self.loader, batch)? {
                 let deletions = self.status.deletions();
                 deletions.note(self.node_id, &before, &published);
-                images.push(published);
+                if self.keeps_images {
+                    images.push(published);
+                }
             }
         }
         Ok(ReplayResult {
@@ -77,6 +81,7 @@ impl Driver {
             loader: self.loader.clone(),
             batches: committed.cloned().collect(),
             high_watermark,
+            keeps_images: self.has_published,
             node_id: self.parts.quorum.local().key.id,
             status: self.parts.status.clone(),
         };
@@ -113,16 +118,13 @@ impl Driver {
             self.check_image();
         }
 
-        // A node that only replays its log after a start neither publishes nor reports these changes.
-        if self.has_published {
-            for published in result.images {
-                if self.parts.quorum.is_leader() {
-                    for event in topic_events(&published) {
-                        self.parts.events.tell(self.timestamp_ms(), event);
-                    }
+        for published in result.images {
+            if self.parts.quorum.is_leader() {
+                for event in topic_events(&published) {
+                    self.parts.events.tell(self.timestamp_ms(), event);
                 }
-                self.publish(published.image, Some(published.delta));
             }
+            self.publish(published.image, Some(published.delta));
         }
         self.publish_first();
 
@@ -144,7 +146,8 @@ impl Driver {
         let image = self.loader.image();
         let is_caught_up =
             committed.is_some_and(|committed| image.provenance.last_offset + 1 >= committed);
-        if !self.has_published && is_caught_up {
+        // A running replay keeps no deltas that could follow this image.
+        if !self.has_published && is_caught_up && self.replay.is_none() {
             self.publish(image.clone(), None);
         }
     }

@@ -23,16 +23,16 @@ pub(crate) struct ActiveController {
     pub(crate) epoch: i32,
     /// Whether it is this node's.
     pub(crate) is_here: bool,
-    /// Where it listens.
+    /// The host on which it listens.
     pub(crate) host: String,
     /// Its port there.
     pub(crate) port: u16,
 }
 
-/// Where this node's replica of the metadata log is.
+/// The status of this node's replica of the metadata log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ReplicaStatus {
-    /// What it is in its epoch, as in `leader`.
+    /// Its role in the current epoch, such as `leader`.
     pub(crate) role: &'static str,
     /// Its epoch.
     pub(crate) epoch: i32,
@@ -42,7 +42,7 @@ pub(crate) struct ReplicaStatus {
     pub(crate) voter_count: usize,
     /// The hosts at which it would dial the other voters.
     pub(crate) voter_hosts: Vec<String>,
-    /// Where its log ends.
+    /// Its log end offset.
     pub(crate) end_offset: i64,
     /// Everything before it is committed, as far as it knows.
     pub(crate) high_watermark: i64,
@@ -68,6 +68,7 @@ pub(crate) struct Status {
     obstacle: Mutex<Option<String>>,
     deletions: Deletions,
     awaited_logs: Mutex<Vec<AwaitedLogs>>,
+    is_replay_stuck: watch::Sender<bool>,
 }
 
 impl Status {
@@ -106,6 +107,16 @@ impl Status {
 
     pub(super) fn set_obstacle(&self, obstacle: Option<String>) {
         *self.obstacle.lock() = obstacle;
+    }
+
+    pub(super) fn set_replay_stuck(&self, is_stuck: bool) {
+        set(&self.is_replay_stuck, is_stuck);
+    }
+
+    /// Waits while a replay of committed metadata has been running for too long.
+    pub(super) async fn wait_while_replay_is_stuck(&self) {
+        let mut changes = self.is_replay_stuck.subscribe();
+        while *changes.borrow_and_update() && changes.changed().await.is_ok() {}
     }
 
     /// The finalized `kraft.version`.
