@@ -23,7 +23,7 @@ const ANY_BROKER_EPOCH: i64 = -1;
 
 /// A replica that a leader proposes for the ISR.
 #[derive(Clone, Copy)]
-struct Proposed {
+struct ProposedReplica {
     id: i32,
     /// The incarnation of the broker that the leader saw fetching. A later one may have lost records.
     epoch: i64,
@@ -148,8 +148,12 @@ impl Controller {
         ))
     }
 
-    fn check_eligible(&self, isr: &[Proposed]) -> Result<(), Refusal> {
-        let reason = |&Proposed { id, epoch }: &Proposed| match self.image.cluster.broker(id) {
+    fn check_eligible(&self, isr: &[ProposedReplica]) -> Result<(), Refusal> {
+        let reason = |&ProposedReplica { id, epoch }: &ProposedReplica| match self
+            .image
+            .cluster
+            .broker(id)
+        {
             None => Some(format!("replica {id} is not registered")),
             Some(broker) if broker.in_controlled_shutdown => {
                 Some(format!("replica {id} is shutting down"))
@@ -170,12 +174,12 @@ impl Controller {
 
 /// Returns the proposed ISR. A request has it with broker epochs from version 3 on, and without
 /// them before.
-fn proposed_isr(proposal: &PartitionData) -> Vec<Proposed> {
+fn proposed_isr(proposal: &PartitionData) -> Vec<ProposedReplica> {
     if proposal.new_isr_with_epochs.is_empty() {
         return proposal
             .new_isr
             .iter()
-            .map(|&id| Proposed {
+            .map(|&id| ProposedReplica {
                 id,
                 epoch: ANY_BROKER_EPOCH,
             })
@@ -184,7 +188,7 @@ fn proposed_isr(proposal: &PartitionData) -> Vec<Proposed> {
     proposal
         .new_isr_with_epochs
         .iter()
-        .map(|broker| Proposed {
+        .map(|broker| ProposedReplica {
             id: broker.broker_id,
             epoch: broker.broker_epoch,
         })
@@ -228,7 +232,7 @@ fn check_epochs(
 
 fn check_isr(
     partition: &Partition,
-    isr: &[Proposed],
+    isr: &[ProposedReplica],
     recovery: LeaderRecoveryState,
 ) -> Result<(), Refusal> {
     use LeaderRecoveryState::{Recovered, Recovering};

@@ -51,7 +51,8 @@ pub struct EffectiveConfig {
     pub value: Option<String>,
     /// Whether it cannot be altered.
     pub read_only: bool,
-    /// Where it comes from, as DescribeConfigs numbers it: 1 topic, 2 broker, 3 cluster, 4 file, 5 default.
+    /// The setting's source, as in DescribeConfigs: 1 topic, 2 broker, 3 cluster, 4 file, 5
+    /// default.
     pub source: i8,
     /// Whether the value is a secret.
     pub is_sensitive: bool,

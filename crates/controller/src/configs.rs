@@ -33,7 +33,7 @@ const VALUE_LEN_MAX: usize = i16::MAX as usize;
 
 type Records = Vec<MetadataRecord<'static>>;
 
-/// What IncrementalAlterConfigs does to a setting.
+/// An IncrementalAlterConfigs operation on one setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Operation {
     Set,

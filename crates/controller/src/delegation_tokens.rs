@@ -17,7 +17,7 @@ use crate::state::{Controller, Decision, Step};
 
 const USER: &str = "User";
 
-/// What all requests about tokens have in common.
+/// The context common to all delegation token requests.
 pub struct TokenRequest {
     /// Type and name of the principal that asks.
     pub requester: (String, String),

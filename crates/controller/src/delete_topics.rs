@@ -14,7 +14,7 @@ use crate::state::{Controller, Decision};
 
 /// How a request names a topic: by its name, or by its id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Naming<'r> {
+struct TopicRef<'r> {
     name: Option<&'r str>,
     id: Uuid,
 }
@@ -78,7 +78,7 @@ impl Controller {
         )
     }
 
-    fn topic_to_delete(&self, naming: &Naming<'_>, is_repeated: bool) -> Result<&Topic, Refusal> {
+    fn topic_to_delete(&self, naming: &TopicRef<'_>, is_repeated: bool) -> Result<&Topic, Refusal> {
         let by_id = |id| {
             let unknown =
                 || Refusal::new(ErrorCode::UNKNOWN_TOPIC_ID, format!("no topic has id {id}"));
@@ -86,30 +86,30 @@ impl Controller {
         };
 
         let topic = match *naming {
-            Naming { name: Some(_), id } if id != Uuid::ZERO => Err(invalid(
+            TopicRef { name: Some(_), id } if id != Uuid::ZERO => Err(invalid(
                 "a topic is named by its name or by its id, not both",
             )),
-            Naming {
+            TopicRef {
                 name: None,
                 id: Uuid::ZERO,
             } => Err(invalid("neither name nor id of a topic")),
             _ if is_repeated => Err(invalid("the topic is there twice in one request")),
-            Naming {
+            TopicRef {
                 name: Some(name), ..
             } => self.topic(name),
-            Naming { name: None, id } => by_id(id),
+            TopicRef { name: None, id } => by_id(id),
         };
         topic.map(|topic| &**topic)
     }
 }
 
-fn namings<'r>(request: &'r DeleteTopicsRequest<'_>) -> Vec<Naming<'r>> {
-    let by_name = request.topic_names.iter().map(|name| Naming {
+fn namings<'r>(request: &'r DeleteTopicsRequest<'_>) -> Vec<TopicRef<'r>> {
+    let by_name = request.topic_names.iter().map(|name| TopicRef {
         name: Some(name),
         id: Uuid::ZERO,
     });
     let by_either = request.topics.iter();
-    let by_either = by_either.map(|topic| Naming {
+    let by_either = by_either.map(|topic| TopicRef {
         name: topic.name.as_deref(),
         id: topic.topic_id,
     });

@@ -9,7 +9,7 @@
 use klamm_metadata::isr_history::DroppedReplica;
 use klamm_protocol::messages::broker_heartbeat_request::KlammLog;
 
-/// What the controller knows about one replica's log.
+/// The controller's knowledge of one replica's log.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum LogStatus<'a> {
     /// The broker has reported the log since the partition lost its leader.
@@ -97,7 +97,8 @@ pub(crate) fn compare(candidates: &[Candidate<'_>]) -> Comparison {
 
     // Without an admissible log a holder is awaited, so only an unclean election takes another.
     let leader = best.or_else(|| best_of(electable));
-    // What a dropped replica knows may be of a history that an unclean election or a mirror has given up.
+    // A dropped replica's committed offset may belong to a history that an unclean election or a
+    // mirror has discarded.
     let committed_offset = holders
         .filter_map(Candidate::log)
         .map(|log| log.committed_offset)

@@ -1,4 +1,4 @@
-//! What brokers say of their logs.
+//! The brokers' reports about their logs.
 //!
 //! A heartbeat names the broker's suspect logs, and its logs of partitions without a leader. The reports are not in
 //! the metadata log: each heartbeat repeats them, so a new controller has them within a moment.

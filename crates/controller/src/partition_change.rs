@@ -27,7 +27,7 @@ pub(crate) enum Election {
     Unclean,
 }
 
-/// What the change has to know about the cluster.
+/// The cluster state that a partition change depends on.
 pub(crate) struct ChangeRules<'a> {
     /// Decides which version of the record's fields there are.
     pub(crate) version: MetadataVersion,
@@ -39,7 +39,7 @@ pub(crate) struct ChangeRules<'a> {
     pub(crate) is_acceptable_leader: &'a dyn Fn(i32) -> bool,
     /// The directory of a replica that is new to a broker.
     pub(crate) default_directory: &'a dyn Fn(i32) -> Uuid,
-    /// What the replicas say of their logs.
+    /// The replicas' reports about their logs.
     pub(crate) logs: &'a dyn Logs,
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct PartitionChange<'a> {
 
 /// A new leader that is not known to have all committed records.
 #[derive(Clone, Copy)]
-struct Guess {
+struct UncleanLeader {
     leader: i32,
     /// The end of its log, if it has reported that.
     end_offset: Option<i64>,
@@ -223,7 +223,11 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// Elects a leader if one is needed. Returns it if it is only the best guess.
-    fn elect(&mut self, id: TopicIdPartition, record: &mut PartitionChangeRecord) -> Option<Guess> {
+    fn elect(
+        &mut self,
+        id: TopicIdPartition,
+        record: &mut PartitionChangeRecord,
+    ) -> Option<UncleanLeader> {
         let complete = self.complete_replica(id);
         let guess = complete.is_none().then(|| self.best_guess(id)).flatten();
         let leader = complete
@@ -261,10 +265,11 @@ impl<'a> PartitionChange<'a> {
     fn complete_replica(&self, id: TopicIdPartition) -> Option<i32> {
         let logs = self.rules.logs;
         let current = self.partition.leader;
-        let preferred = self
-            .replicas
-            .first()
-            .filter(|_| self.election == Election::Preferred);
+        let preferred = if self.election == Election::Preferred {
+            self.replicas.first()
+        } else {
+            None
+        };
         let in_order = preferred
             .into_iter()
             .chain([&current])
@@ -286,7 +291,7 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// Returns a replica that may lack committed records, if none is better or the election may lose records.
-    fn best_guess(&self, id: TopicIdPartition) -> Option<Guess> {
+    fn best_guess(&self, id: TopicIdPartition) -> Option<UncleanLeader> {
         let logs = self.rules.logs;
         let may_lead = self.rules.is_acceptable_leader;
         // Without the ELR, the last member stays in the ISR.
@@ -307,7 +312,7 @@ impl<'a> PartitionChange<'a> {
             return None;
         }
 
-        let unreported = |leader, is_forced| Guess {
+        let unreported = |leader, is_forced| UncleanLeader {
             leader,
             end_offset: None,
             committed_offset: 0,
@@ -321,7 +326,7 @@ impl<'a> PartitionChange<'a> {
                     && self.unclean_shutdown.is_none();
                 // The comparison covers the old replicas, of which this change may remove some.
                 let leader = comparison.leader.filter(|id| self.replicas.contains(id));
-                leader.map(|leader| Guess {
+                leader.map(|leader| UncleanLeader {
                     leader,
                     end_offset: comparison.end_offset,
                     committed_offset: comparison.committed_offset,
@@ -421,7 +426,7 @@ impl<'a> PartitionChange<'a> {
     }
 
     /// Returns the history that belongs to the otherwise finished record.
-    fn history(&self, record: &PartitionChangeRecord, guess: Option<Guess>) -> IsrHistory {
+    fn history(&self, record: &PartitionChangeRecord, guess: Option<UncleanLeader>) -> IsrHistory {
         let min_isr = self.rules.min_isr;
         let isr = record.isr.as_deref().unwrap_or(&self.partition.isr);
         let has_leader = match record.leader {
@@ -458,7 +463,7 @@ impl<'a> PartitionChange<'a> {
 
     /// Returns the end of the committed records that the leader lacks, until it reports that it has
     /// recovered. An unclean election gives them up without a report, as in Kafka.
-    fn lost_end_offset(&self, guess: Option<Guess>) -> i64 {
+    fn lost_end_offset(&self, guess: Option<UncleanLeader>) -> i64 {
         let earlier = match self.recovery {
             LeaderRecoveryState::Recovering => self.partition.history.lost_end_offset,
             LeaderRecoveryState::Recovered => 0,
@@ -532,9 +537,9 @@ mod tests {
     };
 
     /// The logs of Apache Kafka's brokers.
-    struct Unreported;
+    struct UnreportedLogs;
 
-    impl Logs for Unreported {
+    impl Logs for UnreportedLogs {
         fn is_short(&self, _: TopicIdPartition, _: &Partition, _: i32) -> bool {
             false
         }
@@ -565,8 +570,8 @@ mod tests {
         }
     }
 
-    /// What a change makes of a partition: leader, ISR, ELR, last known ELR, leader epoch; the record is
-    /// merged as replay would.
+    /// A partition after a change: leader, ISR, ELR, last known ELR and leader epoch. The record is
+    /// merged as in a replay.
     type Outcome = Option<(i32, Vec<i32>, Vec<i32>, Vec<i32>, i32)>;
 
     fn change(
@@ -582,7 +587,7 @@ mod tests {
             min_isr,
             is_acceptable_leader: &is_acceptable_leader,
             default_directory: &|_| Uuid([9; 16]),
-            logs: &Unreported,
+            logs: &UnreportedLogs,
         };
         let mut change = PartitionChange::of(partition, &rules);
         edit(&mut change);

@@ -21,7 +21,7 @@ const MECHANISMS: std::ops::RangeInclusive<i8> = 1..=2;
 /// The allowed iteration counts of the password's hash.
 const ITERATIONS: std::ops::RangeInclusive<i32> = 4096..=16_384;
 
-/// What is stored in place of a salted password.
+/// The keys that are stored instead of a salted password.
 pub struct ScramKeys {
     /// Checks the client's proof.
     pub stored_key: Vec<u8>,

@@ -35,7 +35,7 @@ const DOUBT_MS_MAX: i64 = 4000;
 const SPARE_COPIES: usize = 2;
 
 /// By partition: the followers that lack records which the leader has acknowledged with `acks=1`.
-type Lagging<'r> = BTreeMap<TopicIdPartition, &'r [i32]>;
+type LaggingReplicas<'r> = BTreeMap<TopicIdPartition, &'r [i32]>;
 
 /// The answer to a broker's health.
 enum Remedy {
@@ -174,7 +174,7 @@ impl Controller {
         self.reports.absence.is_none() || self.reports.is_absent(broker_id)
     }
 
-    fn remedy(&self, broker_id: i32, report: &Report, lagging: &Lagging<'_>) -> Remedy {
+    fn remedy(&self, broker_id: i32, report: &Report, lagging: &LaggingReplicas<'_>) -> Remedy {
         // A fault that gets worse must not restart the wait, since clients are held up meanwhile. So it counts from
         // `first_ms`, the first report of anything worse than weak. A weak disk holds nobody up, and may just have
         // recovered from a shared fault, so it counts from `since_ms`, when it last became weak.
@@ -368,7 +368,7 @@ impl Controller {
     }
 }
 
-fn lagging(request: &ReportHealthRequest) -> Lagging<'_> {
+fn lagging(request: &ReportHealthRequest) -> LaggingReplicas<'_> {
     let partitions = request.lagging.iter();
     partitions
         .map(|partition| {

@@ -22,7 +22,7 @@ use crate::partition_change::ChangeRules;
 use crate::refusal::Refusal;
 use klamm_metadata::topic_name::collision_key;
 
-/// What a controller is started with.
+/// The controller's startup settings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ControllerConfig {
     /// This node.
@@ -53,7 +53,7 @@ pub struct Step<'a> {
     pub random: &'a mut dyn FnMut() -> u64,
 }
 
-/// Where and when a record was appended.
+/// The offset and time at which a record was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Its offset.
@@ -115,7 +115,7 @@ pub struct Controller {
     /// The names of topics, by their collision key: the name with `_` for each `.`. A name with neither
     /// character has no key.
     pub(crate) collisions: BTreeMap<String, BTreeSet<Arc<str>>>,
-    /// Where in the log each broker's newest registration is.
+    /// The log offset of each broker's latest registration.
     pub(crate) registration_offsets: BTreeMap<i32, i64>,
     /// The image's rules for topics, compiled when a decision first needs them.
     pub(crate) topic_rules: OnceLock<TopicRules>,

@@ -19,7 +19,7 @@ use crate::moment::Moment;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// What a shard needs to know about a request beside its body.
+/// The context that a shard needs in addition to a request's body.
 #[derive(Debug, Clone, Copy)]
 pub struct RequestContext<'a> {
     /// Never used for two requests.
@@ -36,12 +36,12 @@ pub struct RequestContext<'a> {
 
 /// A request that waits for its answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Parked {
+pub(crate) struct ParkedRequest {
     pub(crate) request: RequestId,
     pub(crate) api_version: i16,
 }
 
-impl Parked {
+impl ParkedRequest {
     pub(crate) fn new(context: &RequestContext<'_>) -> Self {
         Self {
             request: context.request,
@@ -56,7 +56,7 @@ impl Parked {
 pub struct Answer {
     /// The request it belongs to.
     pub request: RequestId,
-    /// What to send.
+    /// The response to send.
     pub response: Response,
 }
 

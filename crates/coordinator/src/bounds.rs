@@ -59,7 +59,7 @@ pub(crate) const MARKERS_TAKEN_MAX: usize = 1_000;
 /// this many bytes. The next write goes on at once.
 pub(crate) const TIMER_WRITE_BYTES_MAX: usize = 256 * 1024;
 
-/// What a record counts for in such a write, besides its names and lists.
+/// The estimated size of a record in such a write, excluding its names and lists.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 256;
 
 /// The shortest time between two early looks for timed-out transactions, each of which reads all ids.

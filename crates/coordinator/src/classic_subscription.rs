@@ -11,7 +11,7 @@ pub(crate) struct Protocol {
     pub(crate) metadata: Box<[u8]>,
 }
 
-/// What a JoinGroup request says about its member; all of it may change with every join.
+/// The member's details from a JoinGroup request. Each join may change any of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Subscription {
     pub(crate) rebalance_timeout_ms: i32,

@@ -14,7 +14,7 @@ use twox_hash::XxHash3_64;
 
 use crate::settings::{GroupOverrides, ReadOverrides};
 
-/// What Kafka puts before the fields of a topic that it hashes.
+/// The magic byte that Kafka hashes before a topic's fields.
 const TOPIC_HASH_MAGIC: u8 = 0;
 
 /// The present image, and what was computed from it.

@@ -1,4 +1,4 @@
-//! What waits for a write to be committed.
+//! Actions that wait for a write to be committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::answer::{Answer, RequestId};
 use crate::classic_subscription::Subscription;
 
-/// What happens when a write is committed, or fails.
+/// The action to take when a write is committed or fails.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Completion {
     /// Nothing waits for it.

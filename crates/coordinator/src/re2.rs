@@ -91,7 +91,7 @@ impl TopicPattern {
 
 /// The kind of element before the current position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Before {
+enum PreviousElement {
     Nothing,
     /// Something that can be repeated.
     Atom,
@@ -101,7 +101,7 @@ enum Before {
 struct Translation<'p> {
     rest: Peekable<Chars<'p>>,
     output: String,
-    before: Before,
+    before: PreviousElement,
     nesting: usize,
     names: BTreeSet<String>,
     /// Whether any part of the pattern so far has ignored case.
@@ -116,7 +116,7 @@ impl<'p> Translation<'p> {
         let mut translation = Self {
             rest: pattern.chars().peekable(),
             output: String::new(),
-            before: Before::Nothing,
+            before: PreviousElement::Nothing,
             nesting: 0,
             names: BTreeSet::new(),
             ignores_case: false,
@@ -140,7 +140,7 @@ impl<'p> Translation<'p> {
             ')' => self.close_group(),
             '|' => {
                 self.output.push('|');
-                self.before = Before::Nothing;
+                self.before = PreviousElement::Nothing;
                 Ok(())
             }
             '*' | '+' | '?' => self.repeat(&next.to_string()),
@@ -156,13 +156,13 @@ impl<'p> Translation<'p> {
 
     fn atom(&mut self, text: &str) -> Result<(), PatternError> {
         self.output.push_str(text);
-        self.before = Before::Atom;
+        self.before = PreviousElement::Atom;
         Ok(())
     }
 
     fn literal(&mut self, literal: char) -> Result<(), PatternError> {
         push_char(&mut self.output, literal);
-        self.before = Before::Atom;
+        self.before = PreviousElement::Atom;
         Ok(())
     }
 
@@ -186,7 +186,7 @@ impl<'p> Translation<'p> {
             return Err(PatternError::TooLarge);
         }
 
-        self.before = Before::Nothing;
+        self.before = PreviousElement::Nothing;
         if !self.skip('?') {
             self.output.push_str("(?:");
             return Ok(());
@@ -269,14 +269,14 @@ impl<'p> Translation<'p> {
     }
 
     fn repeat(&mut self, operator: &str) -> Result<(), PatternError> {
-        if self.before != Before::Atom {
+        if self.before != PreviousElement::Atom {
             return Err(PatternError::Repetition);
         }
         self.output.push_str(operator);
         if self.skip('?') {
             self.output.push('?');
         }
-        self.before = Before::Repetition;
+        self.before = PreviousElement::Repetition;
         Ok(())
     }
 

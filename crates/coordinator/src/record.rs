@@ -15,7 +15,7 @@ const GROUP_METADATA_VERSION: i16 = 3;
 /// One record to append. A record without a value is a tombstone, which deletes its key.
 #[derive(Debug, Clone, PartialEq)]
 pub struct CoordinatorRecord<'a> {
-    /// What the record is about.
+    /// The record's key.
     pub key: GroupKey<'a>,
     /// The value; `None` for a tombstone.
     pub value: Option<GroupValue<'a>>,

@@ -119,7 +119,8 @@ pub struct StreamsGroupSettings {
     pub max_size: usize,
 }
 
-/// What an operator set for one group, under the names of the settings. `None` leaves the shard's setting.
+/// An operator's overrides for one group, named after the settings. `None` keeps the shard's
+/// setting.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupOverrides {
     /// `consumer.session.timeout.ms`.

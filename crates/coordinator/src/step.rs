@@ -8,7 +8,7 @@ use crate::record::CoordinatorRecord;
 use crate::streams::StreamsGroup;
 use crate::turn::Turn;
 
-/// What one input did.
+/// The outputs of one input.
 #[derive(Debug, Default, PartialEq)]
 #[must_use]
 pub struct Step<'a> {

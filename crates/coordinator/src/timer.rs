@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-/// What a queue entry guards. The owner is looked up when the entry comes due.
+/// Identifies the deadline that a queue entry guards. The owner is looked up when the entry is due.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TimerKey {
     pub(crate) group_id: Arc<str>,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klamm_protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 
-use crate::answer::{Answer, Parked, RequestId, Response};
+use crate::answer::{Answer, ParkedRequest, RequestId, Response};
 use crate::completion::Completion;
 use crate::moment::Moment;
 use crate::record::CoordinatorRecord;
@@ -18,11 +18,11 @@ pub(crate) struct Turn<'t> {
     pub(crate) settings: &'t GroupSettings,
     pub(crate) timers: &'t mut TimerQueue,
     answers: Vec<Answer>,
-    written: Option<Written>,
+    written: Option<PendingRecords>,
 }
 
 /// The records of one input, and what waits for them.
-pub(crate) struct Written {
+pub(crate) struct PendingRecords {
     pub(crate) records: Vec<CoordinatorRecord<'static>>,
     pub(crate) completion: Completion,
 }
@@ -42,7 +42,7 @@ impl<'t> Turn<'t> {
         }
     }
 
-    pub(crate) fn into_outputs(self) -> (Vec<Answer>, Option<Written>) {
+    pub(crate) fn into_outputs(self) -> (Vec<Answer>, Option<PendingRecords>) {
         (self.answers, self.written)
     }
 
@@ -59,7 +59,11 @@ impl<'t> Turn<'t> {
         self.answers.push(Answer { request, response });
     }
 
-    pub(crate) fn answer_join(&mut self, parked: Parked, mut response: JoinGroupResponse<'static>) {
+    pub(crate) fn answer_join(
+        &mut self,
+        parked: ParkedRequest,
+        mut response: JoinGroupResponse<'static>,
+    ) {
         // A missing protocol is null from version 7 on, and an empty name before.
         let name = response.protocol_name.filter(|name| !name.is_empty());
         response.protocol_name = if parked.api_version < 7 {
@@ -70,7 +74,11 @@ impl<'t> Turn<'t> {
         self.answer(parked.request, Response::JoinGroup(response));
     }
 
-    pub(crate) fn answer_sync(&mut self, parked: Parked, response: SyncGroupResponse<'static>) {
+    pub(crate) fn answer_sync(
+        &mut self,
+        parked: ParkedRequest,
+        response: SyncGroupResponse<'static>,
+    ) {
         self.answer(parked.request, Response::SyncGroup(response));
     }
 
@@ -97,7 +105,7 @@ impl<'t> Turn<'t> {
     ) {
         debug_assert!(self.written.is_none(), "an input writes at most once");
         debug_assert!(!records.is_empty(), "a write has records");
-        self.written = Some(Written {
+        self.written = Some(PendingRecords {
             records,
             completion,
         });

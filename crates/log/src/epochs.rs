@@ -29,7 +29,7 @@ pub(crate) struct LeaderEpochs {
 }
 
 impl LeaderEpochs {
-    /// What the checkpoint says; `None` when there is no such file.
+    /// Reads the checkpoint file; `None` if it does not exist.
     pub(crate) fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Self>, StorageError> {
         let Some(entries) = checkpoint::read::<EpochStart>(disk, path)? else {
             return Ok(None);

@@ -14,7 +14,7 @@ use crate::disk::waiting;
 #[derive(Clone, Debug, Error)]
 #[error("cannot {operation} {}: {source}", path.display())]
 pub struct StorageError {
-    /// What was tried.
+    /// The operation that failed.
     pub operation: &'static str,
     /// On which file or folder.
     pub path: PathBuf,

@@ -10,12 +10,12 @@ use crate::error::is_shortage;
 
 /// A file that reads zeros where its disk returns an error. The checksums then show which batches that has hit.
 #[derive(Debug)]
-pub(crate) struct Forgiving<'a> {
+pub(crate) struct ZeroFillingFile<'a> {
     file: &'a dyn File,
     has_forgiven: AtomicBool,
 }
 
-impl<'a> Forgiving<'a> {
+impl<'a> ZeroFillingFile<'a> {
     pub(crate) fn new(file: &'a dyn File) -> Self {
         Self {
             file,
@@ -29,7 +29,7 @@ impl<'a> Forgiving<'a> {
     }
 }
 
-impl File for Forgiving<'_> {
+impl File for ZeroFillingFile<'_> {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         // A shortage of descriptors or memory says nothing about the file, so it is never turned into zeros.
         match self.file.read_at(buffer, position) {

@@ -37,7 +37,7 @@ pub use checkpoint::{
 };
 pub use config::LogConfig;
 pub use dirs::{
-    Catalog, Checkpointer, Claim, Copied, CreateError, CutFolders, DeletedTopic, Directories,
+    Catalog, Checkpointer, Claim, CopyProgress, CreateError, CutFolders, DeletedTopic, Directories,
     DirectoryDescription, DirsError, FailedReplica, HeldReplica, LoadReport, Loading, LogDirectory,
     LogDirs, Move, MoveError, Moves, Placement, Removal, RemovalCause, Replacement,
     ReplacementError, ReplacementSource, Replica, ReplicaDescription, ScrubSchedule, Suspects,
@@ -60,10 +60,10 @@ pub use klamm_layout::names::{
 };
 pub use log::{
     AppendError, Appended, Cleanable, CleanerLimits, Compacted, CompactionError, DamageKind,
-    DamageList, DamageTracker, DamagedRange, DeletedSegments, FileSlice, Filled, FlushDue, Flushed,
-    Hole, Inspected, LastWriter, LeaderAppend, Log, LogOpening, LogRepair, ManifestWriter, Offer,
-    Pace, ReadError, ReadHint, RecoveryReport, ScrubPosition, Scrubbed, Scrubber, Slice,
-    Truncation, stored_damage,
+    DamageList, DamageTracker, DamagedRange, DeletedSegments, FileSlice, Filled, FlushDue,
+    FlushOutcome, Hole, Inspected, LastWriter, LeaderAppend, Log, LogOpening, LogRepair,
+    ManifestWriter, Offer, Pace, ReadError, ReadHint, RecoveryReport, ScrubPosition, ScrubStep,
+    Scrubber, Slice, Truncation, stored_damage,
 };
 pub use log::{
     Cleaner, ClosedSegment, Flusher, JournalWriter, Lifecycle, LocalSegments, LocalTier, LogReader,

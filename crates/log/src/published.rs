@@ -4,13 +4,13 @@ use std::sync::atomic::{AtomicI64, AtomicU32, Ordering, fence};
 
 /// Two numbers, always read as they were written together (a sequence lock: odd while a write is under way).
 #[derive(Debug)]
-pub(crate) struct Published {
+pub(crate) struct AtomicPair {
     sequence: AtomicU32,
     first: AtomicI64,
     second: AtomicI64,
 }
 
-impl Published {
+impl AtomicPair {
     pub(crate) const fn new(first: i64, second: i64) -> Self {
         Self {
             sequence: AtomicU32::new(0),
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn readers_never_see_half_of_a_store() {
-        let published = Published::new(0, 0);
+        let published = AtomicPair::new(0, 0);
         std::thread::scope(|scope| {
             scope.spawn(|| (1..200_000).for_each(|n| published.store(n, -n)));
             let mut last = 0;

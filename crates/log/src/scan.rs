@@ -9,11 +9,10 @@ use thiserror::Error;
 use crate::bounds::{BATCH_BYTES_MAX, RECOVERY_READ_BYTES, SCAN_BYTES};
 use crate::disk::{self, File};
 
-/// What the log needs to know of a batch: where it is in the log, and its header if it is of the current
-/// format.
+/// A batch's location in the log, and its header if it has the current format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchEntry {
-    /// Where it begins in the file.
+    /// Its start position in the file.
     pub position: u64,
     /// All of its bytes.
     pub size: u64,
@@ -28,7 +27,7 @@ pub struct BatchEntry {
 }
 
 impl BatchEntry {
-    /// Where it ends in the file.
+    /// Returns its end position in the file.
     pub fn end(&self) -> u64 {
         self.position + self.size
     }
@@ -137,18 +136,18 @@ pub enum ScanError {
         /// The system's answer.
         source: std::io::Error,
     },
-    /// What is there is no batch, or one that is damaged.
+    /// The bytes are not a batch, or the batch is damaged.
     #[error("no valid batch at byte {position}: {what}")]
     Malformed {
-        /// Where the batch begins.
+        /// The batch's start position.
         position: u64,
-        /// What is wrong with it.
+        /// The kind of damage.
         #[source]
         what: BatchDamage,
     },
 }
 
-/// What is wrong with the bytes at which a batch should begin.
+/// The reason why the bytes at a batch's position are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum BatchDamage {
     /// Too few bytes are left to tell the format.

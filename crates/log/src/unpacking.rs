@@ -14,7 +14,7 @@ static LARGE_BATCH: Mutex<()> = Mutex::new(());
 /// again once no other large batch is being read. A thread that serves connections must not call this.
 ///
 /// # Errors
-/// Those of `read`.
+/// Returns the errors of `read`.
 pub fn unpack<T>(
     mut read: impl FnMut(DecompressLimits) -> Result<T, RecordError>,
 ) -> Result<T, RecordError> {

@@ -21,7 +21,7 @@ use klamm_layout::names::{FileKind, parse_file_name};
 pub struct Finding {
     /// The file's name.
     pub file: String,
-    /// What is wrong.
+    /// A description of the problem.
     pub what: String,
 }
 
@@ -102,7 +102,7 @@ impl Verifier<'_> {
             .map_err(|e| StorageError::new("open", &path, e))
     }
 
-    /// What reading a file gave; damage is a finding, not an error.
+    /// Returns the content that was read from a file. Damage is a finding, not an error.
     fn content<T>(&mut self, name: &str, read: io::Result<T>) -> Result<Option<T>, StorageError> {
         match read {
             Ok(content) => Ok(Some(content)),

@@ -37,7 +37,7 @@ impl QuorumDescription {
 pub struct ReplicaDescription {
     /// Which replica.
     pub key: ReplicaKey,
-    /// Where its log ends, −1 while unknown.
+    /// Its log end offset, or −1 if unknown.
     pub log_end_offset: i64,
     /// Its last fetch in milliseconds, −1 if none.
     pub last_fetch_ms: i64,

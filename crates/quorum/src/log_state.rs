@@ -27,7 +27,7 @@ impl PartialOrd for OffsetAndEpoch {
     }
 }
 
-/// Where an epoch begins in the log.
+/// The start of an epoch in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochStart {
     /// The leader epoch.
@@ -45,7 +45,7 @@ pub struct LogState {
     pub end_offset: i64,
     /// Everything before it survives a crash.
     pub flushed_offset: i64,
-    /// Where each epoch begins, oldest first.
+    /// The start of each epoch, oldest first.
     pub epochs: Vec<EpochStart>,
     /// The newest snapshot.
     pub latest_snapshot: Option<SnapshotId>,
@@ -321,7 +321,8 @@ mod tests {
         log.check_invariants();
     }
 
-    /// What a leader wrote alone begins where the snapshot ends that the present leader's log begins with.
+    /// A former leader's unreplicated records start at the end of the snapshot that the current
+    /// leader's log begins with.
     #[test]
     fn a_log_parts_from_one_that_begins_with_a_snapshot_where_that_ends() {
         let snapshot = Some(SnapshotId {

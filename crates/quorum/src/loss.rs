@@ -1,8 +1,8 @@
-//! What a replica's disk has lost, as its start has found it.
+//! The data that a replica's disk has lost, as detected at startup.
 
 use crate::log_state::OffsetAndEpoch;
 
-/// What a replica has lost. The default is nothing.
+/// The data that a replica has lost. The default is no loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
     /// `Some` while the log lacks records that it has had.
@@ -11,7 +11,7 @@ pub struct Loss {
     pub is_vote_lost: bool,
 }
 
-/// Where a log has ended before its damage.
+/// The end of a log before it was damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LostEnd {
     /// The replica has acknowledged nothing behind this end.

@@ -27,12 +27,12 @@ pub struct VoteRequest {
     /// Whom the request is for.
     /// The voter that receives the request.
     pub voter: ReplicaKey,
-    /// Who asks.
+    /// The candidate that requests the vote.
     /// The candidate, which sends it.
     pub candidate: ReplicaKey,
     /// The epoch the candidate is in.
     pub epoch: i32,
-    /// Where the candidate's log ends.
+    /// The end of the candidate's log.
     pub log_end: OffsetAndEpoch,
     /// Whether this only asks how the vote would go.
     pub pre_vote: bool,
@@ -67,7 +67,7 @@ pub struct FetchRequest {
     pub replica: ReplicaKey,
     /// The epoch it is in.
     pub epoch: i32,
-    /// Where its log ends.
+    /// Its log end offset.
     pub offset: i64,
     /// The epoch of its last record.
     pub last_fetched_epoch: i32,
@@ -76,7 +76,7 @@ pub struct FetchRequest {
     pub high_watermark: i64,
 }
 
-/// Where a node listens.
+/// A node's listener address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
     /// The node.
@@ -90,7 +90,7 @@ pub struct NodeAddress {
 /// The part that every response has: an error, and the epoch and leader that the other node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochInfo {
-    /// What went wrong, if anything.
+    /// The error code, if the request failed.
     pub error: ErrorCode,
     /// The epoch the other node is in.
     pub epoch: i32,

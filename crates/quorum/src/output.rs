@@ -61,7 +61,7 @@ pub enum Output {
     /// The leader lacks records that are committed here, so one of the two nodes has lost flushed
     /// records. Stop the node: neither log may be truncated.
     CommittedIsMissing {
-        /// Where the leader's log diverges from this one.
+        /// The point at which the leader's log diverges from this one.
         leader_end: OffsetAndEpoch,
         /// Everything before it is committed.
         high_watermark: i64,

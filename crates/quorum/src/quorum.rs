@@ -56,7 +56,7 @@ pub struct QuorumStart {
     /// Earlier voters that truncating the log could bring back, oldest first, with the offsets of their
     /// records.
     pub older_voters: Vec<(i64, VoterSet)>,
-    /// What the disk has lost.
+    /// The data that the disk has lost.
     pub loss: Loss,
     /// The log is not truncated below this offset, because an earlier run has seen those records committed.
     pub committed_offset: i64,
@@ -156,7 +156,7 @@ impl Quorum {
             config,
             epoch: election.epoch,
             role,
-            // What is in a snapshot is committed.
+            // Records in a snapshot are committed.
             high_watermark: log.start_offset.max(
                 log.latest_snapshot
                     .map_or(0, |snapshot| snapshot.end_offset),

@@ -124,13 +124,13 @@ pub struct Follower {
 /// A replica's progress, as its fetches show it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Where its log ends; none before its first fetch.
+    /// Its log end offset; `None` before its first fetch.
     pub end_offset: Option<i64>,
     /// Its last fetch in milliseconds, −1 before.
     pub last_fetch_ms: i64,
     /// When it was last caught up; −1 if never.
     pub last_caught_up_ms: i64,
-    /// Where the leader's log ended at its last fetch.
+    /// The leader's log end offset at this replica's last fetch.
     pub leader_end_at_last_fetch: i64,
 }
 

@@ -51,7 +51,7 @@ impl ReplicaKey {
     }
 }
 
-/// Where a voter listens.
+/// A voter's listener address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterEndpoint {
     /// Listener name, as in `CONTROLLER`.
@@ -67,7 +67,7 @@ pub struct VoterEndpoint {
 pub struct VoterNode {
     /// Which replica it is.
     pub key: ReplicaKey,
-    /// Where it listens.
+    /// Its listener addresses.
     pub endpoints: Vec<VoterEndpoint>,
     /// The levels of `kraft.version` it supports, lowest and highest.
     pub kraft_versions: (i16, i16),

@@ -5,6 +5,6 @@
 pub struct EpochEnd {
     /// The epoch.
     pub epoch: i32,
-    /// Where it ends.
+    /// The epoch's end offset.
     pub end_offset: i64,
 }

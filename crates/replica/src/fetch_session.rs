@@ -43,7 +43,7 @@ pub struct PartitionKey {
     pub partition: i32,
 }
 
-/// What a request wants of a partition.
+/// A fetch request's parameters for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wanted {
     /// The first offset wanted.
@@ -63,7 +63,7 @@ pub struct Wanted {
 /// A partition in a session: what is wanted of it and what was last answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CachedPartition {
-    /// What is wanted.
+    /// The partition's fetch parameters.
     pub wanted: Wanted,
     answered_high_watermark: i64,
     answered_log_start_offset: i64,

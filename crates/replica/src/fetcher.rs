@@ -30,11 +30,11 @@ pub type FetchKey = TopicIdPartition;
 pub struct Position {
     /// The leader's epoch.
     pub leader_epoch: i32,
-    /// Where the log ends.
+    /// The log end offset.
     pub fetch_offset: i64,
     /// The epoch of the last record, −1 where there is none.
     pub last_fetched_epoch: i32,
-    /// Where the log starts.
+    /// The log start offset.
     pub log_start_offset: i64,
 }
 
@@ -65,7 +65,7 @@ pub struct FetcherRequest {
 /// The partitions that one fetcher follows.
 #[derive(Debug, Clone)]
 pub struct Fetcher {
-    partitions: HashMap<FetchKey, Followed, RandomState>,
+    partitions: HashMap<FetchKey, FollowedPartition, RandomState>,
     session_id: i32,
     /// The epoch of the next request.
     session_epoch: i32,
@@ -73,7 +73,7 @@ pub struct Fetcher {
     is_pipelined: bool,
     /// The number of the latest run of any partition. 0 stands for no run.
     last_run: i32,
-    /// What the leader has in the session.
+    /// The partitions' state in the leader's fetch session.
     sent: HashMap<FetchKey, Progress, RandomState>,
     /// The partitions that may differ from `sent`, as long as the session lasts.
     changed: BTreeSet<FetchKey>,
@@ -82,12 +82,12 @@ pub struct Fetcher {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Followed {
+struct FollowedPartition {
     progress: Progress,
     not_before_ms: i64,
 }
 
-/// What a request says of a partition.
+/// A partition's state as sent in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Progress {
     position: Position,
@@ -157,7 +157,7 @@ impl Fetcher {
     /// Follows a partition from `position` on, in a new run. If it is followed already, its position is replaced.
     pub fn follow(&mut self, key: FetchKey, position: Position) {
         self.last_run = self.last_run.checked_add(1).unwrap_or(1);
-        let followed = Followed {
+        let followed = FollowedPartition {
             progress: Progress {
                 position,
                 run: self.last_run,
@@ -277,7 +277,7 @@ impl Fetcher {
                 .partitions
                 .get(&key)
                 .filter(|followed| followed.not_before_ms <= now_ms);
-            let Some(&Followed { progress, .. }) = due else {
+            let Some(&FollowedPartition { progress, .. }) = due else {
                 // The partition is delayed or no longer followed, so it leaves the session.
                 if self.sent.remove(&key).is_some() {
                     request.forgotten.push(key);
@@ -354,7 +354,7 @@ impl Fetcher {
         }
     }
 
-    fn note_change(&mut self, key: FetchKey, old: Option<Followed>) {
+    fn note_change(&mut self, key: FetchKey, old: Option<FollowedPartition>) {
         if let Some(old) = old {
             self.delayed.remove(&(old.not_before_ms, key));
         }

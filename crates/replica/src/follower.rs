@@ -7,10 +7,10 @@
 
 use crate::epoch_end::EpochEnd;
 
-/// Where a follower truncates its log.
+/// The point to which a follower truncates its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Truncation {
-    /// Where the log ends afterwards.
+    /// The log end offset after the truncation.
     pub offset: i64,
     /// False when the leader has to be asked once more, whether the logs agree up to there.
     pub is_final: bool,
@@ -37,18 +37,18 @@ pub fn truncation(leader: EpochEnd, own: Option<EpochEnd>, end_offset: i64) -> T
     }
 }
 
-/// What a follower does if its log end is outside the leader's log.
+/// A follower's action when its log end offset is outside the leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OutOfRange {
     /// The leader has fewer records than the follower, since it was elected uncleanly. The follower
     /// removes the excess.
     Truncate {
-        /// Where the log ends afterwards.
+        /// The log end offset after the truncation.
         offset: i64,
     },
     /// The leader deleted what the follower would need next: nothing of the follower's log is of use.
     StartOver {
-        /// Where the log begins afterwards, and is empty.
+        /// The start offset of the new, empty log.
         offset: i64,
     },
     /// The log end is inside the leader's log by now.

@@ -7,7 +7,7 @@ pub struct LogPosition {
     pub now_ms: i64,
     /// The log's high watermark.
     pub high_watermark: i64,
-    /// Where the log ends.
+    /// The log end offset.
     pub end_offset: i64,
     /// Up to where the leader's own copy counts: the log's end, or what is flushed where records are to be
     /// flushed before they count.
@@ -25,9 +25,9 @@ pub struct FollowerFetch {
     pub replica_id: i32,
     /// The incarnation of that broker, −1 where the request does not say.
     pub broker_epoch: i64,
-    /// Where it fetches, which is where its log ends.
+    /// Its fetch offset, which is its log end offset.
     pub fetch_offset: i64,
-    /// Where its log starts.
+    /// Its log start offset.
     pub log_start_offset: i64,
     /// The end of the records that it can have so far, if later ones are on their way through the store.
     pub offered_end_offset: Option<i64>,
@@ -46,9 +46,9 @@ const JOINING_SILENCE_MS_MAX: i64 = 2000;
 /// A follower as its fetches show it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerState {
-    /// Where its log starts, −1 until it fetched.
+    /// Its log start offset, or −1 before its first fetch.
     pub log_start_offset: i64,
-    /// Where its log ends, −1 until it fetched.
+    /// Its log end offset, or −1 before its first fetch.
     pub end_offset: i64,
     /// When it last had all that the leader had.
     pub caught_up_ms: i64,

@@ -94,7 +94,7 @@ pub struct Leader {
     /// The controller raises this with every change of the partition, and refuses a proposal that
     /// names an older one.
     partition_epoch: i32,
-    /// Where the log ended when this epoch began.
+    /// The log end offset at the start of this epoch.
     epoch_start_offset: i64,
     /// All replicas but this broker's, in sync or not.
     followers: BTreeMap<i32, FollowerState>,
@@ -106,7 +106,7 @@ pub struct Leader {
     /// It is cleared only when its outcome is certain. Until then the controller may elect any
     /// replica that it adds, so the high watermark waits for them.
     pending: Option<IsrProposal>,
-    /// Where the log ended when this leader saw `partition_epoch` in the metadata, if the
+    /// The log end offset when this leader saw `partition_epoch` in the metadata. Set if the
     /// controller lacks the end offset of a dropped replica and has not been sent this one.
     dropped_end_offset: Option<i64>,
 }
@@ -147,7 +147,7 @@ impl Leader {
         self.partition_epoch
     }
 
-    /// Where the log ended when this leader's epoch began.
+    /// Returns the log end offset at the start of this leader's epoch.
     pub fn epoch_start_offset(&self) -> i64 {
         self.epoch_start_offset
     }

@@ -19,7 +19,7 @@ use crate::fetch_session::{PartitionKey, Wanted};
 /// Answers with records that may be under way, whatever the follower's window is.
 const ANSWERS_UNDER_WAY_MAX: usize = 1024;
 
-/// What a request says of a partition.
+/// One partition's entry in a pipelined fetch request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Named {
     /// The position of the follower's log.
@@ -30,7 +30,7 @@ pub struct Named {
     pub is_stepwise: bool,
 }
 
-/// What all requests that have arrived since the last turn change in the session.
+/// The combined session changes of all requests since the last turn.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct SessionChanges {
     /// The newest position of each partition that was named.
@@ -40,7 +40,7 @@ pub struct SessionChanges {
     pub forgotten: Vec<PartitionKey>,
 }
 
-/// What a leader has sent to a follower, and what the follower has asked for since.
+/// Tracks the data that a leader has sent to a follower, and the follower's requests since then.
 #[derive(Debug, Default)]
 pub struct Pipeline {
     /// The newest word on each partition since the last turn; `None` if it was forgotten.

@@ -128,7 +128,7 @@ impl Balance {
     fn even_out_topic(&mut self, index: usize) -> bool {
         let Self { topics, loads } = self;
         let topic = &mut topics[index];
-        let mut givers = Givers::new(topic, loads);
+        let mut givers = Donors::new(topic, loads);
         let mut takers = least_loaded_first(&topic.subscribers, loads);
         let mut has_moved = false;
 
@@ -188,7 +188,7 @@ fn sorted_by_load(members: &[usize], loads: &[usize]) -> Vec<usize> {
 ///
 /// Members are taken in rounds. All members with the highest load give one partition each, from the
 /// last to the first. Then the members with one partition less join them, and so on.
-struct Givers {
+struct Donors {
     /// By load at first; those with nothing to give are moved behind `end`.
     members: Vec<usize>,
     /// The members of this round are from here on, up to `end`.
@@ -196,13 +196,13 @@ struct Givers {
     end: usize,
     /// The index after that of the member that gives next.
     next: usize,
-    /// What the members of the round had when it began.
+    /// The load of this round's members at the start of the round.
     load: usize,
     /// By member: its partitions, the next to give last.
     partitions: BTreeMap<usize, Vec<usize>>,
 }
 
-impl Givers {
+impl Donors {
     fn new(topic: &Topic, loads: &[usize]) -> Self {
         let members = sorted_by_load(&topic.subscribers, loads);
         let mut partitions: BTreeMap<usize, Vec<usize>> = BTreeMap::new();

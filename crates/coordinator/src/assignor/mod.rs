@@ -30,11 +30,11 @@ pub struct Subscriber {
     pub instance_id: Option<Arc<str>>,
     /// The topics it subscribes to, as far as they exist.
     pub topics: Arc<BTreeSet<Uuid>>,
-    /// What it was assigned before.
+    /// Its previous assignment.
     pub assigned: Arc<Partitions>,
 }
 
-/// What a consumer assignor decides on.
+/// The input of a consumer assignor.
 #[derive(Debug, Clone, Default)]
 pub struct Subscribers {
     /// The members, by member id.

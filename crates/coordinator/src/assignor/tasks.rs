@@ -39,7 +39,7 @@ pub struct TaskSource {
     pub is_stateful: bool,
 }
 
-/// What is to be assigned, and to whom.
+/// The tasks to assign, and the members that can run them.
 #[derive(Debug, Clone)]
 pub struct TaskGroup {
     /// The members, in the order of their ids.

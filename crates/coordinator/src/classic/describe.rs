@@ -10,10 +10,11 @@ impl ClassicGroup {
     /// The members' metadata is shown only for a stable group, since other states have no settled
     /// protocol.
     pub(crate) fn describe(&self) -> DescribedGroup<'static> {
-        let protocol = self
-            .protocol_name
-            .as_deref()
-            .filter(|_| self.state == GroupState::Stable);
+        let protocol = if self.state == GroupState::Stable {
+            self.protocol_name.as_deref()
+        } else {
+            None
+        };
         let describe = |member: &Member| DescribedGroupMember {
             member_id: member.id.to_string().into(),
             group_instance_id: member.instance_id.as_deref().map(|id| id.to_owned().into()),

@@ -8,7 +8,7 @@ use klamm_protocol::messages::ConsumerProtocolSubscription;
 use klamm_protocol::{Decode, Reader};
 
 use super::member::Member;
-use crate::answer::Parked;
+use crate::answer::ParkedRequest;
 use crate::classic_subscription::{Protocol, Subscription};
 use crate::expiry::Expiry;
 use crate::timer::Timer;
@@ -62,7 +62,7 @@ pub(crate) struct ClassicGroup {
     pub(super) state_since_ms: Option<i64>,
     /// `consumer`, `connect`, …; none until a first member brings it.
     pub(super) protocol_type: Option<Box<str>>,
-    /// What the members voted for; none in an empty group.
+    /// The protocol that the members voted for; `None` in an empty group.
     pub(super) protocol_name: Option<Box<str>>,
     pub(super) generation: i32,
     pub(super) leader: Option<Arc<str>>,
@@ -197,7 +197,12 @@ impl ClassicGroup {
     }
 
     /// Adds a member that waits for the answer to its join, if `parked` is given.
-    pub(super) fn add(&mut self, mut member: Member, protocol_type: &str, parked: Option<Parked>) {
+    pub(super) fn add(
+        &mut self,
+        mut member: Member,
+        protocol_type: &str,
+        parked: Option<ParkedRequest>,
+    ) {
         if self.members.is_empty() {
             self.protocol_type = Some(protocol_type.into());
         }
@@ -239,7 +244,7 @@ impl ClassicGroup {
         &mut self,
         old_id: &str,
         new_id: &Arc<str>,
-    ) -> Option<(Option<Parked>, Option<Parked>)> {
+    ) -> Option<(Option<ParkedRequest>, Option<ParkedRequest>)> {
         let mut member = self.members.remove(old_id)?;
         let parked_join = member.parked_join.take();
         let parked_sync = member.parked_sync.take();
@@ -283,7 +288,11 @@ impl ClassicGroup {
     }
 
     /// Parks a join. Returns the member's previous waiting join, since a member has at most one.
-    pub(super) fn park_join(&mut self, member_id: &str, parked: Parked) -> Option<Parked> {
+    pub(super) fn park_join(
+        &mut self,
+        member_id: &str,
+        parked: ParkedRequest,
+    ) -> Option<ParkedRequest> {
         let member = self.members.get_mut(member_id)?;
         let superseded = member.parked_join.replace(parked);
         self.parked_joins += usize::from(superseded.is_none());
@@ -291,7 +300,7 @@ impl ClassicGroup {
     }
 
     /// Takes the waiting join of a member, to answer it.
-    pub(super) fn take_join(&mut self, member_id: &str) -> Option<Parked> {
+    pub(super) fn take_join(&mut self, member_id: &str) -> Option<ParkedRequest> {
         let parked = self.members.get_mut(member_id)?.parked_join.take();
         self.parked_joins -= usize::from(parked.is_some());
         parked

@@ -8,7 +8,7 @@ use klamm_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
 use super::group::{ClassicGroup, GroupState};
 use super::member::Member;
-use crate::answer::{Parked, RequestContext};
+use crate::answer::{ParkedRequest, RequestContext};
 use crate::bounds::NEW_MEMBER_JOIN_TIMEOUT_MS;
 use crate::classic_subscription::Subscription;
 use crate::timer::Guards;
@@ -20,7 +20,7 @@ const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
 /// A JoinGroup request, read into what the group keeps.
 pub(crate) struct Join<'r> {
-    pub(super) parked: Parked,
+    pub(super) parked: ParkedRequest,
     pub(super) member_id: &'r str,
     pub(super) instance_id: Option<&'r str>,
     pub(super) protocol_type: &'r str,
@@ -32,7 +32,7 @@ pub(crate) struct Join<'r> {
 impl<'r> Join<'r> {
     pub(crate) fn new(context: &RequestContext<'r>, request: &'r JoinGroupRequest<'_>) -> Self {
         Self {
-            parked: Parked::new(context),
+            parked: ParkedRequest::new(context),
             member_id: &request.member_id,
             instance_id: request.group_instance_id.as_deref(),
             protocol_type: &request.protocol_type,
@@ -162,7 +162,12 @@ impl ClassicGroup {
         self.rebalance_or_complete_join(turn, reason);
     }
 
-    pub(super) fn wait_for_join(&mut self, turn: &mut Turn<'_>, member_id: &str, parked: Parked) {
+    pub(super) fn wait_for_join(
+        &mut self,
+        turn: &mut Turn<'_>,
+        member_id: &str,
+        parked: ParkedRequest,
+    ) {
         if let Some(superseded) = self.park_join(member_id, parked) {
             turn.answer_join(
                 superseded,
@@ -219,7 +224,12 @@ impl ClassicGroup {
 
     /// Answers a join with the present generation. Only the leader gets the list of members, and
     /// only while there is something to assign.
-    pub(super) fn answer_joined(&self, turn: &mut Turn<'_>, member_id: &str, parked: Parked) {
+    pub(super) fn answer_joined(
+        &self,
+        turn: &mut Turn<'_>,
+        member_id: &str,
+        parked: ParkedRequest,
+    ) {
         let assigns = self.state == GroupState::CompletingRebalance && self.is_leader(member_id);
         let members = if assigns {
             self.joined_members()

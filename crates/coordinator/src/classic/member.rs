@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::answer::Parked;
+use crate::answer::ParkedRequest;
 use crate::classic_subscription::Subscription;
 use crate::timer::Timer;
 
@@ -21,8 +21,8 @@ pub(crate) struct Member {
     /// Passes when the member has not been heard of for its session timeout.
     pub(crate) session: Option<Timer>,
     /// Only the group may change the parked requests, because it counts them.
-    pub(super) parked_join: Option<Parked>,
-    pub(super) parked_sync: Option<Parked>,
+    pub(super) parked_join: Option<ParkedRequest>,
+    pub(super) parked_sync: Option<ParkedRequest>,
 }
 
 impl Member {

@@ -13,7 +13,7 @@ use crate::consumer_protocol;
 use crate::record::CoordinatorRecord;
 use crate::turn::Turn;
 
-/// What both kinds of groups know of a member of the classic protocol.
+/// The state of a classic-protocol member that both group types share.
 pub(crate) struct MigratedMember<'m> {
     pub(crate) id: &'m Arc<str>,
     pub(crate) instance_id: Option<&'m str>,
@@ -23,7 +23,7 @@ pub(crate) struct MigratedMember<'m> {
     pub(crate) session_timeout_ms: i32,
     /// Name and metadata of each assignor that it offers.
     pub(crate) protocols: Vec<(Box<str>, Box<[u8]>)>,
-    /// What it offered for the group's assignor; only of members that leave a classic group.
+    /// Its metadata for the group's assignor. Set only for members that leave a classic group.
     pub(crate) metadata: &'m [u8],
     /// As the leader wrote it; only of members that leave a classic group.
     pub(crate) assignment: &'m [u8],

@@ -10,7 +10,7 @@ use klamm_protocol::messages::JoinGroupResponse;
 use super::group::{ClassicGroup, GroupState};
 use super::join::{Join, join_error};
 use super::sync::sync_error;
-use crate::answer::Parked;
+use crate::answer::ParkedRequest;
 use crate::completion::{Completion, StaticReplacement};
 use crate::turn::Turn;
 
@@ -160,7 +160,7 @@ impl ClassicGroup {
         self.hear_from(turn, &old_id);
     }
 
-    fn take_replacing_join(&mut self, replacement: &StaticReplacement) -> Option<Parked> {
+    fn take_replacing_join(&mut self, replacement: &StaticReplacement) -> Option<ParkedRequest> {
         let parked = self.members.get(&replacement.new_id)?.parked_join?;
         if parked.request == replacement.request {
             self.take_join(&replacement.new_id)

@@ -7,7 +7,7 @@ use klamm_protocol::ErrorCode;
 use klamm_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use super::group::{ClassicGroup, GroupState};
-use crate::answer::{Parked, RequestId};
+use crate::answer::{ParkedRequest, RequestId};
 use crate::completion::Completion;
 use crate::turn::Turn;
 
@@ -16,7 +16,7 @@ impl ClassicGroup {
     pub(crate) fn sync(
         &mut self,
         turn: &mut Turn<'_>,
-        parked: Parked,
+        parked: ParkedRequest,
         request: &SyncGroupRequest<'_>,
     ) {
         if let Err(error) = self.validate_sync(request) {
@@ -68,7 +68,7 @@ impl ClassicGroup {
         }
     }
 
-    fn wait_for_sync(&mut self, turn: &mut Turn<'_>, member_id: &str, parked: Parked) {
+    fn wait_for_sync(&mut self, turn: &mut Turn<'_>, member_id: &str, parked: ParkedRequest) {
         let member = self.members.get_mut(member_id);
         if let Some(superseded) = member.and_then(|member| member.parked_sync.replace(parked)) {
             turn.answer_sync(superseded, sync_error(ErrorCode::REBALANCE_IN_PROGRESS));
@@ -157,7 +157,7 @@ impl ClassicGroup {
             .is_some_and(|parked| parked.request == request)
     }
 
-    fn answer_assignment(&self, turn: &mut Turn<'_>, member_id: &str, parked: Parked) {
+    fn answer_assignment(&self, turn: &mut Turn<'_>, member_id: &str, parked: ParkedRequest) {
         let assignment = self
             .members
             .get(member_id)

@@ -16,7 +16,7 @@ use klamm_protocol::messages::{
 use klamm_protocol::{ErrorCode, Uuid};
 
 use super::conversion::Downgrade;
-use super::draft::{Draft, Surroundings};
+use super::draft::{Draft, GroupContext};
 use super::error::Refusal;
 use super::group::ConsumerGroup;
 use super::leave::Departure;
@@ -42,7 +42,7 @@ pub(crate) struct ClassicJoin<'r> {
 }
 
 /// The outcome of a JoinGroup request to a consumer group.
-pub(crate) enum ClassicJoined {
+pub(crate) enum ClassicJoinOutcome {
     /// The member has to join again with this id.
     MemberIdRequired(Arc<str>),
     /// The answer leaves when the records are committed.
@@ -62,10 +62,10 @@ impl Draft<'_> {
     /// writes records into the draft, whose `state` shows them at once.
     pub(crate) fn join_classic(
         mut self,
-        surroundings: &mut Surroundings<'_>,
+        surroundings: &mut GroupContext<'_>,
         join: &ClassicJoin<'_>,
         needs_check: bool,
-    ) -> Result<ClassicJoined, Refusal> {
+    ) -> Result<ClassicJoinOutcome, Refusal> {
         let request = join.request;
         if surroundings.settings.consumer.migration_policy == MigrationPolicy::Disabled {
             return Err(Refusal::InconsistentProtocol);
@@ -85,7 +85,7 @@ impl Draft<'_> {
             && instance_id.is_none()
             && join.context.api_version >= MEMBER_ID_REQUIRED_FROM
         {
-            return Ok(ClassicJoined::MemberIdRequired(member_id));
+            return Ok(ClassicJoinOutcome::MemberIdRequired(member_id));
         }
 
         // The subscription is read from the member's preferred protocol, which is its first.
@@ -132,12 +132,12 @@ impl Draft<'_> {
 
         let response = self.joined(&member_id);
         Ok(if is_downgrade {
-            ClassicJoined::Downgraded {
+            ClassicJoinOutcome::Downgraded {
                 response,
                 downgrade: self.downgrade(surroundings, rebalances),
             }
         } else {
-            ClassicJoined::Joined {
+            ClassicJoinOutcome::Joined {
                 response,
                 records: self.records,
             }
@@ -206,7 +206,7 @@ impl Draft<'_> {
     /// Handles a LeaveGroup. Returns a response for each member, and the change to the group.
     pub(crate) fn leave_classic(
         self,
-        surroundings: &mut Surroundings<'_>,
+        surroundings: &mut GroupContext<'_>,
         leaving: &[MemberIdentity<'_>],
     ) -> (Vec<MemberResponse<'static>>, Departure) {
         let mut members = BTreeSet::new();

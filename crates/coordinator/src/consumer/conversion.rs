@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use super::draft::{Draft, Surroundings};
+use super::draft::{Draft, GroupContext};
 use super::error::Refusal;
 use super::member::{ClassicMember, Member, MemberState, Subscription};
 use super::record;
@@ -32,7 +32,7 @@ impl<'g> Draft<'g> {
     pub(crate) fn upgrade(
         group_id: &'g str,
         classic: &ClassicGroup,
-        surroundings: &mut Surroundings<'_>,
+        surroundings: &mut GroupContext<'_>,
     ) -> Result<Self, Refusal> {
         let settings = &surroundings.settings.consumer;
         if !settings.migration_policy.allows_upgrade() {
@@ -92,7 +92,7 @@ impl<'g> Draft<'g> {
     }
 
     /// Whether the group, as it is now, may become a classic one.
-    pub(super) fn may_downgrade(&self, surroundings: &Surroundings<'_>) -> bool {
+    pub(super) fn may_downgrade(&self, surroundings: &GroupContext<'_>) -> bool {
         let count = self.state.members.len();
         count > 0
             && self.state.subscriptions.classic_members() == count
@@ -108,7 +108,7 @@ impl<'g> Draft<'g> {
     /// `rebalances` says that they have to join again. Without it, each is assigned its target.
     pub(super) fn downgrade(
         mut self,
-        surroundings: &Surroundings<'_>,
+        surroundings: &GroupContext<'_>,
         rebalances: bool,
     ) -> Downgrade {
         let members = self

@@ -8,24 +8,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_protocol::Uuid;
 
-use super::draft::{Draft, Surroundings};
+use super::draft::{Draft, GroupContext};
 use super::error::Refusal;
 use super::member::{EpochedPartitions, Member, MemberState};
 use super::record;
 use super::state::StoredConsumerGroup;
 use crate::assignor::Partitions;
 
-/// What a member says it owns; `None` if it does not say.
-pub(super) type Owned<'o> = Option<&'o Partitions>;
+/// The partitions that a member reports as owned; `None` if it reports nothing.
+pub(super) type OwnedPartitions<'o> = Option<&'o Partitions>;
 
 impl Draft<'_> {
     /// Takes a member one step closer to its target, and writes its new assignment. With
     /// `has_resubscribed`, topics that the member no longer subscribes to are revoked at once.
     pub(super) fn reconcile(
         &mut self,
-        surroundings: &Surroundings<'_>,
+        surroundings: &GroupContext<'_>,
         member_id: &str,
-        owned: Owned<'_>,
+        owned: OwnedPartitions<'_>,
         has_resubscribed: bool,
     ) -> Result<(), Refusal> {
         if let Some(next) = self.next_step(surroundings, member_id, owned, has_resubscribed)? {
@@ -37,9 +37,9 @@ impl Draft<'_> {
     /// Returns the member after that step; `None` if it stays as it is.
     pub(super) fn next_step(
         &self,
-        surroundings: &Surroundings<'_>,
+        surroundings: &GroupContext<'_>,
         member_id: &str,
-        owned: Owned<'_>,
+        owned: OwnedPartitions<'_>,
         has_resubscribed: bool,
     ) -> Result<Option<Member>, Refusal> {
         let Some(member) = self.state.members.get(member_id) else {
@@ -65,7 +65,7 @@ struct Step<'s> {
     member: &'s Member,
     subscribed: BTreeSet<Uuid>,
     target: &'s Partitions,
-    owned: Owned<'s>,
+    owned: OwnedPartitions<'s>,
 }
 
 impl Step<'_> {

@@ -10,7 +10,7 @@ use crate::record::CoordinatorRecord;
 use crate::settings::GroupSettings;
 
 /// The inputs of a decision, besides the group.
-pub(crate) struct Surroundings<'s> {
+pub(crate) struct GroupContext<'s> {
     pub(crate) now: Moment,
     pub(crate) settings: &'s GroupSettings,
     pub(crate) cluster: &'s mut ClusterView,
@@ -55,7 +55,7 @@ impl<'g> Draft<'g> {
 
     pub(super) fn refuse_if_full(
         &self,
-        surroundings: &Surroundings<'_>,
+        surroundings: &GroupContext<'_>,
         member_id: &str,
         instance_id: Option<&str>,
     ) -> Result<(), Refusal> {
@@ -70,7 +70,7 @@ impl<'g> Draft<'g> {
     }
 }
 
-impl Surroundings<'_> {
+impl GroupContext<'_> {
     pub(crate) fn session_timeout_ms(&self, group_id: &str) -> i64 {
         let own = self.cluster.overrides(group_id).consumer_session_timeout_ms;
         self.settings

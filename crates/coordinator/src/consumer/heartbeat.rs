@@ -13,7 +13,7 @@ use klamm_protocol::Uuid;
 use klamm_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
-use super::draft::{Draft, Surroundings};
+use super::draft::{Draft, GroupContext};
 use super::error::Refusal;
 use super::member::{
     AWAY_EPOCH, EpochedPartitions, JOINING_EPOCH, LEAVING_EPOCH, Member, Subscription,
@@ -31,7 +31,7 @@ const MEMBER_ID_REQUIRED_FROM: i16 = 1;
 const TIMEOUT_UNCHANGED: i32 = -1;
 
 /// The outcome of a heartbeat.
-pub(crate) struct Beat {
+pub(crate) struct HeartbeatOutcome {
     pub(crate) member_id: Arc<str>,
     pub(crate) response: ConsumerGroupHeartbeatResponse<'static>,
     pub(crate) records: Vec<CoordinatorRecord<'static>>,
@@ -122,13 +122,13 @@ impl Draft<'_> {
     /// member that brings none.
     pub(crate) fn heartbeat(
         mut self,
-        surroundings: &mut Surroundings<'_>,
+        surroundings: &mut GroupContext<'_>,
         context: &RequestContext<'_>,
         request: &ConsumerGroupHeartbeatRequest<'_>,
         needs_check: bool,
         may_see: Option<&dyn Fn(&str) -> bool>,
         random: u128,
-    ) -> Result<Beat, Refusal> {
+    ) -> Result<HeartbeatOutcome, Refusal> {
         let member_id: Arc<str> = match &*request.member_id {
             "" => Uuid::from_u128(random).to_string().into(),
             given => given.into(),
@@ -174,7 +174,7 @@ impl Draft<'_> {
             .as_ref()
             .unwrap_or_else(|| self.state.members.get(&member_id).unwrap_or(&member));
         let response = self.answer(surroundings, request, reconciled, &member.assigned);
-        Ok(Beat {
+        Ok(HeartbeatOutcome {
             member_id,
             response,
             refresh,
@@ -254,7 +254,7 @@ impl Draft<'_> {
     /// Writes a member's subscription, if it is new or has changed.
     pub(super) fn resubscribe(
         &mut self,
-        surroundings: &Surroundings<'_>,
+        surroundings: &GroupContext<'_>,
         member: &Member,
         subscription: Subscription,
     ) -> Result<Resubscription, Refusal> {
@@ -295,7 +295,7 @@ impl Draft<'_> {
     /// all its fields, as it does after a lost response.
     fn answer(
         &self,
-        surroundings: &Surroundings<'_>,
+        surroundings: &GroupContext<'_>,
         request: &ConsumerGroupHeartbeatRequest<'_>,
         member: &Member,
         assigned_before: &EpochedPartitions,

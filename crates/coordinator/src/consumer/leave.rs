@@ -9,13 +9,13 @@ use std::sync::Arc;
 use klamm_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 
 use super::conversion::Downgrade;
-use super::draft::{Draft, Surroundings};
+use super::draft::{Draft, GroupContext};
 use super::error::Refusal;
 use super::member::{AWAY_EPOCH, EpochedPartitions, Member};
 use super::record;
 use crate::record::CoordinatorRecord;
 
-/// What is left of a group when members have left it.
+/// The outcome for a group after members have left it.
 pub(crate) enum Departure {
     /// The same group.
     Records(Vec<CoordinatorRecord<'static>>),
@@ -27,7 +27,7 @@ impl Draft<'_> {
     /// Handles a heartbeat with which a member leaves.
     pub(crate) fn leave(
         self,
-        surroundings: &mut Surroundings<'_>,
+        surroundings: &mut GroupContext<'_>,
         request: &ConsumerGroupHeartbeatRequest<'_>,
     ) -> Result<(Departure, ConsumerGroupHeartbeatResponse<'static>), Refusal> {
         let member = self.leaving_member(&request.member_id, request.instance_id.as_deref())?;
@@ -88,7 +88,7 @@ impl Draft<'_> {
     /// protocol.
     pub(crate) fn remove_members(
         mut self,
-        surroundings: &mut Surroundings<'_>,
+        surroundings: &mut GroupContext<'_>,
         members: &BTreeSet<Arc<str>>,
     ) -> Departure {
         if members.is_empty() {

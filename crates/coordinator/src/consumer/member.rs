@@ -17,7 +17,7 @@ pub(crate) const AWAY_EPOCH: i32 = -2;
 /// Partitions by topic, each with the member's epoch in which it was assigned.
 pub(crate) type EpochedPartitions = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
-/// Where a member is on its way to its target.
+/// A member's progress towards its target assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MemberState {
     /// It has reached the epoch it is in.
@@ -50,7 +50,7 @@ impl MemberState {
     }
 }
 
-/// What a member says about itself.
+/// The details that a member reports about itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Subscription {
     /// Makes the member static: it can go away for a while and come back to its partitions.
@@ -68,7 +68,7 @@ pub(crate) struct Subscription {
     pub(crate) classic: Option<Arc<ClassicMember>>,
 }
 
-/// What only members of the classic protocol say about themselves.
+/// The details that only classic-protocol members report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClassicMember {
     pub(crate) session_timeout_ms: i32,
@@ -102,9 +102,9 @@ pub(crate) struct Member {
     pub(crate) epoch: i32,
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
-    /// What it may read.
+    /// The partitions that it may consume.
     pub(crate) assigned: EpochedPartitions,
-    /// What it has been told to give up, and has not yet.
+    /// The partitions that it was told to revoke and has not revoked yet.
     pub(crate) revoking: EpochedPartitions,
 }
 

@@ -35,14 +35,14 @@ mod state;
 mod subscriptions;
 mod target;
 
-pub(crate) use classic_member::{ClassicJoin, ClassicJoined};
+pub(crate) use classic_member::{ClassicJoin, ClassicJoinOutcome};
 pub(crate) use conversion::Downgrade;
-pub(crate) use draft::{Draft, Surroundings};
+pub(crate) use draft::{Draft, GroupContext};
 pub(crate) use error::Refusal;
 pub(crate) use group::ConsumerGroup;
-pub(crate) use heartbeat::{Beat, validate as validate_heartbeat};
+pub(crate) use heartbeat::{HeartbeatOutcome, validate as validate_heartbeat};
 pub(crate) use leave::Departure;
-pub(crate) use offsets::CommitRight;
+pub(crate) use offsets::CommitPermission;
 pub(crate) use record::group_id;
 pub(crate) use regexes::RegexRefresh;
 pub(crate) use state::StoredConsumerGroup;

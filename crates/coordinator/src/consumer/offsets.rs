@@ -10,9 +10,9 @@ use super::member::Member;
 /// From this version on OffsetCommit can be answered with the errors of this protocol.
 const COMMIT_KNOWS_EPOCHS_FROM: i16 = 9;
 
-/// What a commit may contain.
+/// The partitions for which a member may commit offsets.
 #[derive(Debug)]
-pub(crate) enum CommitRight {
+pub(crate) enum CommitPermission {
     /// Every partition.
     All,
     /// The commit is from an earlier epoch than the member's. It may contain only partitions that
@@ -20,7 +20,7 @@ pub(crate) enum CommitRight {
     HeldSince { member: Arc<Member>, epoch: i32 },
 }
 
-impl CommitRight {
+impl CommitPermission {
     /// Whether the offset of a partition may be committed.
     pub(crate) fn check(&self, topic: Uuid, partition: i32) -> ErrorCode {
         let Self::HeldSince { member, epoch } = self else {
@@ -56,9 +56,9 @@ impl ConsumerGroup {
         member_id: &str,
         epoch: i32,
         api_version: i16,
-    ) -> Result<CommitRight, ErrorCode> {
+    ) -> Result<CommitPermission, ErrorCode> {
         if epoch < 0 && self.is_empty() {
-            return Ok(CommitRight::All);
+            return Ok(CommitPermission::All);
         }
 
         let member = self
@@ -71,9 +71,9 @@ impl ConsumerGroup {
         }
 
         match epoch.cmp(&member.epoch) {
-            std::cmp::Ordering::Equal => Ok(CommitRight::All),
+            std::cmp::Ordering::Equal => Ok(CommitPermission::All),
             std::cmp::Ordering::Greater => Err(stale(member)),
-            std::cmp::Ordering::Less => Ok(CommitRight::HeldSince {
+            std::cmp::Ordering::Less => Ok(CommitPermission::HeldSince {
                 member: Arc::clone(member),
                 epoch,
             }),

@@ -234,7 +234,7 @@ fn epoched_topics(partitions: &EpochedPartitions) -> Vec<TopicPartitions> {
     topics.collect()
 }
 
-/// What a record says about a member.
+/// Reads a member's subscription from its metadata record.
 pub(super) fn read_subscription(value: &ConsumerGroupMemberMetadataValue<'_>) -> Subscription {
     let classic = value.classic_member_metadata.as_ref().map(|classic| {
         let protocols = classic.supported_protocols.iter();

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::draft::{Draft, Surroundings};
+use super::draft::{Draft, GroupContext};
 use super::error::Refusal;
 use super::record;
 use super::state::ResolvedRegex;
@@ -19,7 +19,7 @@ pub(crate) struct RegexRefresh {
     resolved: BTreeMap<Arc<str>, ResolvedRegex>,
 }
 
-/// What became of a member's regular expression.
+/// The change to a member's regular expression.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct RegexChange {
     pub(super) has_changed: bool,
@@ -56,7 +56,7 @@ impl Draft<'_> {
     /// member may know of.
     pub(super) fn refresh_regexes(
         &self,
-        surroundings: &Surroundings<'_>,
+        surroundings: &GroupContext<'_>,
         change: RegexChange,
         may_see: &dyn Fn(&str) -> bool,
     ) -> Option<RegexRefresh> {
@@ -69,7 +69,7 @@ impl Draft<'_> {
     }
 
     /// Whether a heartbeat leaves the lookup to a job. False for a group without expressions.
-    pub(crate) fn is_regex_lookup_large(&self, surroundings: &Surroundings<'_>) -> bool {
+    pub(crate) fn is_regex_lookup_large(&self, surroundings: &GroupContext<'_>) -> bool {
         let regex_count = self.state.subscriptions.regexes().count();
         let work = regex_count * surroundings.cluster.topic_count() * REGEX_MATCH_WORK;
         work > surroundings.settings.inline_work_max
@@ -91,7 +91,7 @@ impl Draft<'_> {
         }
     }
 
-    pub(crate) fn are_regexes_stale(&self, surroundings: &Surroundings<'_>, is_new: bool) -> bool {
+    pub(crate) fn are_regexes_stale(&self, surroundings: &GroupContext<'_>, is_new: bool) -> bool {
         // All expressions are resolved together, so any one tells when that was.
         let Some(last) = self.state.regexes.values().next() else {
             return true;

@@ -240,7 +240,7 @@ impl StoredConsumerGroup {
     }
 }
 
-/// What is left of a member's assignment when it leaves.
+/// The assignment of a member that has left.
 const LEFT: ConsumerGroupCurrentMemberAssignmentValue = ConsumerGroupCurrentMemberAssignmentValue {
     member_epoch: LEAVING_EPOCH,
     previous_member_epoch: LEAVING_EPOCH,

@@ -7,7 +7,7 @@ use super::member::{Member, Subscription};
 
 /// How often a topic is subscribed to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Wanted {
+struct SubscriberCounts {
     /// Members that name it.
     by_name: usize,
     /// Resolved regular expressions that match it.
@@ -18,7 +18,7 @@ struct Wanted {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Subscriptions {
     members: usize,
-    topics: BTreeMap<Arc<str>, Wanted>,
+    topics: BTreeMap<Arc<str>, SubscriberCounts>,
     /// By regular expression: members that subscribe to it.
     regexes: BTreeMap<Arc<str>, usize>,
     /// By assignor: members that would like it.
@@ -81,17 +81,17 @@ impl Subscriptions {
         }
     }
 
-    /// What a regular expression was resolved to counts no longer.
+    /// Stops counting the topics that a regular expression was resolved to.
     pub(super) fn remove_resolved<'t>(&mut self, topics: impl IntoIterator<Item = &'t Arc<str>>) {
         for topic in topics {
             self.change_topic(topic, |wanted| wanted.by_regex -= 1);
         }
     }
 
-    fn change_topic(&mut self, topic: &str, change: impl FnOnce(&mut Wanted)) {
+    fn change_topic(&mut self, topic: &str, change: impl FnOnce(&mut SubscriberCounts)) {
         if let Some(wanted) = self.topics.get_mut(topic) {
             change(wanted);
-            if *wanted == Wanted::default() {
+            if *wanted == SubscriberCounts::default() {
                 self.topics.remove(topic);
             }
         }
@@ -124,7 +124,7 @@ impl Subscriptions {
                 .values()
                 .all(|wanted| wanted.by_name == self.members),
             Some(&count) => {
-                let alone = Wanted {
+                let alone = SubscriberCounts {
                     by_name: 0,
                     by_regex: 1,
                 };

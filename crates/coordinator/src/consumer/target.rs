@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use klamm_protocol::Uuid;
 
-use super::draft::{Draft, Surroundings};
+use super::draft::{Draft, GroupContext};
 use super::member::{Member, Subscription};
 use super::record;
 use crate::assignor::{ConsumerAssignor, Partitions, Subscriber, Subscribers};
@@ -32,7 +32,7 @@ impl Draft<'_> {
 
     /// Computes and writes the target assignment of the present epoch if it is due, unless it is
     /// left to a job.
-    pub(super) fn assign_if_due(&mut self, surroundings: &Surroundings<'_>) {
+    pub(super) fn assign_if_due(&mut self, surroundings: &GroupContext<'_>) {
         if !self.is_assignment_due(surroundings) || self.is_assignment_large(surroundings) {
             return;
         }
@@ -44,12 +44,12 @@ impl Draft<'_> {
     }
 
     /// Whether the present epoch has no assignment, and the assignment interval has passed.
-    pub(crate) fn is_assignment_due(&self, surroundings: &Surroundings<'_>) -> bool {
+    pub(crate) fn is_assignment_due(&self, surroundings: &GroupContext<'_>) -> bool {
         self.state.assignment_epoch < self.state.epoch && self.may_assign(surroundings)
     }
 
     /// Whether a heartbeat or a join leaves the assignment to a job.
-    pub(crate) fn is_assignment_large(&self, surroundings: &Surroundings<'_>) -> bool {
+    pub(crate) fn is_assignment_large(&self, surroundings: &GroupContext<'_>) -> bool {
         let names = self.state.subscriptions.topics();
         let work: usize = names
             .filter_map(|name| surroundings.cluster.topic(name))
@@ -89,14 +89,14 @@ impl Draft<'_> {
             .collect()
     }
 
-    fn may_assign(&self, surroundings: &Surroundings<'_>) -> bool {
+    fn may_assign(&self, surroundings: &GroupContext<'_>) -> bool {
         let interval_ms = surroundings.assignment_interval_ms(self.group_id);
         surroundings
             .now
             .has_waited(self.state.assigned_ms, interval_ms)
     }
 
-    pub(crate) fn assignor(&self, surroundings: &Surroundings<'_>) -> ConsumerAssignor {
+    pub(crate) fn assignor(&self, surroundings: &GroupContext<'_>) -> ConsumerAssignor {
         let preferred = self
             .state
             .subscriptions
@@ -111,13 +111,12 @@ impl Draft<'_> {
         let find = |member: &Member| self.state.subscribed_ids(member, cluster);
         let is_uniform = self.state.subscriptions.is_uniform();
         // In a uniform group all members have the same subscription, so the first one's topics stand for all.
-        let common = self
-            .state
-            .members
-            .values()
-            .next()
-            .filter(|_| is_uniform)
-            .map(|member| Arc::new(find(member)));
+        let common = if is_uniform {
+            let first = self.state.members.values().next();
+            first.map(|member| Arc::new(find(member)))
+        } else {
+            None
+        };
 
         let mut subscribed = SubscribedTopics::default();
         let members = self.state.members.values().map(|member| Subscriber {
@@ -148,12 +147,12 @@ impl Draft<'_> {
 }
 
 /// Names and a regular expression.
-type Wanted = (Arc<BTreeSet<Arc<str>>>, Arc<str>);
+type SubscriptionKey = (Arc<BTreeSet<Arc<str>>>, Arc<str>);
 
 /// Caches the topic ids of each distinct subscription. Most members have the same one, and so share
 /// one set.
 #[derive(Default)]
-struct SubscribedTopics(BTreeMap<Wanted, Arc<BTreeSet<Uuid>>>);
+struct SubscribedTopics(BTreeMap<SubscriptionKey, Arc<BTreeSet<Uuid>>>);
 
 impl SubscribedTopics {
     fn of(

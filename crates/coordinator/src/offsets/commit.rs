@@ -13,16 +13,16 @@ use crate::{consumer, streams};
 /// The retention time of a request that has none of its own.
 const NO_RETENTION_TIME: i64 = -1;
 
-/// What a group lets a commit contain.
+/// The partitions for which a group accepts an offset commit.
 #[derive(Debug)]
-pub(crate) enum CommitRight {
+pub(crate) enum CommitPermission {
     /// Every partition.
     All,
-    Consumer(consumer::CommitRight),
-    Streams(streams::CommitRight),
+    Consumer(consumer::CommitPermission),
+    Streams(streams::CommitPermission),
 }
 
-impl CommitRight {
+impl CommitPermission {
     fn check(&self, topic: &str, topic_id: Uuid, partition: i32) -> ErrorCode {
         match self {
             Self::All => ErrorCode::NONE,
@@ -32,11 +32,11 @@ impl CommitRight {
     }
 }
 
-/// What every partition of a commit is checked and stamped with.
+/// The checks and values that apply to every partition of an offset commit.
 pub(crate) struct CommitCheck {
     pub(crate) now_ms: i64,
     pub(crate) metadata_length_max: usize,
-    pub(crate) right: CommitRight,
+    pub(crate) right: CommitPermission,
 }
 
 impl CommitCheck {

@@ -12,10 +12,10 @@ use crate::expiry::Expiry;
 use crate::moment::{AgeTracker, Moment};
 use crate::record::CoordinatorRecord;
 
-/// What a tombstone takes in a batch beside its names, rounded up.
+/// The size of a tombstone in a batch, excluding its names, rounded up.
 const RECORD_OVERHEAD_BYTES: usize = 32;
 
-/// What an offset's age is measured with.
+/// The inputs for measuring an offset's age.
 #[derive(Debug)]
 pub(crate) struct ExpiryClock<'a> {
     pub(crate) expiry: Expiry,

@@ -14,7 +14,7 @@ mod fetch;
 mod store;
 mod transactions;
 
-pub(crate) use commit::{CommitCheck, CommitRight, refuse_commit};
+pub(crate) use commit::{CommitCheck, CommitPermission, refuse_commit};
 pub(crate) use expiry::{DeletedTopic, ExpiryClock, Scan, Tombstones};
 pub(crate) use store::CommittedOffset;
 pub(crate) use transactions::Offsets;

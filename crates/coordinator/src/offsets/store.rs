@@ -18,7 +18,7 @@ pub(crate) struct CommittedOffset {
     pub(crate) expire_timestamp_ms: Option<i64>,
     /// The topic it was committed for; zero where that is not known.
     pub(crate) topic_id: Uuid,
-    /// Where its record is in the log.
+    /// The log offset of its record.
     pub(crate) record_offset: i64,
 }
 

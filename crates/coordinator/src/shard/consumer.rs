@@ -20,12 +20,12 @@ use klamm_protocol::messages::{
 
 use super::membership::left;
 use super::{Group, Shard};
-use crate::answer::{Answer, Parked, RequestContext, Response};
+use crate::answer::{Answer, ParkedRequest, RequestContext, Response};
 use crate::classic::{ClassicGroup, join_error, sync_error};
 use crate::completion::Completion;
 use crate::consumer::{
-    self, Beat, ClassicJoin, ClassicJoined, Departure, Downgrade, Draft, Refusal, RegexRefresh,
-    Surroundings,
+    self, ClassicJoin, ClassicJoinOutcome, Departure, Downgrade, Draft, GroupContext,
+    HeartbeatOutcome, Refusal, RegexRefresh,
 };
 use crate::moment::Moment;
 use crate::record::CoordinatorRecord;
@@ -83,7 +83,7 @@ impl Shard {
         let may_see = (!is_refreshing).then_some(may_see);
 
         let changes = self.cluster.changes();
-        let mut surroundings = Surroundings {
+        let mut surroundings = GroupContext {
             now: context.now,
             settings: &self.settings,
             cluster: &mut self.cluster,
@@ -123,7 +123,7 @@ impl Shard {
         &mut self,
         context: &RequestContext<'_>,
         group_id: &str,
-        beat: Beat,
+        beat: HeartbeatOutcome,
         changes: u64,
     ) -> Step<'static> {
         let session_timeout_ms = self.session_timeout_ms(group_id, context.now);
@@ -167,7 +167,7 @@ impl Shard {
             return Err(Refusal::NoSuchGroup);
         };
 
-        let mut surroundings = Surroundings {
+        let mut surroundings = GroupContext {
             now: context.now,
             settings: &self.settings,
             cluster: &mut self.cluster,
@@ -193,7 +193,7 @@ impl Shard {
             return Step::default();
         };
 
-        let mut surroundings = Surroundings {
+        let mut surroundings = GroupContext {
             now,
             settings: &self.settings,
             cluster: &mut self.cluster,
@@ -260,7 +260,7 @@ impl Shard {
         random: u128,
     ) -> Step<'static> {
         let changes = self.cluster.changes();
-        let mut surroundings = Surroundings {
+        let mut surroundings = GroupContext {
             now: context.now,
             settings: &self.settings,
             cluster: &mut self.cluster,
@@ -288,16 +288,16 @@ impl Shard {
             Err(refusal) => {
                 self.answer_join(context, join_error(/* member_id */ "", refusal.code()))
             }
-            Ok(ClassicJoined::MemberIdRequired(member_id)) => self.answer_join(
+            Ok(ClassicJoinOutcome::MemberIdRequired(member_id)) => self.answer_join(
                 context,
                 join_error(&member_id, ErrorCode::MEMBER_ID_REQUIRED),
             ),
             // The member has replaced the last one of the consumer protocol, so the group becomes a classic one.
-            Ok(ClassicJoined::Downgraded {
+            Ok(ClassicJoinOutcome::Downgraded {
                 response,
                 downgrade,
             }) => write_downgrade(downgrade, Some(answer(response))),
-            Ok(ClassicJoined::Joined { response, records }) => {
+            Ok(ClassicJoinOutcome::Joined { response, records }) => {
                 self.job_candidate = Some(request.group_id.as_ref().into());
                 let member_id: Arc<str> = response.member_id.as_ref().into();
                 // The member's deadline for SyncGroup starts now, or in `take_effect` once its records are
@@ -332,7 +332,7 @@ impl Shard {
         response: JoinGroupResponse<'static>,
     ) -> Step<'static> {
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
-        turn.answer_join(Parked::new(context), response);
+        turn.answer_join(ParkedRequest::new(context), response);
         turn.into_step()
     }
 
@@ -417,7 +417,7 @@ impl Shard {
             return Step::default();
         };
 
-        let mut surroundings = Surroundings {
+        let mut surroundings = GroupContext {
             now: context.now,
             settings: &self.settings,
             cluster: &mut self.cluster,
@@ -513,7 +513,7 @@ impl Shard {
     }
 
     fn session_timeout_ms(&mut self, group_id: &str, now: Moment) -> i64 {
-        let surroundings = Surroundings {
+        let surroundings = GroupContext {
             now,
             settings: &self.settings,
             cluster: &mut self.cluster,

@@ -14,7 +14,7 @@ use super::share::write_unanswered;
 use super::{Group, Shard};
 use crate::assignor::ConsumerAssignor;
 use crate::cluster::ClusterView;
-use crate::consumer::{self, RegexRefresh, Surroundings};
+use crate::consumer::{self, GroupContext, RegexRefresh};
 use crate::job_slot::JobTicket;
 use crate::moment::Moment;
 use crate::new_target::NewTarget;
@@ -127,7 +127,7 @@ impl Shard {
             return None;
         }
 
-        let mut surroundings = Surroundings {
+        let mut surroundings = GroupContext {
             now,
             settings: &self.settings,
             cluster: &mut self.cluster,
@@ -188,7 +188,7 @@ impl Shard {
 
 fn consumer_work(
     draft: consumer::Draft<'_>,
-    surroundings: &Surroundings<'_>,
+    surroundings: &GroupContext<'_>,
     scope: Scope,
 ) -> Option<Work> {
     // A classic heartbeat writes no records. Without a job, even a small group of only classic

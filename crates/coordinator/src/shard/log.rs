@@ -9,7 +9,7 @@ use klamm_protocol::coordinator_record::{GroupKey, GroupValue};
 use klamm_protocol::messages::{GroupMetadataValue, OffsetCommitValue};
 use klamm_protocol::{DecodeError, DecodeErrorKind, ErrorCode};
 
-use super::{Group, Shard, Waiting};
+use super::{Group, PendingCompletion, Shard};
 use crate::answer::{Answer, coordinator_error};
 use crate::bounds::SCAN_RETRY_MS;
 use crate::classic::ClassicGroup;
@@ -129,7 +129,7 @@ impl Shard {
 
     pub(super) fn wait_for_commit(&mut self, completion: Completion, now: Moment) {
         let deadline_ms = now.monotonic_ms + self.settings.offsets_commit_timeout_ms;
-        self.waiting.push_back(Waiting {
+        self.waiting.push_back(PendingCompletion {
             end_offset: self.written_end,
             deadline_ms,
             completion,

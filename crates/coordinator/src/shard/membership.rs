@@ -1,7 +1,7 @@
 //! The requests of group members: JoinGroup, SyncGroup, Heartbeat, LeaveGroup. And DeleteGroups.
 //!
 //! A `Turn` lends the timers to a group, and collects the answers and the write that become the input's `Step`. A
-//! `Parked` request is one that can be answered later.
+//! `ParkedRequest` is one that can be answered later.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use klamm_protocol::messages::{
 };
 
 use super::{Group, Shard};
-use crate::answer::{Parked, RequestContext, Response};
+use crate::answer::{ParkedRequest, RequestContext, Response};
 use crate::classic::{ClassicGroup, Join, join_error, leave_response, sync_error};
 use crate::completion::Completion;
 use crate::record::CoordinatorRecord;
@@ -39,7 +39,7 @@ impl Shard {
         let refusal = self.refuse_join(request);
         if let Some((member_id, error)) = refusal {
             let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
-            turn.answer_join(Parked::new(context), join_error(member_id, error));
+            turn.answer_join(ParkedRequest::new(context), join_error(member_id, error));
             return turn.into_step();
         }
         if self.has_consumers(&request.group_id) {
@@ -147,7 +147,7 @@ impl Shard {
         }
 
         let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
-        let parked = Parked::new(context);
+        let parked = ParkedRequest::new(context);
         if is_refused {
             turn.answer_sync(parked, sync_error(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
         } else if let Some(error) = unavailable {

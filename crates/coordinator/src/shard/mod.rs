@@ -48,14 +48,14 @@ use crate::answer::{Answer, RequestId};
 use crate::classic::ClassicGroup;
 use crate::cluster::ClusterView;
 use crate::completion::Completion;
-use crate::consumer::{ConsumerGroup, RegexRefresh, Surroundings};
+use crate::consumer::{ConsumerGroup, GroupContext, RegexRefresh};
 use crate::expiry::Expiry;
 use crate::moment::{AgeTracker, Moment};
 use crate::offsets::{Offsets, Scan};
 use crate::record::CoordinatorRecord;
 use crate::settings::GroupSettings;
 use crate::share::{Intervals, ShareGroup};
-use crate::streams::{StreamsGroup, Terms};
+use crate::streams::{EffectiveSettings, StreamsGroup};
 use crate::timer::TimerQueue;
 use crate::turn::Turn;
 
@@ -72,7 +72,7 @@ pub struct Shard {
     share_group_ids: BTreeSet<Arc<str>>,
     timers: TimerQueue,
     /// Appended and not committed yet, in the order of the log.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<PendingCompletion>,
     /// The offset after the last record that is in the log.
     written_end: i64,
     /// The offset after the last record that is committed.
@@ -160,9 +160,9 @@ impl Group {
     }
 }
 
-/// What happens when the log is committed up to an offset, or takes too long.
+/// A completion that runs when the log is committed up to an offset, or on a timeout.
 #[derive(Debug)]
-struct Waiting {
+struct PendingCompletion {
     end_offset: i64,
     deadline_ms: i64,
     completion: Completion,
@@ -229,9 +229,9 @@ impl Shard {
         self.committed_end = end_offset;
         self.next_expiry_ms = now.monotonic_ms + self.settings.offsets_retention_check_interval_ms;
 
-        // The log holds no deadlines, so `take_over` gives every member a whole session. `Surroundings`,
-        // `Intervals` and `Terms` each look up the timeout of one kind of group, which a group may override.
-        let surroundings = Surroundings {
+        // The log holds no deadlines, so `take_over` gives every member a whole session. `GroupContext`,
+        // `Intervals` and `EffectiveSettings` each look up the timeout of one kind of group, which a group may override.
+        let surroundings = GroupContext {
             now,
             settings: &self.settings,
             cluster: &mut self.cluster,
@@ -251,7 +251,11 @@ impl Shard {
                     group.take_over(&mut turn, intervals.session_timeout_ms);
                 }
                 Group::Streams(group) => {
-                    let terms = Terms::of(group_id, &self.settings.streams, surroundings.cluster);
+                    let terms = EffectiveSettings::of(
+                        group_id,
+                        &self.settings.streams,
+                        surroundings.cluster,
+                    );
                     group.take_over(&mut turn, terms.session_timeout_ms);
                 }
             }
@@ -274,7 +278,7 @@ impl Shard {
         self.cluster = cluster;
 
         let mut turn = Turn::new(now, &settings, &mut timers);
-        for Waiting { completion, .. } in waiting {
+        for PendingCompletion { completion, .. } in waiting {
             if let Completion::Answer(Answer { request, response }) = completion {
                 turn.answer(request, response.into_failure(ErrorCode::NOT_COORDINATOR));
             }

@@ -9,7 +9,7 @@ use super::{Group, Shard};
 use crate::answer::{Answer, RequestContext, Response};
 use crate::classic::GroupState;
 use crate::completion::Completion;
-use crate::offsets::{CommitCheck, CommitRight, Offsets, refuse_commit};
+use crate::offsets::{CommitCheck, CommitPermission, Offsets, refuse_commit};
 use crate::step::{Step, Write};
 use crate::turn::Turn;
 
@@ -63,7 +63,7 @@ impl Shard {
         &mut self,
         context: &RequestContext<'_>,
         request: &OffsetCommitRequest<'_>,
-    ) -> Result<CommitRight, ErrorCode> {
+    ) -> Result<CommitPermission, ErrorCode> {
         self.unavailable().map_or(Ok(()), Err)?;
 
         let generation = request.generation_id_or_member_epoch;
@@ -81,17 +81,17 @@ impl Shard {
                     let mut turn = Turn::new(context.now, &self.settings, &mut self.timers);
                     group.hear_from(&mut turn, &request.member_id);
                 }
-                Ok(CommitRight::All)
+                Ok(CommitPermission::All)
             }
             Some(Group::Consumer(group)) => {
                 let right = group.admit_commit(&request.member_id, generation, context.api_version);
-                right.map(CommitRight::Consumer)
+                right.map(CommitPermission::Consumer)
             }
             Some(Group::Streams(group)) => {
                 let right = group.admit_commit(&request.member_id, generation, context.api_version);
-                right.map(CommitRight::Streams)
+                right.map(CommitPermission::Streams)
             }
-            None if is_simple => Ok(CommitRight::All),
+            None if is_simple => Ok(CommitPermission::All),
             Some(Group::Share(_)) | None if context.api_version >= COMMIT_NOT_FOUND_FROM => {
                 Err(ErrorCode::GROUP_ID_NOT_FOUND)
             }

@@ -10,11 +10,11 @@ use klamm_protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbe
 use super::{Group, Shard};
 use crate::answer::{Answer, RequestContext, Response};
 use crate::completion::Completion;
-use crate::consumer::Surroundings;
+use crate::consumer::GroupContext;
 use crate::moment::Moment;
 use crate::record::CoordinatorRecord;
 use crate::step::{Step, Write};
-use crate::streams::{self, Beat, Refusal, StreamsGroup, Terms};
+use crate::streams::{self, EffectiveSettings, HeartbeatOutcome, Refusal, StreamsGroup};
 use crate::timer::DueEntry;
 use crate::turn::Turn;
 
@@ -57,7 +57,7 @@ impl Shard {
         request: &StreamsGroupHeartbeatRequest<'_>,
     ) -> Result<Step<'static>, Refusal> {
         let group_id = &*request.group_id;
-        let mut surroundings = Surroundings {
+        let mut surroundings = GroupContext {
             now: context.now,
             settings: &self.settings,
             cluster: &mut self.cluster,
@@ -85,7 +85,7 @@ impl Shard {
         &mut self,
         context: &RequestContext<'_>,
         request: &StreamsGroupHeartbeatRequest<'_>,
-        beat: Beat,
+        beat: HeartbeatOutcome,
     ) -> Step<'static> {
         let group_id = &*request.group_id;
         let session_timeout_ms = self.terms(group_id).session_timeout_ms;
@@ -158,7 +158,7 @@ impl Shard {
         };
 
         let records = if group.has_waited(&mut turn, entry) {
-            let mut surroundings = Surroundings {
+            let mut surroundings = GroupContext {
                 now,
                 settings: &self.settings,
                 cluster: &mut self.cluster,
@@ -200,8 +200,8 @@ impl Shard {
         }
     }
 
-    fn terms(&self, group_id: &str) -> Terms {
-        Terms::of(group_id, &self.settings.streams, &self.cluster)
+    fn terms(&self, group_id: &str) -> EffectiveSettings {
+        EffectiveSettings::of(group_id, &self.settings.streams, &self.cluster)
     }
 
     /// StreamsGroupDescribe 0, for one group.

@@ -7,7 +7,7 @@ use super::{Group, Shard};
 use crate::answer::{Answer, RequestContext, Response};
 use crate::completion::{Completion, EndMarker, OffsetsProducer, TransactionalBatch};
 use crate::moment::Moment;
-use crate::offsets::{CommitCheck, CommitRight, refuse_commit};
+use crate::offsets::{CommitCheck, CommitPermission, refuse_commit};
 use crate::step::{Step, Write};
 
 /// From this version on, TxnOffsetCommit can return GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH.
@@ -85,7 +85,7 @@ impl Shard {
         &self,
         context: &RequestContext<'_>,
         request: &OffsetCommitRequest<'_>,
-    ) -> Result<CommitRight, ErrorCode> {
+    ) -> Result<CommitPermission, ErrorCode> {
         self.unavailable_to_members(&request.group_id)
             .map_or(Ok(()), Err)?;
 
@@ -96,23 +96,23 @@ impl Shard {
 
         match self.groups.get(request.group_id.as_ref()) {
             Some(Group::Share(_)) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
-            Some(_) if names_no_member => Ok(CommitRight::All),
+            Some(_) if names_no_member => Ok(CommitPermission::All),
             Some(Group::Classic(group)) => {
                 match group.validate_commit(member_id, instance_id, generation) {
                     // REBALANCE_IN_PROGRESS means that the member and its generation are valid, and only the
                     // assignment is outstanding. That does not stop a transactional commit.
-                    Ok(()) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => Ok(CommitRight::All),
+                    Ok(()) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => Ok(CommitPermission::All),
                     Err(error) => Err(error),
                 }
             }
             Some(Group::Consumer(group)) => group
                 .admit_commit(member_id, generation, NEWEST_VERSION)
-                .map(CommitRight::Consumer),
+                .map(CommitPermission::Consumer),
             Some(Group::Streams(group)) => group
                 .admit_commit(member_id, generation, NEWEST_VERSION)
-                .map(CommitRight::Streams),
+                .map(CommitPermission::Streams),
             // A commit without a generation needs no existing group. Its records create one.
-            None if generation < 0 => Ok(CommitRight::All),
+            None if generation < 0 => Ok(CommitPermission::All),
             None if context.api_version >= KIP_1319_FROM => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             None => Err(ErrorCode::ILLEGAL_GENERATION),
         }

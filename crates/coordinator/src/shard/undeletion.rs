@@ -7,7 +7,7 @@ use klamm_protocol::{ErrorCode, Uuid};
 use super::{Group, Shard};
 use crate::answer::{Answer, RequestContext, Response};
 use crate::completion::Completion;
-use crate::offsets::{CommitCheck, CommitRight, refuse_commit};
+use crate::offsets::{CommitCheck, CommitPermission, refuse_commit};
 use crate::step::{Step, Write};
 
 impl Shard {
@@ -54,7 +54,7 @@ impl Shard {
         let check = CommitCheck {
             now_ms: context.now.wall_ms,
             metadata_length_max: self.settings.offset_metadata_max_bytes,
-            right: CommitRight::All,
+            right: CommitPermission::All,
         };
         let (records, response) = check.commit(request);
         let response = Response::OffsetCommit(response);

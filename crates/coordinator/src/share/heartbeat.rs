@@ -33,10 +33,10 @@ const BY_SETTING: i64 = -1;
 
 /// The outcome of a heartbeat.
 #[derive(Debug)]
-pub(crate) struct ShareBeat {
+pub(crate) struct ShareHeartbeatOutcome {
     pub(crate) response: ShareGroupHeartbeatResponse<'static>,
     pub(crate) records: Vec<CoordinatorRecord<'static>>,
-    /// What is to be initialised when the records are committed.
+    /// The share partitions to initialise once the records are committed.
     pub(crate) start: Option<ShareStateStart>,
     /// The group's epoch in which its topics were last compared with the cluster's.
     pub(crate) epoch: i32,
@@ -71,7 +71,7 @@ impl Draft<'_> {
         context: &RequestContext<'_>,
         request: &ShareGroupHeartbeatRequest<'_>,
         (needs_check, is_starting): (bool, bool),
-    ) -> Result<ShareBeat, ShareRefusal> {
+    ) -> Result<ShareHeartbeatOutcome, ShareRefusal> {
         let member_id: Arc<str> = request.member_id.as_ref().into();
         let before = self.admit(&member_id, request.member_epoch, intervals.max_size)?;
 
@@ -102,7 +102,7 @@ impl Draft<'_> {
             self.start_all(cluster)
         };
         let response = self.answer(request, &member_id, &before.assigned, intervals);
-        Ok(ShareBeat {
+        Ok(ShareHeartbeatOutcome {
             response,
             start,
             epoch: self.state.epoch,

@@ -23,13 +23,13 @@ use crate::record::CoordinatorRecord;
 
 type Records = Vec<CoordinatorRecord<'static>>;
 /// Answers, what is to be initialised, and the records that say so.
-type Altered = (
+type AlterOffsetsOutcome = (
     Vec<AlterShareGroupOffsetsResponseTopic<'static>>,
     ShareStateStart,
     Records,
 );
 /// Answers for topics without states, what is to be deleted, and the records that say so.
-type Ended = (
+type DeleteOffsetsOutcome = (
     Vec<DeleteShareGroupOffsetsResponseTopic<'static>>,
     ShareStateEnd,
     Records,
@@ -48,7 +48,7 @@ impl Draft<'_> {
         mut self,
         cluster: &ClusterView,
         topics: &[AlterShareGroupOffsetsRequestTopic<'_>],
-    ) -> Result<Altered, ShareRefusal> {
+    ) -> Result<AlterOffsetsOutcome, ShareRefusal> {
         self.refuse_members()?;
 
         let mut starting = Topics::new();
@@ -122,7 +122,7 @@ impl Draft<'_> {
         mut self,
         cluster: &ClusterView,
         names: &[&str],
-    ) -> Result<Ended, ShareRefusal> {
+    ) -> Result<DeleteOffsetsOutcome, ShareRefusal> {
         self.refuse_members()?;
 
         let known = self.partitions();

@@ -14,7 +14,7 @@ use crate::assignor::Partitions;
 /// The epoch of a group that nothing has happened in, and of its assignment.
 const FIRST_EPOCH: i32 = 1;
 
-/// What a member says about itself.
+/// The details that a member reports about itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Subscription {
     pub(super) rack_id: Option<Arc<str>>,

@@ -9,7 +9,7 @@ use klamm_protocol::{DecodeError, DecodeErrorKind, ErrorCode};
 use super::combine::combine;
 use super::state::{SharePartitionState, ShareStateBatch, ShareStateKey};
 use super::step::{ShareStateAnswer, ShareStateWrite, refused};
-use super::{ShareStateShard, Waiting};
+use super::{PendingResponse, ShareStateShard};
 use crate::answer::coordinator_error;
 use crate::bounds::SCAN_RETRY_MS;
 use crate::moment::Moment;
@@ -83,7 +83,7 @@ impl ShareStateShard {
 
     pub(super) fn wait_for_commit(&mut self, answer: ShareStateAnswer, now: Moment) {
         let deadline_ms = now.monotonic_ms + self.settings.write_timeout_ms;
-        self.waiting.push_back(Waiting {
+        self.waiting.push_back(PendingResponse {
             end_offset: self.written_end,
             deadline_ms,
             answer,

@@ -39,7 +39,7 @@ use crate::moment::Moment;
 use state::SharePartitionState;
 use step::refused;
 
-/// What an operator may set about the state of share groups.
+/// The operator's settings for share group state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareStateSettings {
     /// `share.coordinator.snapshot.update.records.per.snapshot`: how many updates follow a snapshot.
@@ -67,14 +67,15 @@ pub struct ShareStateShard {
     settings: ShareStateSettings,
     phase: Phase,
     states: BTreeMap<Arc<ShareStateKey>, SharePartitionState>,
-    /// Where the latest snapshot of each state lies in the log.
+    /// The log offset of each state's latest snapshot.
     snapshot_offsets: BTreeSet<i64>,
-    /// What is redundant once the log is committed up to an offset: that offset, and the new bound. A record
-    /// supersedes nothing before it is committed, because the next leader may truncate it.
+    /// Pairs of an offset and the value that `redundant_below` takes once the log is committed up
+    /// to it. A record supersedes nothing before it is committed, because the next leader may
+    /// truncate it.
     pending_redundancy: VecDeque<(i64, i64)>,
     redundant_below: i64,
     /// Appended and not committed yet, in the order of the log.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<PendingResponse>,
     /// The offset after the last record that is in the log.
     written_end: i64,
     /// The offset after the last record that is committed.
@@ -96,7 +97,7 @@ enum Phase {
 
 /// An answer that leaves when the log is committed up to an offset.
 #[derive(Debug)]
-struct Waiting {
+struct PendingResponse {
     end_offset: i64,
     deadline_ms: i64,
     answer: ShareStateAnswer,

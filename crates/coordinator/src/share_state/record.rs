@@ -46,7 +46,7 @@ impl ShareStateRecord {
         }
     }
 
-    /// What has changed since the last snapshot.
+    /// Returns a record of the changes since the last snapshot.
     pub(super) fn update(key: &ShareStateKey, state: &SharePartitionState) -> Self {
         let batch = |batch: &ShareStateBatch| share_update_value::StateBatch {
             first_offset: batch.first_offset,

@@ -54,7 +54,7 @@ pub struct ShareStateBatch {
     pub delivery_count: i16,
 }
 
-/// What the leader of a partition stores.
+/// A state change that a partition's leader stores.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareStateChange {
     /// The state epoch that the leader knows.
@@ -84,7 +84,7 @@ pub(super) struct SharePartitionState {
     pub(super) batches: Vec<ShareStateBatch>,
     /// The number of updates since the last snapshot that `updates_per_snapshot` forced.
     pub(super) updates: i32,
-    /// Where the latest snapshot lies in the log.
+    /// The log offset of the latest snapshot.
     pub(super) snapshot_offset: i64,
 }
 

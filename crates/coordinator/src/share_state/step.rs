@@ -12,14 +12,14 @@ use crate::answer::RequestId;
 pub struct ShareStateAnswer {
     /// The request it belongs to.
     pub request: RequestId,
-    /// What to send.
+    /// The result to send.
     pub result: ShareStateResult,
 }
 
-/// What a request about a share partition leads to.
+/// The result of a request about a share partition.
 pub type ShareStateResult = Result<ShareStateReply, ErrorCode>;
 
-/// What is answered to a request that was served.
+/// The response to a successful request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ShareStateReply {
     /// The change is stored.
@@ -46,7 +46,7 @@ pub enum ShareStateReply {
     },
 }
 
-/// What one input did.
+/// The outputs of one input.
 #[derive(Debug, Default, PartialEq)]
 #[must_use]
 pub struct ShareStateStep {

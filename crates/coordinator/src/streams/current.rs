@@ -101,7 +101,8 @@ impl Step<'_> {
         next
     }
 
-    /// What the member has to give up. A copy that is wanted in another role stays where it is.
+    /// Returns the tasks that the member must revoke. A task that it needs in another role stays
+    /// with it.
     fn superfluous(&self) -> HeldTasks {
         let had = &self.member.assigned;
         let is_wanted = |task: &TaskId| {

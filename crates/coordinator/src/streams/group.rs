@@ -10,11 +10,11 @@ use super::error::Refusal;
 use super::member::{AWAY_EPOCH, MemberState};
 use super::offsets::TaskOffsets;
 use super::state::StoredStreamsGroup;
-use super::terms::Terms;
+use super::terms::EffectiveSettings;
 use super::topics::{self, TopicPlan};
 use super::topology::{self, Topology};
 use crate::bounds::FENCE_RETRY_MS;
-use crate::consumer::Surroundings;
+use crate::consumer::GroupContext;
 use crate::job_slot::JobSlot;
 use crate::record::CoordinatorRecord;
 use crate::timer::{DueEntry, Guards, Timer};
@@ -55,9 +55,9 @@ pub(super) struct Deadlines {
     pub(super) revocation: Option<Timer>,
 }
 
-/// What a group remembers of a heartbeat beside the log.
+/// The state from a heartbeat that a group keeps in memory only.
 #[derive(Debug)]
-pub(crate) struct Notes {
+pub(crate) struct HeartbeatState {
     pub(super) member_id: Arc<str>,
     /// The cluster's change count when the topics were planned.
     pub(super) changes: u64,
@@ -71,9 +71,9 @@ pub(crate) struct Notes {
     pub(super) shutdown: Option<Arc<str>>,
 }
 
-/// The last plan of a group's topics, with what it was made from; see [`Notes`].
+/// The last plan of a group's topics, with what it was made from; see [`HeartbeatState`].
 #[derive(Debug, PartialEq)]
-struct Planned {
+struct CachedPlan {
     changes: u64,
     epoch: i32,
     topology: Arc<Topology>,
@@ -89,7 +89,7 @@ pub(crate) struct StreamsGroup {
     pub(super) deadlines: BTreeMap<Arc<str>, Deadlines>,
     /// Runs while the first assignment waits for more members.
     initial_delay: Option<Timer>,
-    planned: Option<Planned>,
+    planned: Option<CachedPlan>,
     /// By member id. The values are shared with snapshots.
     offsets: BTreeMap<Arc<str>, Arc<TaskOffsets>>,
     /// Rises when the tasks of a member with an endpoint change.
@@ -208,7 +208,7 @@ impl StreamsGroup {
     pub(super) fn plan_topics(
         &self,
         topology: &Topology,
-        surroundings: &mut Surroundings<'_>,
+        surroundings: &mut GroupContext<'_>,
     ) -> Result<(Arc<TopicPlan>, i64), Refusal> {
         let changes = surroundings.cluster.changes();
         if let Some(planned) = &self.planned
@@ -236,15 +236,15 @@ impl StreamsGroup {
         }
     }
 
-    pub(crate) fn note(&mut self, notes: Notes) {
-        let Notes {
+    pub(crate) fn note(&mut self, notes: HeartbeatState) {
+        let HeartbeatState {
             changes,
             epoch,
             topology,
             plan,
             ..
         } = notes;
-        self.planned = Some(Planned {
+        self.planned = Some(CachedPlan {
             changes,
             epoch,
             topology,
@@ -283,7 +283,7 @@ impl StreamsGroup {
     /// none for a large one, whose job starts after the next heartbeat.
     pub(crate) fn first_assignment(
         &self,
-        surroundings: &mut Surroundings<'_>,
+        surroundings: &mut GroupContext<'_>,
     ) -> Vec<CoordinatorRecord<'static>> {
         let Some((terms, plan)) = self.terms_and_plan(surroundings) else {
             return Vec::new();
@@ -298,15 +298,15 @@ impl StreamsGroup {
     /// group has no members or no usable topology.
     pub(super) fn terms_and_plan(
         &self,
-        surroundings: &mut Surroundings<'_>,
-    ) -> Option<(Terms, Arc<TopicPlan>)> {
+        surroundings: &mut GroupContext<'_>,
+    ) -> Option<(EffectiveSettings, Arc<TopicPlan>)> {
         if self.is_empty() {
             return None;
         }
 
         let topology = self.state.topology.as_deref()?;
         let (plan, _) = self.plan_topics(topology, surroundings).ok()?;
-        let terms = Terms::of(
+        let terms = EffectiveSettings::of(
             &self.id,
             &surroundings.settings.streams,
             surroundings.cluster,

@@ -3,7 +3,7 @@
 //! A `Draft` is a view of the group that a decision changes. Its `write` collects a record and applies it to the
 //! draft at once. The group itself changes only when the records are in the log.
 //!
-//! `Terms` are the group's effective settings. A `TopicPlan` has a topology's tasks and internal topics, and is
+//! A `TopicPlan` has a topology's tasks and internal topics, and is
 //! *ready* if all topics exist with the right partition counts. A member's *profile* is its metadata record. A
 //! member of Klamm's own Streams library *asks for help* with deployments by a client tag: it may change the
 //! topology, and its tasks are warmed up before they move.
@@ -23,17 +23,17 @@ use klamm_protocol::messages::{
 use super::draft::{Caller, Draft};
 use super::endpoints;
 use super::error::Refusal;
-use super::group::{Notes, StreamsGroup};
+use super::group::{HeartbeatState, StreamsGroup};
 use super::member::{HeldTasks, JOINING_EPOCH, Member, Tasks};
 use super::offsets::TaskOffsets;
 use super::record::{self, by_subtopology, tasks_of};
 use super::rollout::Version;
 use super::status::Status;
-use super::terms::Terms;
+use super::terms::EffectiveSettings;
 use super::topics::{self, TopicPlan};
 use super::topology::{self, Topology};
 use crate::answer::RequestContext;
-use crate::consumer::Surroundings;
+use crate::consumer::GroupContext;
 use crate::record::CoordinatorRecord;
 
 /// From this version on members know the status that tells of missing client tags.
@@ -42,24 +42,24 @@ const TAG_STATUS_FROM: i16 = 1;
 const TIMEOUT_UNCHANGED: i32 = -1;
 
 /// The outcome of a heartbeat.
-pub(crate) struct Beat {
+pub(crate) struct HeartbeatOutcome {
     pub(crate) response: StreamsGroupHeartbeatResponse<'static>,
     pub(crate) records: Vec<CoordinatorRecord<'static>>,
     /// Internal topics that the application needs.
     pub(crate) missing_topics: Vec<CreatableTopic<'static>>,
     /// The group keeps these notes in memory only. `None` if the sender has to wait outside of the group.
-    pub(crate) notes: Option<Notes>,
+    pub(crate) notes: Option<HeartbeatState>,
     /// How long the first assignment waits for more members, if this is the first.
     pub(crate) initial_delay_ms: Option<i64>,
 }
 
-impl Beat {
+impl HeartbeatOutcome {
     /// Tells a member that it cannot join before the topics of its new topology are there. Adopting that
     /// topology now would take all tasks from the members that run.
     fn waiting_for(
         plan: &TopicPlan,
         request: &StreamsGroupHeartbeatRequest<'_>,
-        terms: &Terms,
+        terms: &EffectiveSettings,
     ) -> Self {
         let response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.to_string().into(),
@@ -85,11 +85,11 @@ impl StreamsGroup {
     pub(crate) fn heartbeat(
         &self,
         records: Vec<CoordinatorRecord<'static>>,
-        surroundings: &mut Surroundings<'_>,
+        surroundings: &mut GroupContext<'_>,
         context: &RequestContext<'_>,
         request: &StreamsGroupHeartbeatRequest<'_>,
-    ) -> Result<Beat, Refusal> {
-        let terms = Terms::of(
+    ) -> Result<HeartbeatOutcome, Refusal> {
+        let terms = EffectiveSettings::of(
             &self.id,
             &surroundings.settings.streams,
             surroundings.cluster,
@@ -111,7 +111,7 @@ impl StreamsGroup {
         if let Some(topology) = version.as_ref().and_then(Version::topology) {
             let plan = topics::plan(topology, surroundings.cluster)?;
             if !plan.is_ready() {
-                return Ok(Beat::waiting_for(&plan, request, &terms));
+                return Ok(HeartbeatOutcome::waiting_for(&plan, request, &terms));
             }
         }
 
@@ -204,7 +204,7 @@ impl StreamsGroup {
         } else {
             notes.endpoint_epoch
         };
-        Ok(Beat {
+        Ok(HeartbeatOutcome {
             response,
             records: draft.records,
             missing_topics: plan.missing.clone(),
@@ -220,9 +220,9 @@ impl StreamsGroup {
         draft: &Draft<'_>,
         before: &Member,
         offsets: Option<TaskOffsets>,
-        surroundings: &Surroundings<'_>,
+        surroundings: &GroupContext<'_>,
         plan: &Arc<TopicPlan>,
-    ) -> Result<Notes, Refusal> {
+    ) -> Result<HeartbeatState, Refusal> {
         // The endpoint epoch rises when an endpoint or the tasks behind it change. Every member is then sent the
         // list of endpoints again.
         let now = draft.state.members.get(&*request.member_id);
@@ -234,7 +234,7 @@ impl StreamsGroup {
 
         let member_id: Arc<str> = request.member_id.as_ref().into();
         let asks_for_shutdown = request.shutdown_application.then(|| Arc::clone(&member_id));
-        Ok(Notes {
+        Ok(HeartbeatState {
             member_id,
             topology: draft
                 .state
@@ -310,7 +310,7 @@ impl Draft<'_> {
         topology: &Topology,
         plan: &TopicPlan,
         metadata_hash: i64,
-        terms: &Terms,
+        terms: &EffectiveSettings,
         is_asked_for: bool,
     ) {
         let old = &self.state.group;
@@ -338,7 +338,7 @@ impl Draft<'_> {
         request: &StreamsGroupHeartbeatRequest<'_>,
         assigned_before: &HeldTasks,
         owned: Option<&Tasks>,
-        terms: &Terms,
+        terms: &EffectiveSettings,
     ) -> StreamsGroupHeartbeatResponse<'static> {
         // The caller has written the member to the draft, so it is always found.
         let member = self.state.members.get(&*request.member_id);
@@ -357,7 +357,7 @@ impl Draft<'_> {
         let is_told = request.member_epoch == JOINING_EPOCH
             || lacks_some
             || assigned != Some(assigned_before);
-        let told = assigned.filter(|_| is_told);
+        let told = if is_told { assigned } else { None };
 
         StreamsGroupHeartbeatResponse {
             member_id: request.member_id.to_string().into(),
@@ -394,7 +394,7 @@ fn stale_topology(
 fn missing_tags(
     context: &RequestContext<'_>,
     profile: &StreamsGroupMemberMetadataValue<'_>,
-    terms: &Terms,
+    terms: &EffectiveSettings,
 ) -> Option<Status> {
     let has_tag = |tag: &String| profile.client_tags.iter().any(|given| given.key == *tag);
     let missing: Vec<&str> = terms

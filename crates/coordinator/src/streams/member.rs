@@ -12,7 +12,7 @@ pub(crate) const JOINING_EPOCH: i32 = 0;
 /// The epoch with which a static member leaves for a while.
 pub(crate) const AWAY_EPOCH: i32 = -2;
 
-/// Where a member is on its way to its target.
+/// A member's progress towards its target assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MemberState {
     /// It has reached the epoch it is in.
@@ -100,13 +100,13 @@ impl HeldTasks {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Member {
     pub(crate) id: Arc<str>,
-    /// What it says about itself.
+    /// The metadata that it reports about itself.
     pub(crate) profile: Arc<StreamsGroupMemberMetadataValue<'static>>,
     pub(crate) epoch: i32,
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     pub(crate) assigned: HeldTasks,
-    /// What it has been told to give up, and has not yet.
+    /// The tasks that it was told to revoke and has not revoked yet.
     pub(crate) revoking: HeldTasks,
 }
 

@@ -37,10 +37,10 @@ mod topology;
 
 pub(crate) use error::Refusal;
 pub(crate) use group::StreamsGroup;
-pub(crate) use heartbeat::Beat;
+pub(crate) use heartbeat::HeartbeatOutcome;
 pub(crate) use member::Tasks;
-pub(crate) use offsets::CommitRight;
+pub(crate) use offsets::CommitPermission;
 pub(crate) use record::group_id;
 pub(crate) use request::validate as validate_heartbeat;
 pub(crate) use target::AssignorInput;
-pub(crate) use terms::Terms;
+pub(crate) use terms::EffectiveSettings;

@@ -18,7 +18,7 @@ use super::member::{Member, Tasks};
 use super::state::StoredStreamsGroup;
 use super::status::Status;
 use super::tags;
-use super::terms::Terms;
+use super::terms::EffectiveSettings;
 use super::topics::TopicPlan;
 use crate::assignor::TaskId;
 
@@ -31,7 +31,7 @@ const HEARTBEAT_INTERVAL_MS_MAX: i32 = 2_000;
 pub(super) struct Moves<'g> {
     state: &'g StoredStreamsGroup,
     group: &'g StreamsGroup,
-    terms: &'g Terms,
+    terms: &'g EffectiveSettings,
     /// The members that are not leaving, or all if all are.
     staying: Vec<&'g Member>,
     has_current_member: bool,
@@ -41,7 +41,7 @@ impl<'g> Moves<'g> {
     pub(super) fn new(
         state: &'g StoredStreamsGroup,
         group: &'g StreamsGroup,
-        terms: &'g Terms,
+        terms: &'g EffectiveSettings,
     ) -> Self {
         let all = || state.members.values().map(|member| &**member);
         let mut staying: Vec<_> = all().filter(|member| !state.is_leaving(member)).collect();
@@ -209,7 +209,7 @@ impl Targets {
 
 impl StreamsGroup {
     /// Returns whether the member keeps a copy of the task's state that is within the acceptable lag.
-    fn has_warm_copy(&self, member: &Member, task: &TaskId, terms: &Terms) -> bool {
+    fn has_warm_copy(&self, member: &Member, task: &TaskId, terms: &EffectiveSettings) -> bool {
         let lag = self.task_offsets(&member.id).and_then(|offsets| {
             Some(
                 offsets
@@ -223,7 +223,7 @@ impl StreamsGroup {
     }
 
     /// Returns whether the member has warmed a task up, and no new assignment is due anyway.
-    pub(super) fn has_warmed_up(&self, member: &Member, terms: &Terms) -> bool {
+    pub(super) fn has_warmed_up(&self, member: &Member, terms: &EffectiveSettings) -> bool {
         self.state.assignment_epoch >= self.state.group.epoch
             && self
                 .state
@@ -240,7 +240,7 @@ impl StoredStreamsGroup {
         &self,
         member: &Member,
         group: &StreamsGroup,
-        terms: &Terms,
+        terms: &EffectiveSettings,
     ) -> Vec<Status> {
         let target = self.target(&member.id);
         let awaits_tasks = !target.warmup.is_empty()

@@ -24,9 +24,9 @@ pub(crate) struct TaskOffsets {
     pub(super) ends: BTreeMap<TaskId, i64>,
 }
 
-/// What a commit may contain.
+/// The partitions for which a member may commit offsets.
 #[derive(Debug)]
-pub(crate) enum CommitRight {
+pub(crate) enum CommitPermission {
     /// Every partition.
     All,
     /// The commit is from an earlier epoch than the member's. It may contain only partitions of
@@ -38,7 +38,7 @@ pub(crate) enum CommitRight {
     },
 }
 
-impl CommitRight {
+impl CommitPermission {
     /// Whether the offset of a partition may be committed.
     pub(crate) fn check(&self, topic: &str, partition: i32) -> ErrorCode {
         let Self::RunSince {
@@ -74,9 +74,9 @@ impl StreamsGroup {
         member_id: &str,
         epoch: i32,
         api_version: i16,
-    ) -> Result<CommitRight, ErrorCode> {
+    ) -> Result<CommitPermission, ErrorCode> {
         if epoch < 0 && self.is_empty() {
-            return Ok(CommitRight::All);
+            return Ok(CommitPermission::All);
         }
 
         let member = self
@@ -89,11 +89,11 @@ impl StreamsGroup {
         }
 
         match epoch.cmp(&member.epoch) {
-            std::cmp::Ordering::Equal => Ok(CommitRight::All),
+            std::cmp::Ordering::Equal => Ok(CommitPermission::All),
             std::cmp::Ordering::Greater => Err(ErrorCode::STALE_MEMBER_EPOCH),
             std::cmp::Ordering::Less => {
                 let topology = self.state.topology.clone();
-                Ok(CommitRight::RunSince {
+                Ok(CommitPermission::RunSince {
                     member: Arc::clone(member),
                     topology,
                     epoch,

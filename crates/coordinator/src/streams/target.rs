@@ -10,10 +10,10 @@ use super::member::{Member, Tasks};
 use super::moves::Moves;
 use super::record;
 use super::status::Status;
-use super::terms::Terms;
+use super::terms::EffectiveSettings;
 use super::topics::TopicPlan;
 use crate::assignor::{AssignedTasks, TaskGroup, TaskRunner};
-use crate::consumer::Surroundings;
+use crate::consumer::GroupContext;
 use crate::moment::Moment;
 use crate::new_target::NewTarget;
 use crate::record::CoordinatorRecord;
@@ -22,7 +22,7 @@ use crate::record::CoordinatorRecord;
 #[derive(Debug)]
 pub(crate) struct AssignorInput {
     snapshot: StreamsGroup,
-    terms: Terms,
+    terms: EffectiveSettings,
     plan: Arc<TopicPlan>,
 }
 
@@ -39,8 +39,8 @@ impl Draft<'_> {
     pub(super) fn assign_if_due(
         &mut self,
         group: &StreamsGroup,
-        surroundings: &Surroundings<'_>,
-        terms: &Terms,
+        surroundings: &GroupContext<'_>,
+        terms: &EffectiveSettings,
         plan: &TopicPlan,
     ) -> Option<Status> {
         if self.is_assigned() {
@@ -61,15 +61,15 @@ impl Draft<'_> {
         self.state.assignment_epoch >= self.state.group.epoch
     }
 
-    fn may_assign(&self, terms: &Terms, now: Moment) -> bool {
+    fn may_assign(&self, terms: &EffectiveSettings, now: Moment) -> bool {
         now.has_waited(self.state.assigned_ms, terms.assignment_interval_ms)
     }
 
     /// Whether a heartbeat leaves the assignment to a job.
     pub(super) fn is_assignment_large(
         &self,
-        surroundings: &Surroundings<'_>,
-        terms: &Terms,
+        surroundings: &GroupContext<'_>,
+        terms: &EffectiveSettings,
         plan: &TopicPlan,
     ) -> bool {
         // No task is assigned while the topics are not ready.
@@ -99,7 +99,7 @@ impl Draft<'_> {
     pub(super) fn assign(
         &mut self,
         group: &StreamsGroup,
-        terms: &Terms,
+        terms: &EffectiveSettings,
         plan: &TopicPlan,
         now: Moment,
     ) {
@@ -112,7 +112,7 @@ impl Draft<'_> {
     fn new_target(
         &self,
         group: &StreamsGroup,
-        terms: &Terms,
+        terms: &EffectiveSettings,
         plan: &TopicPlan,
     ) -> NewTarget<Tasks> {
         // Members of Klamm's own Streams library ask for help with deployments. If all do, `Moves` adjusts Kafka's
@@ -156,7 +156,7 @@ impl StreamsGroup {
     /// Returns the input for a job; `None` unless a large assignment is due.
     pub(crate) fn large_assignment(
         &self,
-        surroundings: &mut Surroundings<'_>,
+        surroundings: &mut GroupContext<'_>,
     ) -> Option<AssignorInput> {
         let draft = self.draft();
         if draft.is_assigned() || self.waits_for_members() {
@@ -178,7 +178,7 @@ impl StreamsGroup {
     pub(super) fn kafkas_targets<'m>(
         &self,
         members: impl Iterator<Item = &'m Member>,
-        terms: &Terms,
+        terms: &EffectiveSettings,
         plan: &TopicPlan,
     ) -> BTreeMap<Arc<str>, Tasks> {
         let tasks = TaskGroup {

@@ -14,7 +14,7 @@ const HEARTBEATS_PER_SHORT_SESSION: i32 = 4;
 
 /// The settings of one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Terms {
+pub(crate) struct EffectiveSettings {
     pub(crate) session_timeout_ms: i64,
     pub(super) heartbeat_interval_ms: i32,
     pub(super) task_offset_interval_ms: i32,
@@ -26,7 +26,7 @@ pub(crate) struct Terms {
     pub(super) tags: Vec<String>,
 }
 
-impl Terms {
+impl EffectiveSettings {
     /// Returns a group's settings. `with_override` clamps the group's own value to the broker's range.
     pub(crate) fn of(group_id: &str, broker: &StreamsGroupSettings, cluster: &ClusterView) -> Self {
         let own = cluster.overrides(group_id);
@@ -68,7 +68,7 @@ impl Terms {
         }
     }
 
-    /// What the assignment depends on, as the group's record remembers it.
+    /// Returns the settings that the assignment depends on, as stored in the group's record.
     pub(super) fn assignment_configs(&self) -> Vec<LastAssignmentConfig<'static>> {
         let config = |key: &'static str, value: String| LastAssignmentConfig {
             key: Cow::Borrowed(key),

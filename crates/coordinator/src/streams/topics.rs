@@ -25,7 +25,7 @@ use super::topology::{Topology, sources};
 use crate::assignor::TaskSource;
 use crate::cluster::ClusterView;
 
-/// What became of a topology's topics.
+/// The result of planning a topology's topics.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct TopicPlan {
     /// The subtopologies in the order of their ids; none while their tasks cannot be counted.

@@ -13,7 +13,7 @@ use super::{Phase, TransactionShard};
 use crate::bounds::{RECORD_OVERHEAD_BYTES, TIMEOUT_CHECK_PAUSE_MS_MIN, TIMER_WRITE_BYTES_MAX};
 use crate::moment::Moment;
 
-/// What becomes of transactional ids in one write.
+/// The changes to transactional ids in one write.
 #[derive(Default)]
 struct Changes {
     changes: Vec<(Arc<str>, Option<Transaction>)>,

@@ -22,7 +22,7 @@ pub struct TransactionDescription {
     pub partitions: Vec<(Box<str>, Vec<i32>)>,
 }
 
-/// What a list of transactional ids says of one.
+/// One entry in a listing of transactional ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListedTransaction<'s> {
     /// The transactional id.

@@ -12,7 +12,7 @@ use klamm_protocol::ErrorCode;
 use super::TransactionShard;
 use super::step::{TransactionResponse, TransactionStep, TransactionalProducer};
 use super::transaction::{
-    Ending, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, Transaction, TransactionState,
+    EndParameters, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, Transaction, TransactionState,
 };
 use crate::answer::RequestContext;
 use crate::moment::Moment;
@@ -20,7 +20,7 @@ use crate::moment::Moment;
 /// From this transaction version on, the end of each transaction raises the producer's epoch.
 const EPOCH_BUMP_SINCE: i16 = 2;
 
-/// What EndTxn leads to.
+/// The outcome of an EndTxn request.
 enum Decision {
     /// The transaction ends.
     End(Transaction),
@@ -39,7 +39,7 @@ impl TransactionShard {
         client_version: i16,
         unused_producer_id: Option<i64>,
     ) -> TransactionStep {
-        let ending = Ending {
+        let ending = EndParameters {
             is_commit,
             client_version,
             // The producer keeps its id, unless `decide_end` finds its epochs exhausted.
@@ -86,7 +86,7 @@ impl TransactionShard {
         &self,
         now: Moment,
         producer: &TransactionalProducer<'_>,
-        ending: Ending,
+        ending: EndParameters,
         unused_producer_id: Option<i64>,
     ) -> Result<Decision, ErrorCode> {
         let entry = self.entry(producer.transactional_id)?;
@@ -143,7 +143,7 @@ impl TransactionShard {
                     NO_PRODUCER_ID
                 };
                 // The state becomes PrepareCommit or PrepareAbort, with the next epoch.
-                Ok(Decision::End(current.prepared(&Ending {
+                Ok(Decision::End(current.prepared(&EndParameters {
                     next_producer_id,
                     ..ending
                 })))
@@ -155,7 +155,7 @@ impl TransactionShard {
         &self,
         now: Moment,
         producer: &TransactionalProducer<'_>,
-        ending: &Ending,
+        ending: &EndParameters,
     ) -> Result<Decision, ErrorCode> {
         let entry = self.entry(producer.transactional_id)?;
         if entry.current.producer_id != producer.producer_id {
@@ -184,7 +184,7 @@ impl TransactionShard {
         now: Moment,
     ) -> Transaction {
         let raises_epoch = self.transaction_version >= EPOCH_BUMP_SINCE;
-        let ending = Ending {
+        let ending = EndParameters {
             is_commit: false,
             client_version: if raises_epoch {
                 self.transaction_version

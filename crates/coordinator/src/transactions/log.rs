@@ -11,7 +11,7 @@ use klamm_protocol::{DecodeError, DecodeErrorKind, ErrorCode};
 use super::record::TransactionRecord;
 use super::step::{TransactionAnswer, TransactionResponse, TransactionStep, TransactionWrite};
 use super::transaction::{NO_PRODUCER_EPOCH, Transaction, TransactionState};
-use super::{TransactionEntry, TransactionShard, Waiting};
+use super::{PendingChanges, TransactionEntry, TransactionShard};
 use crate::answer::{RequestContext, RequestId, coordinator_error};
 use crate::bounds::TRANSACTION_RETRY_MS;
 use crate::moment::Moment;
@@ -36,7 +36,7 @@ impl TransactionShard {
 
         self.written_end = base_offset + records.len() as i64;
         let deadline_ms = now.monotonic_ms + self.settings.request_timeout_ms;
-        self.waiting.push_back(Waiting {
+        self.waiting.push_back(PendingChanges {
             end_offset: self.written_end,
             deadline_ms,
             ids,
@@ -137,7 +137,11 @@ impl TransactionShard {
             uncommitted: changes.collect(),
             // The timeout also counts from when a check first saw the transaction open. Adding partitions must not
             // restart it.
-            seen_open_ms: seen_open_ms.filter(|_| next.state == TransactionState::Ongoing),
+            seen_open_ms: if next.state == TransactionState::Ongoing {
+                seen_open_ms
+            } else {
+                None
+            },
             ..TransactionEntry::new(next)
         };
         self.transactions.insert(id, entry);

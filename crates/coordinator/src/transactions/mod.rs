@@ -63,7 +63,7 @@ pub struct TransactionShard {
     coordinator_epoch: i32,
     transactions: BTreeMap<Arc<str>, TransactionEntry>,
     /// Appended and not committed yet, in the order of the log.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<PendingChanges>,
     /// The offset after the last record that is in the log.
     written_end: i64,
     /// The offset after the last record that is committed.
@@ -93,8 +93,8 @@ enum Phase {
 struct TransactionEntry {
     /// As the last committed record says.
     current: Transaction,
-    /// What its records say that are appended and not committed yet, in the order of the log. `None`
-    /// removes the id. All but the first add partitions.
+    /// The states in its appended but uncommitted records, in log order. `None` removes the id. All
+    /// but the first add partitions.
     uncommitted: Vec<Option<Transaction>>,
     /// Set if the records of this transaction version could not store a change. As in Kafka the id takes
     /// no other change, but only until its transaction would time out.
@@ -106,7 +106,7 @@ struct TransactionEntry {
 
 /// Changes that count when the log is committed up to an offset.
 #[derive(Debug)]
-struct Waiting {
+struct PendingChanges {
     end_offset: i64,
     deadline_ms: i64,
     /// The transactional id of each record. Its entry holds the change.

@@ -36,7 +36,7 @@ impl TransactionShard {
         }
     }
 
-    /// What becomes of the transaction; `None` if it has all of the partitions.
+    /// Returns the transaction's next state; `None` if it already has all of the partitions.
     fn decide_partitions(
         &self,
         now: Moment,

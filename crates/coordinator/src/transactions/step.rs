@@ -43,7 +43,7 @@ pub struct InitTransactionalProducer<'a> {
 pub struct TransactionAnswer {
     /// The request it belongs to.
     pub request: RequestId,
-    /// What to send.
+    /// The response to send.
     pub response: TransactionResponse,
 }
 
@@ -88,7 +88,7 @@ pub struct TransactionMarkers {
     pub partitions: Vec<(Box<str>, i32)>,
 }
 
-/// What became of the markers of one transaction.
+/// The outcome of writing one transaction's markers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrittenMarkers {
     /// The transactional id.
@@ -103,7 +103,7 @@ pub struct WrittenMarkers {
     pub written: Vec<(Box<str>, i32)>,
 }
 
-/// What one input did.
+/// The outputs of one input.
 #[derive(Debug, Default, PartialEq)]
 #[must_use]
 pub struct TransactionStep {
@@ -130,7 +130,7 @@ impl TransactionStep {
 pub struct TransactionWrite {
     /// At least one; to be appended in this order, as one batch.
     pub records: Vec<TransactionRecord>,
-    /// What each record says; `None` for an id that expired.
+    /// The state in each record; `None` for an expired id.
     pub(super) changes: Vec<(Arc<str>, Option<Transaction>)>,
     pub(super) answer: Option<TransactionAnswer>,
 }

@@ -115,10 +115,10 @@ pub(super) struct Transaction {
 
 /// The expected epoch is not the producer's: another one has taken its place.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Fenced;
+pub(super) struct ProducerFenced;
 
 /// How a transaction ends.
-pub(super) struct Ending {
+pub(super) struct EndParameters {
     pub(super) is_commit: bool,
     pub(super) client_version: i16,
     pub(super) next_producer_id: i64,
@@ -176,7 +176,7 @@ impl Transaction {
         timeout_ms: i32,
         expected: Option<i16>,
         now_ms: i64,
-    ) -> Result<Self, Fenced> {
+    ) -> Result<Self, ProducerFenced> {
         // At the largest epoch only a fenced producer gets here, since any other gets a new producer id.
         let next_epoch = self.producer_epoch.saturating_add(1);
         let (producer_epoch, last_producer_epoch) = match expected {
@@ -189,7 +189,7 @@ impl Transaction {
             Some(epoch) if epoch == self.last_producer_epoch => {
                 (self.producer_epoch, self.last_producer_epoch)
             }
-            Some(_) => return Err(Fenced),
+            Some(_) => return Err(ProducerFenced),
         };
 
         Ok(Self {
@@ -259,7 +259,7 @@ impl Transaction {
 
     /// Returns the transaction with its outcome decided. The markers get the epoch that the
     /// producer has from now on.
-    pub(super) fn prepared(&self, ending: &Ending) -> Self {
+    pub(super) fn prepared(&self, ending: &EndParameters) -> Self {
         let mut next = self.clone();
         if ending.client_version >= EPOCH_BUMP_SINCE {
             // The largest epoch is reached only by fencing; it stays, and the next producer gets another id.
@@ -317,7 +317,7 @@ impl Transaction {
         next
     }
 
-    /// What the log says of it.
+    /// Returns the value of its record in the transaction log.
     pub(super) fn to_value(&self) -> TransactionLogValue<'static> {
         let partitions = self
             .partitions

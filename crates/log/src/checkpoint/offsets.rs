@@ -13,7 +13,7 @@ use klamm_layout::names::TopicPartition;
 
 /// Up to where each log is known to be on the device.
 pub(crate) const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
-/// Where each log begins, for those that do not begin with their first segment.
+/// The file with the start offsets of logs that do not start at their first segment.
 pub(crate) const LOG_START_OFFSET_CHECKPOINT: &str = "log-start-offset-checkpoint";
 /// The high watermarks.
 pub(crate) const REPLICATION_OFFSET_CHECKPOINT: &str = "replication-offset-checkpoint";

@@ -49,7 +49,7 @@ type ReplicaList = Vec<(TopicPartition, Replica)>;
 
 /// A log that `LogDirs::open_separately` opened.
 #[derive(Clone, Debug)]
-pub(super) struct Separate {
+pub(super) struct SeparateLog {
     pub(super) log: Arc<Log>,
     pub(super) directory: Arc<LogDirectory>,
 }
@@ -104,7 +104,7 @@ struct Contents {
     failed: BTreeMap<TopicPartition, FailedReplica>,
 
     /// Logs that are opened separately from the partitions: the metadata log.
-    separate: BTreeMap<TopicPartition, Separate>,
+    separate: BTreeMap<TopicPartition, SeparateLog>,
     /// The names of such logs, also if they are in other directories than these.
     reserved: BTreeSet<TopicPartition>,
 }
@@ -308,7 +308,7 @@ impl Catalog {
         self.edit().reserved.insert(partition.clone());
     }
 
-    pub(super) fn insert_separate(&self, partition: &TopicPartition, separate: Separate) {
+    pub(super) fn insert_separate(&self, partition: &TopicPartition, separate: SeparateLog) {
         self.reserve(partition);
         self.edit().separate.insert(partition.clone(), separate);
     }

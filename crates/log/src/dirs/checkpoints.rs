@@ -49,7 +49,7 @@ pub(super) struct Checkpoint {
     content: Option<Arc<OffsetTable>>,
     /// Whether this process wrote the content. A process that crashed may have left it unsynced.
     is_durable: bool,
-    /// What the content was built from, if that is known. Every change of the file resets it.
+    /// The inputs that the content was built from, if known. Every change to the file resets it.
     pub(super) source: Option<CheckpointSource>,
 }
 

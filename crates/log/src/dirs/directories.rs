@@ -46,7 +46,7 @@ pub enum DirsError {
     Mismatch {
         /// The directory.
         path: PathBuf,
-        /// What does not fit.
+        /// A description of the mismatch.
         what: String,
     },
     /// The disk refused.

@@ -15,7 +15,7 @@ use super::{FailedReplica, LogDirectory, LogDirs, Replica};
 use crate::checkpoint::{OffsetTable, PartitionMetadata};
 use crate::config::LogConfig;
 use crate::error::StorageError;
-use crate::journal::replay::Replayed;
+use crate::journal::replay::ReplayReport;
 use crate::journal::{Journal, replay};
 use crate::log::{Log, LogOpening, RecoveryReport};
 
@@ -31,7 +31,7 @@ pub struct Loading<'a> {
     pub now_ms: i64,
 }
 
-/// What loading found.
+/// The results of loading the logs.
 #[derive(Debug, Default)]
 pub struct LoadReport {
     /// How many replicas were loaded.
@@ -55,8 +55,8 @@ struct Folder {
 }
 
 /// A replica and the report of reading its files; `None` if its summary was enough.
-type Loaded = (Replica, Option<Box<RecoveryReport>>);
-type Outcome = Result<Loaded, StorageError>;
+type LoadedReplica = (Replica, Option<Box<RecoveryReport>>);
+type Outcome = Result<LoadedReplica, StorageError>;
 
 /// Returns the directories in which a log ends below its checkpointed recovery point. Such a log
 /// was truncated right before a crash, and its next appends must not count as flushed.
@@ -65,11 +65,11 @@ fn directories_with_shorter_logs(
     outcomes: &[Outcome],
 ) -> Vec<Arc<LogDirectory>> {
     let is_shorter = |(folder, outcome): &(&Folder, &Outcome)| {
-        let known = folder
-            .offsets
-            .recovery_points
-            .get(&folder.partition)
-            .filter(|_| folder.kind == FolderKind::Current);
+        let known = if folder.kind == FolderKind::Current {
+            folder.offsets.recovery_points.get(&folder.partition)
+        } else {
+            None
+        };
         let loaded = outcome
             .as_ref()
             .ok()
@@ -174,7 +174,7 @@ impl Loader<'_> {
         directory: &Arc<LogDirectory>,
         replayed: &mut BTreeMap<TopicPartition, String>,
     ) -> Result<bool, StorageError> {
-        let Replayed { notes, losses } =
+        let ReplayReport { notes, losses } =
             match replay::run(&*self.dirs.disk, directory.path(), directory.was_clean()) {
                 Ok(outcome) => outcome,
                 // A broken disk takes its directory offline. Any other error ends the start, or the directory would

@@ -56,7 +56,7 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::log::{LastWriter, Log, LogOpening, RecoveryReport};
 use crate::sync::Mutex;
-use catalog::Separate;
+use catalog::SeparateLog;
 use summaries::SummaryStore;
 
 pub use catalog::{Catalog, FailedReplica, Replica};
@@ -67,7 +67,7 @@ pub use directories::{Directories, DirsError};
 pub use directory::LogDirectory;
 pub use folders::CreateError;
 pub use load::{LoadReport, Loading};
-pub use movement::{Copied, Move, MoveError, Moves};
+pub use movement::{CopyProgress, Move, MoveError, Moves};
 pub use placement::Placement;
 pub use removal::{Removal, RemovalCause};
 pub use replacement::{Replacement, ReplacementError, ReplacementSource};
@@ -251,7 +251,7 @@ impl LogDirs {
         )?;
 
         let log = Arc::new(log);
-        let separate = Separate {
+        let separate = SeparateLog {
             log: Arc::clone(&log),
             directory: Arc::clone(directory),
         };

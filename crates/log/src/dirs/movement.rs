@@ -43,9 +43,9 @@ pub enum MoveError {
     Append(#[from] AppendError),
 }
 
-/// What a step of copying did.
+/// The result of one copy step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Copied {
+pub struct CopyProgress {
     /// Bytes copied, for the throttle.
     pub bytes: usize,
     /// Whether the future log is as long as the current one; then [`Moves::finish_move`] may be called.
@@ -189,13 +189,13 @@ impl Moves {
         moving: &Move,
         bytes_max: usize,
         now_ms: i64,
-    ) -> Result<Copied, MoveError> {
+    ) -> Result<CopyProgress, MoveError> {
         let current = &moving.current.log;
         let future = &moving.future.log;
         let copied = copy(current, future, bytes_max, now_ms);
         self.check_under_way(moving)?;
         let is_caught_up = future.log_end_offset() >= current.log_end_offset();
-        Ok(Copied {
+        Ok(CopyProgress {
             bytes: copied?,
             is_caught_up,
         })
@@ -441,7 +441,8 @@ fn cut_where_they_part(current: &Log, future: &Log, now_ms: i64) -> Result<(), M
         future.truncate_fully_and_start_at(start, start, now_ms)?;
     }
 
-    // What a loss of power took from the copy is still in the original.
+    // Records that the future replica lost in a power failure can be copied again from the current
+    // one.
     if let Some(gap) = future.damage().first_suspect_offset() {
         future.truncate_to(gap, now_ms)?;
     }

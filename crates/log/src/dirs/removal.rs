@@ -17,7 +17,7 @@ pub struct Removal {
     pub partition: TopicPartition,
     /// Folders of other topics with that name are left alone.
     pub topic_id: Uuid,
-    /// What the metadata says.
+    /// The reason for the removal, according to the metadata.
     pub cause: RemovalCause,
 }
 

@@ -21,7 +21,7 @@ const FOLDER_REMOVED: &str = "the partition's folder was removed";
 
 /// A copy that a partition had here.
 #[derive(Clone, Debug)]
-pub(super) struct Vanished {
+pub(super) struct VanishedReplica {
     /// The end of its committed records.
     high_watermark: i64,
     cause: &'static str,
@@ -36,7 +36,7 @@ pub struct Suspects {
     directories: Arc<Directories>,
     catalog: Arc<Catalog>,
     /// Partitions whose replica is gone or unusable, until a new log takes its place.
-    vanished: Mutex<BTreeMap<TopicPartition, Vanished>>,
+    vanished: Mutex<BTreeMap<TopicPartition, VanishedReplica>>,
     /// Notified when a log becomes suspect.
     flaw_listener: Listener,
 }
@@ -283,7 +283,7 @@ impl Suspects {
         cause: &'static str,
     ) {
         if high_watermark > 0 {
-            let vanished = Vanished {
+            let vanished = VanishedReplica {
                 high_watermark,
                 cause,
                 claimed_by: None,
@@ -357,7 +357,7 @@ impl Suspects {
         self.flaw_listener.tell();
     }
 
-    pub(super) fn take_vanished(&self, partition: &TopicPartition) -> Option<Vanished> {
+    pub(super) fn take_vanished(&self, partition: &TopicPartition) -> Option<VanishedReplica> {
         self.vanished.lock().remove(partition)
     }
 }

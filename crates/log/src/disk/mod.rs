@@ -28,7 +28,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Opens a file. With [`Access::Create`] a missing file is made (its folder must exist).
     fn open(&self, path: &Path, access: Access) -> io::Result<Box<dyn File>>;
 
-    /// What is at `path`; [`io::ErrorKind::NotFound`] when nothing is.
+    /// Returns the metadata of `path`, or [`io::ErrorKind::NotFound`] if it does not exist.
     fn metadata(&self, path: &Path) -> io::Result<Metadata>;
 
     /// The entries of a folder, sorted by name.
@@ -191,7 +191,7 @@ pub enum Access {
     Create,
 }
 
-/// What is known of a path without opening it.
+/// The properties of a path that can be read without opening it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metadata {
     /// Whether it is a folder.
@@ -216,7 +216,7 @@ pub struct Entry {
 pub struct Space {
     /// All of it.
     pub total_bytes: u64,
-    /// What this process may still write.
+    /// The disk space available to this process.
     pub usable_bytes: u64,
 }
 

@@ -44,9 +44,9 @@ impl Deref for FileHandle {
     }
 }
 
-/// Where a partition's files are. The folder may be renamed while they are open.
+/// The directory with a partition's files. It may be renamed while they are open.
 #[derive(Debug)]
-pub(crate) struct Home {
+pub(crate) struct PartitionDir {
     disk: Arc<dyn Disk>,
     files: Arc<OpenFiles>,
     volume: Arc<Volume>,
@@ -65,7 +65,7 @@ pub(crate) struct Home {
     transaction_index_version: AtomicU64,
 }
 
-impl Home {
+impl PartitionDir {
     pub(crate) fn new(disk: Arc<dyn Disk>, files: Arc<OpenFiles>, path: PathBuf) -> Arc<Self> {
         Arc::new(Self {
             volume: files.volume(&*disk, path.parent().unwrap_or(&path)),
@@ -202,7 +202,7 @@ impl Home {
     }
 }
 
-/// What a segment's file is at the moment, told by the suffix of its name.
+/// The current stage of a segment file, as shown by its name's suffix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Stage {
@@ -231,7 +231,7 @@ impl Stage {
 
 /// A segment's file, opened when needed.
 pub(crate) struct SegmentFile {
-    home: Arc<Home>,
+    home: Arc<PartitionDir>,
     base_offset: i64,
     kind: FileKind,
     stage: AtomicU8,
@@ -250,12 +250,12 @@ pub(crate) struct SegmentFile {
 }
 
 impl SegmentFile {
-    pub(crate) fn new(home: &Arc<Home>, base_offset: i64, kind: FileKind) -> Arc<Self> {
+    pub(crate) fn new(home: &Arc<PartitionDir>, base_offset: i64, kind: FileKind) -> Arc<Self> {
         Self::at_stage(home, base_offset, kind, Stage::InUse)
     }
 
     pub(crate) fn at_stage(
-        home: &Arc<Home>,
+        home: &Arc<PartitionDir>,
         base_offset: i64,
         kind: FileKind,
         stage: Stage,

@@ -270,13 +270,13 @@ impl Disk for SparingDisk {
 mod tests {
     use super::*;
     use crate::disk::RealDisk;
-    use crate::files::Home;
+    use crate::files::PartitionDir;
     use klamm_layout::names::FileKind;
 
     #[test]
     fn files_that_are_gone_do_not_pile_up_below_the_limit() {
         let (folder, files) = (tempfile::tempdir().unwrap(), OpenFiles::new(1 << 20));
-        let home = Home::new(Arc::new(RealDisk), files.clone(), folder.path().to_owned());
+        let home = PartitionDir::new(Arc::new(RealDisk), files.clone(), folder.path().to_owned());
         let kept = SegmentFile::new(&home, 0, FileKind::Log);
         kept.handle_or_create().unwrap();
         for _ in 0..1000 {

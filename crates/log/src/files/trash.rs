@@ -12,7 +12,7 @@ use klamm_layout::names::{
 };
 use klamm_protocol::Uuid;
 
-use super::Home;
+use super::PartitionDir;
 use crate::checkpoint::{PartitionMetadata, summed};
 use crate::disk::{self, Disk};
 use crate::error::{KEEP_IN_TRASH, StorageError};
@@ -128,7 +128,7 @@ pub(crate) fn kept_path(folder: &Path, base_offset: i64) -> PathBuf {
     folder.join(file_name(base_offset, FileKind::Log) + KEPT_SUFFIX)
 }
 
-impl Home {
+impl PartitionDir {
     /// Keeps a part of the log. Does nothing for a future log, whose original has the records.
     ///
     /// The segment files must be replaced or removed afterwards, and not changed in place.

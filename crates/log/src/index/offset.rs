@@ -24,7 +24,7 @@ const UNKNOWN: u32 = u32::MAX;
 pub struct OffsetPosition {
     /// Last offset of the batch.
     pub offset: i64,
-    /// Where the batch begins in the log file.
+    /// The batch's position in the log file.
     pub position: u64,
 }
 
@@ -350,7 +350,7 @@ impl OffsetIndex {
     }
 }
 
-/// What a search goes by; it ascends from entry to entry.
+/// A search key, which ascends from entry to entry.
 type Key = fn(&OffsetPosition) -> i64;
 
 fn by_offset(entry: &OffsetPosition) -> i64 {
@@ -361,7 +361,7 @@ fn by_position(entry: &OffsetPosition) -> i64 {
     entry.position as i64
 }
 
-/// Where `part` of a whole lies in a range of `len`; its end for more than the whole.
+/// Scales the fraction `part / whole` to a range of length `len`. The result is at most `len`.
 fn share_of(len: u32, (part, whole): (i64, i64)) -> u32 {
     let part = part.max(0) as u128;
     let whole = whole.max(1) as u128;
@@ -419,7 +419,7 @@ pub fn read_offset_index(
 mod tests {
     use super::*;
     use crate::disk::RealDisk;
-    use crate::files::Home;
+    use crate::files::PartitionDir;
     use crate::files::open_files::OpenFiles;
     use klamm_layout::names::FileKind;
 
@@ -427,7 +427,7 @@ mod tests {
     /// folder it is in.
     fn index(offsets: &[i64]) -> (OffsetIndex, tempfile::TempDir) {
         let folder = tempfile::tempdir().unwrap();
-        let home = Home::new(
+        let home = PartitionDir::new(
             Arc::new(RealDisk),
             OpenFiles::new(10),
             folder.path().to_owned(),

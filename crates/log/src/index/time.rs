@@ -29,11 +29,11 @@ pub(crate) struct TimeIndex {
     base_offset: i64,
     /// Taken by the appender when it adds an entry, and by searches for a timestamp; a read by offset does
     /// not need it.
-    state: Mutex<Option<Loaded>, rank::SegmentIndex>,
+    state: Mutex<Option<IndexState>, rank::SegmentIndex>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Loaded {
+struct IndexState {
     /// Entries in the file.
     written: u32,
     /// Entries behind those.
@@ -47,7 +47,7 @@ impl TimeIndex {
         Self {
             file,
             base_offset,
-            state: Mutex::new(Some(Loaded::default())),
+            state: Mutex::new(Some(IndexState::default())),
         }
     }
 
@@ -162,7 +162,7 @@ impl TimeIndex {
         if self.file.size()? > ENTRY_BYTES as u64 {
             self.file.set_size(0)?;
         }
-        *state = Some(Loaded::default());
+        *state = Some(IndexState::default());
         Ok(())
     }
 
@@ -185,7 +185,7 @@ impl TimeIndex {
 
     fn with<T>(
         &self,
-        act: impl FnOnce(&mut Loaded) -> Result<T, StorageError>,
+        act: impl FnOnce(&mut IndexState) -> Result<T, StorageError>,
     ) -> Result<T, StorageError> {
         let mut state = self.state.lock();
         if let Some(loaded) = &mut *state {
@@ -194,7 +194,7 @@ impl TimeIndex {
         act(state.insert(self.load()?))
     }
 
-    fn load(&self) -> Result<Loaded, StorageError> {
+    fn load(&self) -> Result<IndexState, StorageError> {
         let written = match self.file.handle() {
             Ok(file) => {
                 count_entries::<ENTRY_BYTES>(&*file).map_err(|e| self.file.error("read", e))?
@@ -203,9 +203,9 @@ impl TimeIndex {
             Err(e) => return Err(e),
         };
 
-        let mut loaded = Loaded {
+        let mut loaded = IndexState {
             written,
-            ..Loaded::default()
+            ..IndexState::default()
         };
         loaded.last = written
             .checked_sub(1)
@@ -214,7 +214,7 @@ impl TimeIndex {
         Ok(loaded)
     }
 
-    fn entry(&self, loaded: &Loaded, number: u32) -> Result<TimestampOffset, StorageError> {
+    fn entry(&self, loaded: &IndexState, number: u32) -> Result<TimestampOffset, StorageError> {
         if let Some(pending) = number.checked_sub(loaded.written) {
             return Ok(loaded.pending[pending as usize]);
         }
@@ -224,7 +224,7 @@ impl TimeIndex {
         Ok(unpack(self.base_offset, bytes))
     }
 
-    fn write_pending(&self, loaded: &mut Loaded) -> Result<(), StorageError> {
+    fn write_pending(&self, loaded: &mut IndexState) -> Result<(), StorageError> {
         if loaded.pending.is_empty() {
             return Ok(());
         }
@@ -246,7 +246,7 @@ impl TimeIndex {
     }
 }
 
-impl Loaded {
+impl IndexState {
     fn len(&self) -> u32 {
         self.written + self.pending.len() as u32
     }

@@ -75,7 +75,7 @@ pub(crate) struct TransactionIndex {
     content: Mutex<Content, rank::SegmentIndex>,
 }
 
-/// What is known of the file. Its entries are read when asked for.
+/// The known state of the file. Its entries are read on demand.
 #[derive(Debug)]
 enum Content {
     /// It must begin with the entries of this seal.

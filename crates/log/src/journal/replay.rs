@@ -19,7 +19,7 @@ use crate::bounds::{JOURNAL_READ_BYTES_MAX, SCAN_BYTES, UNREADABLE_ATTEMPTS};
 use crate::checkpoint::PartitionMetadata;
 use crate::disk::{self, Access, Disk, File};
 use crate::error::{SYNC, StorageError};
-use crate::forgiving::Forgiving;
+use crate::forgiving::ZeroFillingFile;
 use klamm_layout::names::{FileKind, KEPT_SUFFIX, TopicPartition, file_name, parse_file_name};
 
 /// The end of a batch's base offset and length. The length counts the bytes from there on.
@@ -30,15 +30,15 @@ const LENGTH_END: usize = 12;
 const RESTORE: &str = "restore acknowledged records from .klamm-journal-*, which must be kept, to";
 
 /// The outcome of one entry.
-enum Restored {
+enum RestoreOutcome {
     Bytes(usize),
     /// The segment has other records there, or ends before them.
     Conflict,
 }
 
-/// What a replay has to tell.
+/// The notes and losses that a journal replay reports.
 #[derive(Debug, Default)]
-pub(crate) struct Replayed {
+pub(crate) struct ReplayReport {
     /// A sentence for each partition that was changed or left out.
     pub(crate) notes: Vec<(TopicPartition, String)>,
     /// A sentence for each file whose damage may have taken acknowledged records.
@@ -47,7 +47,7 @@ pub(crate) struct Replayed {
 
 /// The bytes of a file of the journal, up to its first bad sector.
 #[derive(Default)]
-struct Readable {
+struct ReadablePrefix {
     bytes: Vec<u8>,
     is_cut_short: bool,
 }
@@ -58,7 +58,7 @@ pub(crate) fn run(
     disk: &dyn Disk,
     directory: &Path,
     was_clean: bool,
-) -> Result<Replayed, StorageError> {
+) -> Result<ReplayReport, StorageError> {
     let paths = [files::path(directory, 0), files::path(directory, 1)];
     let readable = [read(disk, &paths[0])?, read(disk, &paths[1])?];
     let [first, second] = [0, 1].map(|number| parse(&paths[number], &readable[number].bytes));
@@ -123,7 +123,7 @@ pub(crate) fn run(
             None => files::remove_one(disk, directory, &path)?,
         }
     }
-    Ok(Replayed { notes, losses })
+    Ok(ReplayReport { notes, losses })
 }
 
 /// Gives a damaged file another name, and returns what it may have cost.
@@ -138,15 +138,15 @@ fn keep_damaged(disk: &dyn Disk, path: &Path, position: usize) -> Result<String,
     ))
 }
 
-fn read(disk: &dyn Disk, path: &Path) -> Result<Readable, StorageError> {
+fn read(disk: &dyn Disk, path: &Path) -> Result<ReadablePrefix, StorageError> {
     let error = match disk::read_file(disk, path, JOURNAL_READ_BYTES_MAX) {
         Ok(bytes) => {
-            return Ok(Readable {
+            return Ok(ReadablePrefix {
                 bytes,
                 is_cut_short: false,
             });
         }
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Readable::default()),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(ReadablePrefix::default()),
         Err(e) => StorageError::new("read", path, e),
     };
     if !error.may_be_bad_sector() {
@@ -157,7 +157,7 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Readable, StorageError> {
     let file = disk
         .open(path, Access::Read)
         .map_err(|e| StorageError::new("open", path, e))?;
-    let mut readable = Readable::default();
+    let mut readable = ReadablePrefix::default();
     let mut block = [0; SCAN_BYTES];
     while (readable.bytes.len() as u64) < JOURNAL_READ_BYTES_MAX {
         let position = readable.bytes.len() as u64;
@@ -183,7 +183,11 @@ fn parse<'a>(path: &Path, bytes: &'a [u8]) -> Result<Content<'a>, StorageError> 
 }
 
 /// Whether a file's entries end at damage, behind which may be entries that a replay needs.
-fn ends_at_damage(file: &Readable, content: &Content<'_>, contents: &[Content<'_>; 2]) -> bool {
+fn ends_at_damage(
+    file: &ReadablePrefix,
+    content: &Content<'_>,
+    contents: &[Content<'_>; 2],
+) -> bool {
     let newer = &contents[usize::from(contents[1].generation > contents[0].generation)];
     let oldest = newer
         .generation
@@ -259,11 +263,11 @@ fn restore_log(
         let mut conflict = None;
         for records in of_segment {
             // A bad sector reads as zeros here, so it is written again like a lost block.
-            match restore(&Forgiving::new(&*file), records, end_offset)
+            match restore(&ZeroFillingFile::new(&*file), records, end_offset)
                 .map_err(|e| StorageError::new(RESTORE, &path, e))?
             {
-                Restored::Bytes(count) => restored_bytes += count,
-                Restored::Conflict => {
+                RestoreOutcome::Bytes(count) => restored_bytes += count,
+                RestoreOutcome::Conflict => {
                     conflict = Some(records.position);
                     break;
                 }
@@ -286,9 +290,9 @@ fn restore_log(
 
 /// Writes one entry's batches at their position, unless the segment has other records there. `end_offset` is the base
 /// offset of the next segment.
-fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Result<Restored> {
+fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Result<RestoreOutcome> {
     if file.size()? < records.position {
-        return Ok(Restored::Conflict);
+        return Ok(RestoreOutcome::Conflict);
     }
 
     // Bytes behind the file's end stay zero, like those of a lost block.
@@ -298,14 +302,14 @@ fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Resul
         // Equal bytes are written too. After a failed write-back, Linux keeps the lost bytes in its cache as if they
         // were on the device.
         disk::write_all_at(file, &mut [IoSlice::new(records.batches)], records.position)?;
-        return Ok(Restored::Bytes(0));
+        return Ok(RestoreOutcome::Bytes(0));
     }
 
     let mut batches = klamm_records::batches(records.batches).map_while(Result::ok);
     let overlaps = batches.any(|batch| batch.header().last_offset() >= end_offset);
     // Compaction has moved the batches if none begins where the entry does.
     if overlaps || !is_torn(&present, records.batches) && !begins_batch(file, records.position)? {
-        return Ok(Restored::Conflict);
+        return Ok(RestoreOutcome::Conflict);
     }
 
     // Torn or damaged batches may be overwritten. An intact one with other bytes was written by another program.
@@ -317,13 +321,13 @@ fn restore(file: &dyn File, records: &Records<'_>, end_offset: i64) -> io::Resul
         if !is_torn(&present[at..at + length], &records.batches[at..])
             && is_intact_batch(file, records.position + at as u64)?
         {
-            return Ok(Restored::Conflict);
+            return Ok(RestoreOutcome::Conflict);
         }
         at += length;
     }
 
     disk::write_all_at(file, &mut [IoSlice::new(records.batches)], records.position)?;
-    Ok(Restored::Bytes(records.batches.len()))
+    Ok(RestoreOutcome::Bytes(records.batches.len()))
 }
 
 /// Whether a file's bytes differ from the journal's only where they are zero.

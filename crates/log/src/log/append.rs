@@ -13,7 +13,7 @@ use crate::error::StorageError;
 use crate::files::FileHandle;
 use crate::index::TransactionIndex;
 use crate::producers::{
-    AppendOrigin, BatchMetadata, ProducerError, Rules, Staged, VerificationGuard,
+    AppendOrigin, BatchMetadata, ProducerError, Rules, StagedAppend, VerificationGuard,
 };
 use crate::segment::{Appender, Segment};
 use crate::sync::MutexGuard;
@@ -23,7 +23,7 @@ use crate::sync::MutexGuard;
 pub struct LeaderAppend {
     /// The leader's epoch, stamped into every batch.
     pub leader_epoch: i32,
-    /// Who wrote the batches.
+    /// The origin of the batches.
     pub origin: AppendOrigin,
     /// The time.
     pub now_ms: i64,
@@ -56,7 +56,7 @@ impl LeaderAppend {
     }
 }
 
-/// Where batches are in the log now.
+/// The offsets of the appended batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record.
@@ -65,7 +65,7 @@ pub struct Appended {
     pub last_offset: i64,
     /// The timestamp that the broker gave the records, −1 if they have the producer's.
     pub log_append_time_ms: i64,
-    /// Where the log begins.
+    /// The log start offset.
     pub log_start_offset: i64,
     /// Whether the batch is a duplicate. Nothing was appended then, and the offsets are those of
     /// the original.
@@ -108,7 +108,7 @@ pub enum AppendError {
     UnexpectedOffset {
         /// The batch's first offset.
         found: i64,
-        /// What it must not be below.
+        /// The log end offset, which is the lowest acceptable offset.
         log_end_offset: i64,
     },
     /// A follower got batches of two histories.
@@ -390,7 +390,7 @@ impl<'a> LogWriter<'a> {
         &self,
         state: &mut LockedState,
         index: Option<(&TransactionIndex, &FileHandle)>,
-        staged: Staged,
+        staged: StagedAppend,
         next_offset: i64,
     ) -> Result<(), StorageError> {
         let is_unchanged = staged.is_empty();

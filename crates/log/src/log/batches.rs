@@ -7,7 +7,7 @@ use klamm_records::{AcceptedBatch, AnyBatch, BatchHeader, any_batches};
 use super::{AppendError, LockedState};
 use crate::config::LogConfig;
 use crate::error::StorageError;
-use crate::producers::{EndMarker, ProducerError, Rules, Staged};
+use crate::producers::{EndMarker, ProducerError, Rules, StagedAppend};
 use crate::segment::{Appender, NewBatch, Segment};
 
 /// Batches that are written with one call; there is at least one.
@@ -20,7 +20,7 @@ pub(super) struct Batches<'a> {
 pub(super) struct OneBatch<'a> {
     /// `None` for a message set of magic 0 or 1, which is copied whole.
     pub(super) header: Option<BatchHeader>,
-    /// What is behind the header, or all of a message set.
+    /// The bytes after the header, or a whole message set.
     body: &'a [u8],
     /// Not above the offset of the first record.
     pub(super) base_offset: i64,
@@ -190,8 +190,12 @@ impl<'a> Batches<'a> {
         (&self.batches[0], &self.batches[self.batches.len() - 1])
     }
 
-    pub(super) fn stage(&self, state: &LockedState, rules: Rules) -> Result<Staged, ProducerError> {
-        let mut staged = Staged::default();
+    pub(super) fn stage(
+        &self,
+        state: &LockedState,
+        rules: Rules,
+    ) -> Result<StagedAppend, ProducerError> {
+        let mut staged = StagedAppend::default();
         for batch in &self.batches {
             let Some(header) = batch
                 .header

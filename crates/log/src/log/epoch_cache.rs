@@ -6,7 +6,7 @@ use klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT;
 
 use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, rank};
 
 #[derive(Debug)]
@@ -36,13 +36,13 @@ impl EpochCache {
     }
 
     /// Writes the checkpoint if it is outdated.
-    pub(super) fn save(&self, home: &Home, sync: bool) -> Result<(), StorageError> {
+    pub(super) fn save(&self, home: &PartitionDir, sync: bool) -> Result<(), StorageError> {
         let mut epochs = self.0.write();
         epochs.save(home.disk(), &home.join(LEADER_EPOCH_CHECKPOINT), sync)
     }
 
     /// Renames the log's directory between two saves, so that none writes to the former name.
-    pub(super) fn rename_home(&self, home: &Home, to: &Path) -> Result<(), StorageError> {
+    pub(super) fn rename_home(&self, home: &PartitionDir, to: &Path) -> Result<(), StorageError> {
         let _epochs = self.0.write();
         home.rename(to)
     }

@@ -9,9 +9,9 @@ use crate::error::StorageError;
 use crate::segment::{Segment, SegmentEnd};
 use crate::sync::{Mutex, MutexGuard, rank};
 
-/// What a flush achieved.
+/// The result of a flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Flushed {
+pub struct FlushOutcome {
     /// Everything below is on the device now.
     pub recovery_point: i64,
     /// Whether this call did the work, and not another one.
@@ -71,9 +71,9 @@ impl Flusher<'_> {
     /// Makes everything below `offset` durable and blocks until it is. Callers that come while another one
     /// syncs wait for it, and one of them then syncs for all. A failed sync ends all changes to the log: what
     /// the device has is unknown.
-    pub fn flush(&self, offset: i64) -> Result<Flushed, StorageError> {
+    pub fn flush(&self, offset: i64) -> Result<FlushOutcome, StorageError> {
         let offset = offset.min(self.log.log_end_offset());
-        let done = |recovery_point| Flushed {
+        let done = |recovery_point| FlushOutcome {
             recovery_point,
             did_sync: false,
         };
@@ -101,7 +101,7 @@ impl Flusher<'_> {
         exclusion.set_recovery_point(end_offset);
         // The directory's journal, which can stand in for later flushes, needs only the bytes behind this end.
         self.log.journaled.note_flush(&segment, end);
-        Ok(Flushed {
+        Ok(FlushOutcome {
             recovery_point: end_offset,
             did_sync: true,
         })

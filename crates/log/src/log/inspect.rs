@@ -8,9 +8,9 @@ use std::sync::Arc;
 use super::damage::{DamageKind, DamageList, DamagedRange};
 use super::{Generation, LockedState, LogRepair, floor, neighbours};
 use crate::error::StorageError;
-use crate::segment::{Replacements, Segment, Surroundings};
+use crate::segment::{Replacements, Segment, SegmentContext};
 
-/// What an inspection has found.
+/// The findings of an inspection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inspected {
     /// The doubt that has led to it.
@@ -46,7 +46,7 @@ impl LogRepair<'_> {
             return Ok(None);
         };
 
-        let around = Surroundings {
+        let around = SegmentContext {
             end_offset: Some(end_offset),
             epoch_before: neighbours::epoch_before(&self.log.segments.load(), &segment)?,
             epoch_after: neighbours::epoch_after(&self.log.segments.load(), &segment)?,

@@ -21,7 +21,7 @@ use crate::sync::Mutex;
 
 /// A log's progress in the journal.
 #[derive(Debug)]
-pub(super) struct Journaled {
+pub(super) struct JournalState {
     /// The records below it are durable, whatever the recovery point says.
     offset: AtomicI64,
     /// It is never held while the disk works.
@@ -55,14 +55,14 @@ struct Identity {
 }
 
 /// An entry that is not durable yet.
-struct Added<'a> {
+struct PendingEntry<'a> {
     journal: &'a Journal,
     sequence: Sequence,
     end_offset: i64,
     era: u64,
 }
 
-impl Default for Journaled {
+impl Default for JournalState {
     fn default() -> Self {
         Self {
             offset: AtomicI64::new(i64::MIN),
@@ -71,7 +71,7 @@ impl Default for Journaled {
     }
 }
 
-impl Journaled {
+impl JournalState {
     pub(super) fn offset(&self) -> i64 {
         self.offset.load(Ordering::Acquire)
     }
@@ -106,7 +106,7 @@ pub fn flush_together(logs: &[Arc<Log>]) -> Vec<Result<(), StorageError>> {
         }
     }));
 
-    let finish = |(log, added): (&Arc<Log>, Option<Added<'_>>)| match added
+    let finish = |(log, added): (&Arc<Log>, Option<PendingEntry<'_>>)| match added
         .map(|added| log.journal_writer().commit_entry(&added))
     {
         Some(Err(error)) if !error.is_full() => Err(log.failed(error)),
@@ -168,7 +168,7 @@ impl<'a> JournalWriter<'a> {
     }
 
     /// `None` if the log has to be flushed by itself. That flush meets any error of the disk again, and reports it.
-    fn add_to_journal(&self, owner: Weak<Log>) -> Option<Added<'a>> {
+    fn add_to_journal(&self, owner: Weak<Log>) -> Option<PendingEntry<'a>> {
         // `prepare` creates the journal's files at their first use, and returns whether they are there.
         let journal = self
             .log
@@ -206,7 +206,7 @@ impl<'a> JournalWriter<'a> {
             base_offset,
             position: end.size,
         });
-        Some(Added {
+        Some(PendingEntry {
             journal,
             sequence,
             end_offset,
@@ -215,7 +215,7 @@ impl<'a> JournalWriter<'a> {
         })
     }
 
-    fn commit_entry(&self, added: &Added<'_>) -> Result<(), StorageError> {
+    fn commit_entry(&self, added: &PendingEntry<'_>) -> Result<(), StorageError> {
         added.journal.commit(added.sequence)?;
 
         let state = self.log.journaled.state.lock();

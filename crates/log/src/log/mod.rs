@@ -64,7 +64,7 @@ use klamm_records::AcceptedBatch;
 pub use append::{AppendError, Appended, FlushDue, LeaderAppend, LogWriter};
 pub use compaction::{Cleanable, Cleaner, CleanerLimits, Compacted, CompactionError, Pace};
 pub use damage::{DamageKind, DamageList, DamageTracker, DamagedRange};
-pub use flush::{Flushed, Flusher};
+pub use flush::{FlushOutcome, Flusher};
 pub use inspect::Inspected;
 pub use journaled::{JournalWriter, flush_together};
 pub use lifecycle::Lifecycle;
@@ -75,7 +75,7 @@ pub use producer_table::ProducerTable;
 pub use read::{FileSlice, LogReader, ReadError, ReadHint, Slice};
 pub use repair::{Filled, Hole, LogRepair};
 pub use retention::{DeletedSegments, LogRetention};
-pub use scrub::{ScrubPosition, Scrubbed, Scrubber};
+pub use scrub::{ScrubPosition, ScrubStep, Scrubber};
 pub use tier::{
     ClosedSegment, LocalSegments, LocalTier, SegmentSummary, TierStart, TierStartError,
 };
@@ -84,14 +84,14 @@ pub use truncate::{PreparedTruncation, Truncator};
 use crate::config::LogConfig;
 use crate::epochs::EpochEnd;
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::journal::Journal;
 use crate::log::compaction::CompactionState;
 use crate::log::damage::DamageState;
 use crate::log::deletions::PendingDeletions;
 use crate::log::epoch_cache::EpochCache;
 use crate::log::flush::FlushState;
-use crate::log::journaled::Journaled;
+use crate::log::journaled::JournalState;
 use crate::log::manifest::ManifestStore;
 use crate::log::offsets::LogOffsets;
 use crate::log::retention::RetentionState;
@@ -106,14 +106,14 @@ use klamm_layout::epochs::EpochStart;
 /// A partition's log.
 #[derive(Debug)]
 pub struct Log {
-    home: Arc<Home>,
+    home: Arc<PartitionDir>,
     config: ArcSwap<LogConfig>,
     segments: SegmentList,
     offsets: LogOffsets,
     epochs: EpochCache,
     state: Mutex<LockedState, rank::LogState>,
     flush: FlushState,
-    journaled: Journaled,
+    journaled: JournalState,
     rewrites: RewriteControl,
     compaction: CompactionState,
     retention: RetentionState,
@@ -297,7 +297,7 @@ impl Log {
 
     /// See [`Flusher::flush`].
     #[inline]
-    pub fn flush(&self, offset: i64) -> Result<Flushed, StorageError> {
+    pub fn flush(&self, offset: i64) -> Result<FlushOutcome, StorageError> {
         self.flusher().flush(offset)
     }
 
@@ -489,7 +489,7 @@ impl Log {
         self.epochs.read().entries().to_vec()
     }
 
-    /// Where the largest epoch at or below `epoch` ends; `None` when nothing is known of such an epoch.
+    /// Returns the end of the largest epoch at or below `epoch`; `None` if no such epoch is known.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> Option<EpochEnd> {
         self.epochs
             .read()

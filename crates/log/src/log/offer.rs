@@ -9,7 +9,7 @@ use crate::disk;
 use crate::error::StorageError;
 use crate::scan::BatchEntry;
 
-/// What a replica has of the offsets that another one lacks.
+/// A replica's data for the offsets that another replica is missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Offer {
     /// Its batches from the first offset on.

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use super::abort_search;
 use super::damage::DamageState;
 use super::flush::FlushState;
-use super::journaled::Journaled;
+use super::journaled::JournalState;
 use super::manifest::{ManifestFile, ManifestStore};
 use super::recovery::{self, RecoveredLog};
 use super::snapshots::Snapshots;
@@ -22,13 +22,13 @@ use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::files::open_files::OpenFiles;
 use crate::producers::ProducerStates;
 use crate::segment::{Appender, Segment};
 use crate::sync::Mutex;
 
-/// What is known of a partition before its folder is opened.
+/// The inputs for opening a partition's log.
 #[derive(Clone, Debug)]
 pub struct LogOpening {
     /// The folder, which exists.
@@ -79,7 +79,7 @@ impl LastWriter {
 pub struct RecoveryReport {
     /// Segments whose batches were verified.
     pub segments_verified: usize,
-    /// Where the log was cut, if it was.
+    /// The truncation that recovery made, if any.
     pub truncation: Option<Truncation>,
     /// The first offset that is missing between two segments. The later records are kept, since they
     /// may be the only copy.
@@ -95,7 +95,7 @@ pub struct Truncation {
     pub offset: i64,
     /// Bytes that were cut off, those of later segments included.
     pub bytes: u64,
-    /// What is wrong with the first batch that was not kept.
+    /// The reason why the first discarded batch is invalid.
     pub reason: String,
 }
 
@@ -145,7 +145,7 @@ impl Log {
         files: Arc<OpenFiles>,
         opening: LogOpening,
     ) -> Result<(Self, RecoveryReport), StorageError> {
-        let home = Home::new(disk, files, opening.dir.clone());
+        let home = PartitionDir::new(disk, files, opening.dir.clone());
         let RecoveredLog {
             opening,
             mut contents,
@@ -179,7 +179,7 @@ impl Log {
         files: Arc<OpenFiles>,
         opening: LogOpening,
     ) -> Self {
-        let home = Home::new(disk, files, opening.dir.clone());
+        let home = PartitionDir::new(disk, files, opening.dir.clone());
         home.topic_id_changed();
         home.folder_changed();
         let contents = LogContents {
@@ -192,7 +192,7 @@ impl Log {
     }
 
     pub(super) fn assemble(
-        home: Arc<Home>,
+        home: Arc<PartitionDir>,
         opening: LogOpening,
         contents: LogContents,
         manifest: ManifestFile,
@@ -243,7 +243,7 @@ impl Log {
                 doubted: Vec::new(),
             }),
             flush: FlushState::new(recovery_point),
-            journaled: Journaled::default(),
+            journaled: JournalState::default(),
             rewrites: RewriteControl::default(),
             compaction: CompactionState::new(log_start_offset),
             retention: RetentionState::default(),

@@ -5,15 +5,15 @@ use std::ops::Range;
 use super::snapshots::{self, Snapshots};
 use super::{Segments, floor};
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::index::AbortedTransaction;
-use crate::producers::{EndMarker, ProducerStates, Rules, Staged};
+use crate::producers::{EndMarker, ProducerStates, Rules, StagedAppend};
 use crate::scan::BatchEntry;
 use crate::segment::Segment;
 
 /// Loads producer state from snapshots and the log.
 pub(super) struct ProducerLoader<'a> {
-    pub(super) home: &'a Home,
+    pub(super) home: &'a PartitionDir,
     pub(super) segments: &'a Segments,
     pub(super) log_start_offset: i64,
     pub(super) expired_before_ms: i64,
@@ -140,7 +140,7 @@ pub(super) fn replay(
     batch: &BatchEntry,
     marker: Option<EndMarker>,
 ) -> Vec<AbortedTransaction> {
-    let mut staged = Staged::default();
+    let mut staged = StagedAppend::default();
     if let Some(header) = &batch.header
         && let Err(error) = states.stage(&mut staged, header, marker, Rules::REPLICATION)
     {

@@ -14,14 +14,15 @@ use crate::files::FileHandle;
 use crate::index::AbortedTransaction;
 use crate::segment::{Segment, SegmentEnd};
 
-/// What a read found: batches in a file, or nothing yet.
+/// The result of a read: batches in a file, or nothing yet.
 #[derive(Clone, Debug)]
 pub struct Slice {
-    /// Where the bytes are; `None` when there is nothing to read, or no room for the first batch.
+    /// The location of the bytes; `None` if there is nothing to read, or the first batch does not
+    /// fit.
     pub data: Option<FileSlice>,
     /// Above every offset in the slice, and not above the bound that was asked for.
     pub end_offset: i64,
-    /// Where the next read may begin without a search, if it goes on right behind this one.
+    /// A hint that saves the next read a search, if it continues directly after this one.
     pub next: Option<ReadHint>,
     /// Whether there are more batches below the bound than this slice has: they did not fit, or are in the
     /// next segment.
@@ -50,7 +51,7 @@ impl Slice {
 pub struct FileSlice {
     /// The file, open as long as this lives.
     pub file: FileHandle,
-    /// Where the range begins.
+    /// The range's start position in the file.
     pub position: u64,
     /// Its bytes, at least 1.
     pub length: usize,
@@ -71,7 +72,7 @@ pub enum ReadError {
     /// The offset is not in the log (OFFSET_OUT_OF_RANGE).
     #[error("offset {offset} is not within {log_start_offset} to {log_end_offset}")]
     OffsetOutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         offset: i64,
         /// The first offset there is.
         log_start_offset: i64,

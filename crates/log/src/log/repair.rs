@@ -34,9 +34,9 @@ pub struct Hole {
 }
 
 /// A checked batch of an [`Offer`], and its bytes.
-type Offered<'o> = (BatchEntry, &'o [u8]);
+type OfferedBatch<'o> = (BatchEntry, &'o [u8]);
 
-/// What has become of an [`Offer`].
+/// The outcome of applying an [`Offer`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Filled {
     /// The log has these offsets again.
@@ -244,7 +244,7 @@ impl LogRepair<'_> {
         &self,
         hole: &Hole,
         offer: &'o Offer,
-    ) -> Result<(Vec<Offered<'o>>, i64), Filled> {
+    ) -> Result<(Vec<OfferedBatch<'o>>, i64), Filled> {
         // The leader epochs within a gap are a guess. So only committed records count, unless the witness lies after
         // the gap, or is from the same leader as the batch there.
         let end = hole.offsets.end;
@@ -300,7 +300,7 @@ impl LogRepair<'_> {
     fn write_segment(
         &self,
         hole: &Hole,
-        batches: &[Offered<'_>],
+        batches: &[OfferedBatch<'_>],
         now_ms: i64,
     ) -> Result<bool, StorageError> {
         let mut replacements = Replacements::default();
@@ -332,7 +332,7 @@ impl LogRepair<'_> {
     }
 
     /// Takes the leader epochs within `offsets` from the batches, since a recovery may have rebuilt them without.
-    fn merge_epochs(&self, batches: &[Offered<'_>], offsets: Range<i64>) {
+    fn merge_epochs(&self, batches: &[OfferedBatch<'_>], offsets: Range<i64>) {
         let starts = batches.iter().filter_map(|(entry, _)| {
             Some(EpochStart {
                 epoch: entry.leader_epoch()?,

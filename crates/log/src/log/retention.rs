@@ -16,7 +16,7 @@ pub struct DeletedSegments {
     pub log_start_offset: i64,
 }
 
-/// What retention remembers between its passes.
+/// The state that retention keeps between passes.
 #[derive(Debug, Default)]
 pub(super) struct RetentionState {
     /// The base offset of the last segment that got a warning about timestamps in the future.

@@ -7,7 +7,7 @@ use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
 use crate::segment::{IndexCheck, Segment};
 
-/// Where a scrub goes on in a log.
+/// The position in a log at which a scrub continues.
 #[derive(Clone, Debug, Default)]
 pub struct ScrubPosition {
     base_offset: i64,
@@ -32,14 +32,14 @@ struct Version {
     history: Option<History>,
 }
 
-/// What a step of a scrub has done.
+/// The result of one scrub step.
 #[derive(Clone, Debug)]
-pub struct Scrubbed {
+pub struct ScrubStep {
     /// The bytes that it has read or passed over.
     pub bytes: u64,
-    /// Where the next step begins. `None` at the end of the log.
+    /// The start of the next step; `None` at the end of the log.
     pub next: Option<ScrubPosition>,
-    /// What is wrong with the segment. The next step begins behind it.
+    /// The error found in the segment. The next step starts after that segment.
     pub error: Option<StorageError>,
 }
 
@@ -54,7 +54,7 @@ impl Scrubber<'_> {
     ///
     /// Damage in a segment is only reported. The first step of a pass also writes: it restores or removes damaged
     /// producer snapshots, and restores the checkpoint of leader epochs.
-    pub fn scrub(&self, at: ScrubPosition, bytes_max: u64) -> Scrubbed {
+    pub fn scrub(&self, at: ScrubPosition, bytes_max: u64) -> ScrubStep {
         let segments = self.log.segments.load_full();
         // This is the segment that holds the offset, or the first one if retention has passed it.
         let number = floor(&segments, at.base_offset);
@@ -82,7 +82,7 @@ impl Scrubber<'_> {
             .and_then(|progress| self.scrub_step(segment, progress, bytes_max));
 
         match checked {
-            Ok(progress) if progress.position < progress.size => Scrubbed {
+            Ok(progress) if progress.position < progress.size => ScrubStep {
                 bytes: progress.position - start,
                 next: Some(ScrubPosition {
                     base_offset: segment.base_offset(),
@@ -95,12 +95,13 @@ impl Scrubber<'_> {
                 // and so waits for one that is under way.
                 let is_unchanged =
                     || self.log.segments.contains(segment) && self.version_of(segment) == version;
-                Scrubbed {
+                ScrubStep {
                     bytes: segment.size().saturating_sub(start),
                     next: next_segment,
-                    error: ended
-                        .err()
-                        .filter(|_| self.log.while_unchanged(is_unchanged)),
+                    error: match ended {
+                        Err(error) if self.log.while_unchanged(is_unchanged) => Some(error),
+                        _ => None,
+                    },
                 }
             }
         }

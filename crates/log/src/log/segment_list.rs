@@ -181,13 +181,13 @@ pub(super) mod tests {
 
     use super::*;
     use crate::disk::simulated::SimulatedDisk;
-    use crate::files::Home;
+    use crate::files::PartitionDir;
     use crate::files::open_files::OpenFiles;
 
     /// Returns empty segments with the base offsets from 0 to `count`.
     pub(in crate::log) fn empty_segments(count: i64) -> Segments {
         let disk = Arc::new(SimulatedDisk::seeded(1));
-        let home = Home::new(disk, OpenFiles::new(10), PathBuf::from("/data/topic-0"));
+        let home = PartitionDir::new(disk, OpenFiles::new(10), PathBuf::from("/data/topic-0"));
         (0..count)
             .map(|base_offset| Arc::new(Segment::empty(&home, base_offset)))
             .collect()

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Log, snapshots};
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 
 const PREFIX: &str = ".klamm-producers-";
 
@@ -25,17 +25,17 @@ fn name(offset: i64) -> String {
     format!("{PREFIX}{offset}")
 }
 
-pub(super) fn path(home: &Home, offset: i64) -> PathBuf {
+pub(super) fn path(home: &PartitionDir, offset: i64) -> PathBuf {
     home.join(&name(offset))
 }
 
-pub(super) fn remove(home: &Home, offset: i64) -> Result<(), StorageError> {
+pub(super) fn remove(home: &PartitionDir, offset: i64) -> Result<(), StorageError> {
     home.remove_file(&name(offset))
 }
 
 /// Writes a snapshot's copy from the snapshot, or the other way round. Returns the file that it has written, which
 /// is not synced. `None` if the two agree, or neither can be read.
-pub(super) fn reconcile(home: &Home, offset: i64) -> Result<Option<PathBuf>, StorageError> {
+pub(super) fn reconcile(home: &PartitionDir, offset: i64) -> Result<Option<PathBuf>, StorageError> {
     let original = snapshots::path(home, offset);
     let copy = path(home, offset);
 
@@ -55,7 +55,7 @@ pub(super) fn reconcile(home: &Home, offset: i64) -> Result<Option<PathBuf>, Sto
 }
 
 /// `None` if the file is gone or damaged.
-fn intact_bytes(home: &Home, path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
+fn intact_bytes(home: &PartitionDir, path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     match snapshots::read_file(home, path) {
         Ok((bytes, _)) => Ok(Some(bytes)),
         Err(error) if error.is_shortage() => Err(error),

@@ -8,7 +8,7 @@ use super::{Segments, snapshot_copy};
 use crate::bounds::SNAPSHOT_BYTES_MAX;
 use crate::disk::{self, Access};
 use crate::error::{SYNC, StorageError};
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::producers::{ProducerState, ProducerStates, read_snapshot, snapshot};
 use klamm_layout::names::{FileKind, file_name};
 
@@ -33,7 +33,7 @@ impl Snapshots {
     /// copies, which a crash or other software has left.
     pub(super) fn adopt_copies(
         &mut self,
-        home: &Home,
+        home: &PartitionDir,
         copies: &BTreeSet<i64>,
         segments: &Segments,
     ) -> Result<(), StorageError> {
@@ -71,7 +71,7 @@ impl Snapshots {
     /// Writes the state's snapshot, unless there is one at its offset.
     pub(super) fn take(
         &mut self,
-        home: &Home,
+        home: &PartitionDir,
         states: &ProducerStates,
     ) -> Result<(), StorageError> {
         let offset = states.end_offset();
@@ -84,7 +84,7 @@ impl Snapshots {
     /// Writes the state's snapshot, which may be older than others.
     pub(super) fn write(
         &mut self,
-        home: &Home,
+        home: &PartitionDir,
         states: &ProducerStates,
     ) -> Result<(), StorageError> {
         let offset = states.end_offset();
@@ -113,7 +113,7 @@ impl Snapshots {
     /// Removes the snapshots for which `wanted` says no.
     pub(super) fn retain(
         &mut self,
-        home: &Home,
+        home: &PartitionDir,
         wanted: impl Fn(i64) -> bool,
     ) -> Result<(), StorageError> {
         let unwanted: Vec<i64> = self
@@ -128,7 +128,7 @@ impl Snapshots {
         Ok(())
     }
 
-    pub(super) fn remove(&mut self, home: &Home, offset: i64) -> Result<(), StorageError> {
+    pub(super) fn remove(&mut self, home: &PartitionDir, offset: i64) -> Result<(), StorageError> {
         self.offsets.remove(&offset);
         self.unsynced.remove(&offset);
         home.name_changed();
@@ -140,7 +140,7 @@ impl Snapshots {
     /// segments' bases.
     pub(super) fn remove_strays(
         &mut self,
-        home: &Home,
+        home: &PartitionDir,
         base_offsets: &[i64],
     ) -> Result<(), StorageError> {
         let newest = self.offsets.last().copied();
@@ -151,7 +151,7 @@ impl Snapshots {
 }
 
 /// The producers in a snapshot, or else in its copy; an error of damage if the bytes are not what was written.
-pub(super) fn read(home: &Home, offset: i64) -> Result<Vec<ProducerState>, StorageError> {
+pub(super) fn read(home: &PartitionDir, offset: i64) -> Result<Vec<ProducerState>, StorageError> {
     let (_, producers) = match read_file(home, &path(home, offset)) {
         Err(error) if error.unreadable_file().is_some() => {
             let copied = read_file(home, &snapshot_copy::path(home, offset));
@@ -165,7 +165,7 @@ pub(super) fn read(home: &Home, offset: i64) -> Result<Vec<ProducerState>, Stora
 
 /// Returns the bytes of a snapshot or of a copy, and the producers in them.
 pub(super) fn read_file(
-    home: &Home,
+    home: &PartitionDir,
     path: &Path,
 ) -> Result<(Vec<u8>, Vec<ProducerState>), StorageError> {
     let bytes = home.on("read", path, |disk| {
@@ -176,7 +176,11 @@ pub(super) fn read_file(
     Ok((bytes, producers))
 }
 
-pub(super) fn write_file(home: &Home, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
+pub(super) fn write_file(
+    home: &PartitionDir,
+    path: &Path,
+    bytes: &[u8],
+) -> Result<(), StorageError> {
     home.on("write", path, |disk| {
         let file = disk.open(path, Access::Create)?;
         // ext4 writes a truncated file to the device as soon as it is closed.
@@ -192,11 +196,11 @@ pub(super) fn write_file(home: &Home, path: &Path, bytes: &[u8]) -> Result<(), S
     Ok(())
 }
 
-pub(super) fn sync(home: &Home, offset: i64) -> Result<(), StorageError> {
+pub(super) fn sync(home: &PartitionDir, offset: i64) -> Result<(), StorageError> {
     sync_file(home, &path(home, offset))
 }
 
-pub(super) fn sync_file(home: &Home, path: &Path) -> Result<(), StorageError> {
+pub(super) fn sync_file(home: &PartitionDir, path: &Path) -> Result<(), StorageError> {
     match home.on(SYNC, path, |disk| {
         disk.open(path, Access::Write)?.sync_data()
     }) {
@@ -205,6 +209,6 @@ pub(super) fn sync_file(home: &Home, path: &Path) -> Result<(), StorageError> {
     }
 }
 
-pub(super) fn path(home: &Home, offset: i64) -> PathBuf {
+pub(super) fn path(home: &PartitionDir, offset: i64) -> PathBuf {
     home.join(&file_name(offset, FileKind::Snapshot))
 }

@@ -15,7 +15,7 @@ use super::{LastWriter, LockedState, Log, LogOpening, Segments};
 use crate::bounds::SUMMARY_PRODUCERS_MAX;
 use crate::disk::Disk;
 use crate::epochs::LeaderEpochs;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::files::open_files::OpenFiles;
 use crate::index::TimestampOffset;
 use crate::producers::{ProducerStates, read_snapshot, snapshot};
@@ -100,7 +100,7 @@ pub(crate) fn open(
         return None;
     }
 
-    let home = Home::new(disk, files, opening.dir.clone());
+    let home = PartitionDir::new(disk, files, opening.dir.clone());
     let expected = (summary.varlong().ok()?, summary.varlong().ok()?);
 
     let mut segments = summary
@@ -165,7 +165,10 @@ pub(crate) fn open(
     Some(Log::assemble(home, opening, contents, file))
 }
 
-fn read_segment(home: &Arc<Home>, reader: &mut Reader<'_>) -> Result<Arc<Segment>, DecodeError> {
+fn read_segment(
+    home: &Arc<PartitionDir>,
+    reader: &mut Reader<'_>,
+) -> Result<Arc<Segment>, DecodeError> {
     let base_offset = reader.varlong()?;
     let end = SegmentEnd {
         next_offset: reader.varlong()?,
@@ -184,7 +187,7 @@ fn read_segment(home: &Arc<Home>, reader: &mut Reader<'_>) -> Result<Arc<Segment
 }
 
 /// `None` if the file of the last segment does not have the segment's size.
-fn stamp(home: &Home, last: &Segment) -> Option<Stamp> {
+fn stamp(home: &PartitionDir, last: &Segment) -> Option<Stamp> {
     let folder = home.disk().metadata(&home.path()).ok()?;
     let (size, modified_ms) = match home
         .disk()
@@ -199,7 +202,7 @@ fn stamp(home: &Home, last: &Segment) -> Option<Stamp> {
 
 /// Whether all segments with records have their log file and index, and no file is left of a deletion or a
 /// compaction.
-fn is_tidy(home: &Home, segments: &Segments) -> bool {
+fn is_tidy(home: &PartitionDir, segments: &Segments) -> bool {
     let Ok(entries) = home.disk().list(&home.path()) else {
         return false;
     };

@@ -1,6 +1,6 @@
 //! Checking batches against producer state before they are written.
 //!
-//! The checks work on copies of the producers concerned ([`Staged`]), which replace the state only after the
+//! The checks work on copies of the producers concerned ([`StagedAppend`]), which replace the state only after the
 //! write succeeded. A batch without a producer id is not looked at.
 
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ pub enum ProducerError {
     InvalidTransactionState {
         /// The producer.
         producer_id: i64,
-        /// What is wrong.
+        /// A description of the invalid state.
         what: &'static str,
     },
     /// A marker of a coordinator that was replaced (TRANSACTION_COORDINATOR_FENCED).
@@ -102,9 +102,9 @@ pub(crate) struct CompletedTransaction {
     pub(crate) is_aborted: bool,
 }
 
-/// What an append will change.
+/// The producer state changes that an append will make.
 #[derive(Debug, Default)]
-pub(crate) struct Staged {
+pub(crate) struct StagedAppend {
     pub(super) producers: Vec<StagedProducer>,
     /// The places of all producers but the first, so that an append of one batch allocates nothing for it.
     places: BTreeMap<i64, usize>,
@@ -121,7 +121,7 @@ pub(super) struct StagedProducer {
     pub(super) is_marker: bool,
 }
 
-impl Staged {
+impl StagedAppend {
     pub(crate) fn is_empty(&self) -> bool {
         self.producers.is_empty()
     }
@@ -190,7 +190,7 @@ impl ProducerStates {
     /// Checks one batch, as it will be written, and notes its effect.
     pub(crate) fn stage(
         &self,
-        staged: &mut Staged,
+        staged: &mut StagedAppend,
         header: &BatchHeader,
         marker: Option<EndMarker>,
         rules: Rules,
@@ -226,7 +226,7 @@ impl ProducerStates {
 
     fn stage_data(
         &self,
-        staged: &mut Staged,
+        staged: &mut StagedAppend,
         header: &BatchHeader,
         rules: Rules,
     ) -> Result<(), ProducerError> {
@@ -271,7 +271,7 @@ impl ProducerStates {
 
     fn stage_marker(
         &self,
-        staged: &mut Staged,
+        staged: &mut StagedAppend,
         header: &BatchHeader,
         marker: EndMarker,
         rules: Rules,

@@ -42,7 +42,7 @@ pub struct ProducerState {
     pub coordinator_epoch: i32,
     /// Timestamp of its last batch or marker.
     pub last_timestamp: i64,
-    /// Where its open transaction begins.
+    /// The first offset of its open transaction.
     pub current_transaction_start: Option<i64>,
     /// Its last batches in this epoch, oldest first.
     batches: Vec<BatchMetadata>,

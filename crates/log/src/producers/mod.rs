@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 use append::CompletedTransaction;
 pub use append::{AppendOrigin, ProducerError};
-pub(crate) use append::{EndMarker, Rules, Staged};
+pub(crate) use append::{EndMarker, Rules, StagedAppend};
 pub use entry::{BatchMetadata, ProducerState};
 pub use snapshot::read_snapshot;
 pub use verification::VerificationGuard;
@@ -89,7 +89,11 @@ impl ProducerStates {
     }
 
     /// Takes over what an append changed; returns the transactions that it aborted, for the index.
-    pub(crate) fn commit(&mut self, staged: Staged, next_offset: i64) -> Vec<AbortedTransaction> {
+    pub(crate) fn commit(
+        &mut self,
+        staged: StagedAppend,
+        next_offset: i64,
+    ) -> Vec<AbortedTransaction> {
         for producer in staged.producers {
             self.verifications.forget_used(&producer);
             self.producers

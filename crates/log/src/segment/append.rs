@@ -10,7 +10,7 @@ use crate::disk;
 use crate::error::StorageError;
 use crate::index::TimestampOffset;
 
-/// What the segment must know of a batch that is appended.
+/// The details that a segment needs about an appended batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NewBatch {
     pub(crate) last_offset: i64,
@@ -18,7 +18,7 @@ pub(crate) struct NewBatch {
     pub(crate) max_timestamp: i64,
 }
 
-/// What only the writer of a segment needs; guarded by the append lock.
+/// The state that only a segment's writer needs. The append lock guards it.
 #[derive(Debug)]
 pub(crate) struct Appender {
     bytes_since_index_entry: u64,

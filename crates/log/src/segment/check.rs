@@ -18,7 +18,7 @@ use crate::scan::{BatchEntry, Batches, Headers};
 
 /// The parts of a segment that need no check.
 #[derive(Debug)]
-pub(super) struct Checked {
+pub(super) struct CheckedRanges {
     /// The bytes from here on were appended by this process.
     trusted_from: AtomicU64,
     /// Each range begins and ends between two batches. The one that grew last comes last.
@@ -27,7 +27,7 @@ pub(super) struct Checked {
     has_odd_epochs: AtomicBool,
 }
 
-impl Checked {
+impl CheckedRanges {
     /// Returns the state of a segment whose first `size` bytes come from the disk.
     pub(super) fn nothing_of(size: u64) -> Self {
         Self {

@@ -6,7 +6,7 @@ use klamm_layout::names::{FileKind, file_name};
 
 use super::Survey;
 use crate::error::{KEEP_IN_TRASH, StorageError};
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::files::trash::{Cut, CutCause};
 
 impl Survey {
@@ -14,7 +14,7 @@ impl Survey {
     /// allow. Damage at the end of the file reaches up to `end_offset`.
     pub(crate) fn keep_damaged(
         &self,
-        home: &Home,
+        home: &PartitionDir,
         base_offset: i64,
         end_offset: i64,
         epoch_at: impl Fn(i64) -> Option<i32>,

@@ -20,25 +20,25 @@ use std::sync::{Arc, OnceLock};
 
 pub(crate) use append::{Appender, NewBatch};
 pub(crate) use index_check::IndexCheck;
-pub(crate) use recover::{RecoveryStart, Verified};
+pub(crate) use recover::{RecoveryStart, VerifiedBatches};
 pub(crate) use salvage::Replacements;
 pub use search::RecordPosition;
 pub(crate) use search::find_in_batch;
-pub(crate) use survey::{Surroundings, Survey};
+pub(crate) use survey::{SegmentContext, Survey};
 pub(crate) use truncate::ShortenedCopy;
 pub(crate) use writer::SegmentWriter;
 
-use self::check::Checked;
+use self::check::CheckedRanges;
 use crate::error::StorageError;
-use crate::files::{FileHandle, Home, SegmentFile, Stage};
+use crate::files::{FileHandle, PartitionDir, SegmentFile, Stage};
 use crate::index::{OffsetIndex, TimeIndex, TimestampOffset, TransactionIndex};
-use crate::published::Published;
+use crate::published::AtomicPair;
 use klamm_layout::names::FileKind;
 
 /// The largest timestamp was not looked up yet.
 const UNKNOWN_TIMESTAMP: i64 = i64::MIN;
 
-/// Where a segment ends. The two fields are from the same moment.
+/// The end of a segment. Both fields are read at the same moment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentEnd {
     /// The offset after the last batch.
@@ -57,25 +57,25 @@ pub(crate) struct Segment {
     transaction_index: TransactionIndex,
     /// The [`SegmentEnd`]. It is stored after the bytes are written, so a reader never sees part of
     /// a batch.
-    end: Published,
+    end: AtomicPair,
     /// The largest timestamp and the last offset of its batch.
-    max_timestamp: Published,
+    max_timestamp: AtomicPair,
     /// The same as a reader has looked it up, while the writer has not stored it.
     found_max_timestamp: OnceLock<TimestampOffset>,
-    checked: Checked,
+    checked: CheckedRanges,
     /// Whether an append needs no read: the segment was empty, or what it needs of the files has been loaded.
     is_ready_for_appends: AtomicBool,
 }
 
 impl Segment {
     /// An empty segment without files; they are made by the first append.
-    pub(crate) fn empty(home: &Arc<Home>, base_offset: i64) -> Self {
+    pub(crate) fn empty(home: &Arc<PartitionDir>, base_offset: i64) -> Self {
         Self::empty_at_stage(home, base_offset, Stage::InUse)
     }
 
     /// Returns an empty segment that is not part of the log yet. Its files have the suffix of
     /// `stage`.
-    pub(crate) fn empty_at_stage(home: &Arc<Home>, base_offset: i64, stage: Stage) -> Self {
+    pub(crate) fn empty_at_stage(home: &Arc<PartitionDir>, base_offset: i64, stage: Stage) -> Self {
         let file = |kind| SegmentFile::at_stage(home, base_offset, kind, stage);
         Self {
             id: next_id(),
@@ -84,17 +84,17 @@ impl Segment {
             offset_index: OffsetIndex::empty(file(FileKind::OffsetIndex), base_offset),
             time_index: TimeIndex::empty(file(FileKind::TimeIndex), base_offset),
             transaction_index: TransactionIndex::empty(file(FileKind::TransactionIndex)),
-            end: Published::new(base_offset, 0),
-            max_timestamp: Published::new(-1, base_offset),
+            end: AtomicPair::new(base_offset, 0),
+            max_timestamp: AtomicPair::new(-1, base_offset),
             found_max_timestamp: OnceLock::new(),
-            checked: Checked::nothing_of(0),
+            checked: CheckedRanges::nothing_of(0),
             is_ready_for_appends: AtomicBool::new(true),
         }
     }
 
     /// The segment in existing files, of which the first `size` bytes hold batches up to `next_offset`.
     pub(crate) fn existing(
-        home: &Arc<Home>,
+        home: &Arc<PartitionDir>,
         base_offset: i64,
         SegmentEnd { next_offset, size }: SegmentEnd,
         largest: Option<TimestampOffset>,
@@ -111,10 +111,10 @@ impl Segment {
             offset_index: OffsetIndex::existing(file(FileKind::OffsetIndex), base_offset),
             time_index: TimeIndex::existing(file(FileKind::TimeIndex), base_offset),
             transaction_index: TransactionIndex::existing(file(FileKind::TransactionIndex)),
-            end: Published::new(next_offset, size as i64),
-            max_timestamp: Published::new(largest.timestamp, largest.offset),
+            end: AtomicPair::new(next_offset, size as i64),
+            max_timestamp: AtomicPair::new(largest.timestamp, largest.offset),
             found_max_timestamp: OnceLock::new(),
-            checked: Checked::nothing_of(size),
+            checked: CheckedRanges::nothing_of(size),
             is_ready_for_appends: AtomicBool::new(size == 0),
         }
     }

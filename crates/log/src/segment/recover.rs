@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use super::Segment;
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::index::TimestampOffset;
 use crate::scan::{BatchEntry, Batches, ScanError};
 
 /// A batch from which recovery verifies a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecoveryStart {
-    /// Where it begins in the file.
+    /// Its position in the file.
     pub(crate) position: u64,
     /// Its first offset.
     pub(crate) offset: i64,
@@ -20,35 +20,35 @@ pub(crate) struct RecoveryStart {
     indexed_to: i64,
 }
 
-/// What recovery has verified so far.
-struct Kept {
+/// The part of a segment that recovery has verified so far.
+struct ValidPrefix {
     size: u64,
     next_offset: i64,
     largest: TimestampOffset,
-    /// Where the last index entry points to.
+    /// The position that the last index entry points to.
     indexed_at: u64,
 }
 
 /// The batches that recovery has verified. The file is as it was until [`Segment::finish_recovery`].
-pub(crate) struct Verified {
-    kept: Kept,
+pub(crate) struct VerifiedBatches {
+    kept: ValidPrefix,
     has_indexes: bool,
     /// The last batch, and the offset behind the one before it.
     pub(crate) last: Option<(i64, BatchEntry)>,
     /// The bytes behind the batches.
     pub(crate) bad_bytes: u64,
-    /// What is wrong with those.
+    /// The reason why those bytes are invalid.
     pub(crate) reason: Option<String>,
 }
 
-impl Verified {
+impl VerifiedBatches {
     pub(crate) fn next_offset(&self) -> i64 {
         self.kept.next_offset
     }
 }
 
 impl Segment {
-    /// Where recovery must begin for everything from `offset` on to be verified.
+    /// Returns the batch at which recovery must start to verify everything from `offset` on.
     ///
     /// Below the recovery point the log is on the device, so the indexes may be believed if they are in order
     /// and the batch that they name is really there. Otherwise the whole segment is verified.
@@ -97,10 +97,10 @@ impl Segment {
         start: RecoveryStart,
         index_interval_bytes: Option<u64>,
         mut visit: impl FnMut(&BatchEntry, &[u8]) -> Result<(), StorageError>,
-    ) -> Result<Verified, StorageError> {
+    ) -> Result<VerifiedBatches, StorageError> {
         self.cut_indexes(start)?;
         let file_size = self.log.size()?;
-        let mut kept = Kept {
+        let mut kept = ValidPrefix {
             size: start.position,
             next_offset: start.offset,
             // The time index may end before the offset index: each writes its entries when it has many.
@@ -135,7 +135,7 @@ impl Segment {
             }
         }
 
-        Ok(Verified {
+        Ok(VerifiedBatches {
             bad_bytes: file_size.saturating_sub(kept.size),
             kept,
             has_indexes: index_interval_bytes.is_some(),
@@ -144,7 +144,7 @@ impl Segment {
         })
     }
 
-    fn out_of_order(&self, batch: &BatchEntry, kept: &Kept) -> Option<String> {
+    fn out_of_order(&self, batch: &BatchEntry, kept: &ValidPrefix) -> Option<String> {
         let is_far = batch.last_offset - self.base_offset > i64::from(i32::MAX);
         (batch.base_offset < kept.next_offset || is_far).then(|| {
             let position = batch.position;
@@ -156,7 +156,7 @@ impl Segment {
         })
     }
 
-    fn keep(&self, batch: &BatchEntry, kept: &mut Kept, index_interval_bytes: u64) {
+    fn keep(&self, batch: &BatchEntry, kept: &mut ValidPrefix, index_interval_bytes: u64) {
         if batch.max_timestamp > kept.largest.timestamp {
             kept.largest = TimestampOffset {
                 timestamp: batch.max_timestamp,
@@ -199,7 +199,7 @@ impl Segment {
 
     /// Returns this segment without its offset and time index. The next start notices that and
     /// rebuilds both.
-    pub(crate) fn without_indexes(&self, home: &Arc<Home>) -> Result<Self, StorageError> {
+    pub(crate) fn without_indexes(&self, home: &Arc<PartitionDir>) -> Result<Self, StorageError> {
         self.remove_indexes()?;
         let largest = self.largest_timestamp_in(self.size())?;
         Ok(Self::existing(
@@ -238,11 +238,11 @@ impl Segment {
     }
 
     /// Truncates the file behind the verified batches, and gives the indexes their final form.
-    pub(crate) fn finish_recovery(&self, verified: Verified) -> Result<(), StorageError> {
-        let Verified {
+    pub(crate) fn finish_recovery(&self, verified: VerifiedBatches) -> Result<(), StorageError> {
+        let VerifiedBatches {
             kept, has_indexes, ..
         } = verified;
-        let Kept {
+        let ValidPrefix {
             size,
             next_offset,
             largest,

@@ -10,12 +10,12 @@ use super::survey::{Run, Survey};
 use super::{Segment, SegmentWriter};
 use crate::config::LogConfig;
 use crate::error::StorageError;
-use crate::files::{Home, Stage};
-use crate::forgiving::Forgiving;
+use crate::files::{PartitionDir, Stage};
+use crate::forgiving::ZeroFillingFile;
 use crate::index::AbortedTransaction;
 use crate::scan::Batches;
 
-/// Where a batch has its leader epoch, which its CRC leaves out.
+/// The position of the leader epoch in a batch. The CRC does not cover it.
 const LEADER_EPOCH_AT: usize = 12;
 
 /// Durable segments that are not part of their log yet. Their files are removed unless they are installed.
@@ -26,7 +26,7 @@ impl Replacements {
     /// Adds an empty segment, in place of the files that an interrupted attempt has left.
     pub(crate) fn add(
         &mut self,
-        home: &Arc<Home>,
+        home: &Arc<PartitionDir>,
         base_offset: i64,
     ) -> Result<Arc<Segment>, StorageError> {
         let segment = Arc::new(Segment::empty_at_stage(home, base_offset, Stage::Cleaned));
@@ -41,7 +41,7 @@ impl Replacements {
     }
 
     /// Makes the replacement certain: after a crash from here on, the next start finishes it.
-    pub(crate) fn commit(&self, home: &Home) -> Result<(), StorageError> {
+    pub(crate) fn commit(&self, home: &PartitionDir) -> Result<(), StorageError> {
         // A start discards all segments from the lowest unfinished one on, so the lowest comes last.
         for segment in self.0.iter().rev() {
             segment.change_stage(Stage::Swap)?;
@@ -78,7 +78,7 @@ impl Segment {
     /// `aborted` transactions.
     pub(crate) fn salvage(
         &self,
-        home: &Arc<Home>,
+        home: &Arc<PartitionDir>,
         survey: &Survey,
         aborted: &[AbortedTransaction],
         config: &Arc<LogConfig>,
@@ -129,7 +129,7 @@ impl Segment {
         }
 
         let handle = self.handle()?;
-        let file = Forgiving::new(&*handle);
+        let file = ZeroFillingFile::new(&*handle);
         let mut batches = Batches::new(&file, run.bytes.start, run.bytes.end);
         while let Some((batch, bytes)) = batches.next_batch().map_err(|e| self.scan_error(e))? {
             let wrong = survey

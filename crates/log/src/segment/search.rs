@@ -44,7 +44,8 @@ impl Segment {
         }
     }
 
-    /// Where the search for an offset begins, among the first `size` bytes: the index's nearest entry.
+    /// Returns the position of the nearest index entry within the first `size` bytes, where the
+    /// search for an offset starts.
     pub(crate) fn indexed_position(&self, offset: i64, size: u64) -> Result<u64, StorageError> {
         let entry = self.index_entry(offset, size)?;
         Ok(entry.map_or(0, |entry| entry.position))

@@ -13,13 +13,13 @@ use crate::bounds::{RECOVERY_READ_BYTES, SCAN_BYTES, SECTOR_BYTES};
 use crate::checkpoint::PARTITION_METADATA_FILE;
 use crate::disk::{self, File};
 use crate::error::StorageError;
-use crate::files::Home;
-use crate::forgiving::Forgiving;
+use crate::files::PartitionDir;
+use crate::forgiving::ZeroFillingFile;
 use crate::index::read_offset_index;
 use crate::scan::{BatchEntry, Batches, Headers, ScanError};
 
-/// What is known of a segment from outside.
-pub(crate) struct Surroundings<'a> {
+/// The facts about a segment that come from outside its file.
+pub(crate) struct SegmentContext<'a> {
     /// The offset at which the next segment begins. `None` for the last segment of a log whose end is unknown.
     pub(crate) end_offset: Option<i64>,
     /// The leader epoch of the last batch before the segment.
@@ -32,7 +32,7 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) is_misplaced: &'a dyn Fn(i64, &BatchEntry) -> bool,
 }
 
-/// What a segment's file holds.
+/// The contents found in a segment's file.
 #[derive(Debug)]
 pub(crate) struct Survey {
     /// The stretches of intact batches. The first has the segment's base offset, and may be empty.
@@ -48,7 +48,7 @@ pub(crate) struct Survey {
 pub(crate) struct Run {
     pub(crate) offsets: Range<i64>,
     pub(crate) bytes: Range<u64>,
-    /// What is wrong with the bytes that follow.
+    /// The reason why the following bytes are invalid.
     pub(crate) damage: Option<String>,
 }
 
@@ -82,8 +82,8 @@ impl Segment {
     /// If the disk fails as a whole, since that says nothing about this segment.
     pub(crate) fn survey(
         &self,
-        home: &Home,
-        around: &Surroundings<'_>,
+        home: &PartitionDir,
+        around: &SegmentContext<'_>,
     ) -> Result<Survey, StorageError> {
         let mut walk = Walk::new(self.base_offset, around);
         let size = self.size().min(self.log.size()?);
@@ -91,7 +91,7 @@ impl Segment {
         let mut has_unreadable = false;
         if size > 0 {
             let handle = self.handle()?;
-            let file = Forgiving::new(&*handle);
+            let file = ZeroFillingFile::new(&*handle);
             self.walk(&file, size, &mut walk)?;
             has_unreadable = file.has_forgiven();
             if has_unreadable {
@@ -111,7 +111,7 @@ impl Segment {
 
     fn walk(
         &self,
-        file: &Forgiving<'_>,
+        file: &ZeroFillingFile<'_>,
         size: u64,
         walk: &mut Walk<'_>,
     ) -> Result<(), StorageError> {
@@ -226,7 +226,7 @@ fn end_of_chain(file: &dyn File, bytes: Range<u64>, anchors: &[u64]) -> Option<u
 }
 
 /// Fails if another file of the folder cannot be read either.
-fn check_disk(home: &Home) -> Result<(), StorageError> {
+fn check_disk(home: &PartitionDir) -> Result<(), StorageError> {
     let path = home.join(PARTITION_METADATA_FILE);
     let read = home.on("probe the disk with", &path, |disk| {
         disk::read_file(disk, &path, SCAN_BYTES as u64)
@@ -240,7 +240,7 @@ fn check_disk(home: &Home) -> Result<(), StorageError> {
 /// Sorts batches with a right CRC into runs. It holds each one back until it has seen the next, because only that
 /// shows whether a base offset is too high.
 struct Walk<'a> {
-    around: &'a Surroundings<'a>,
+    around: &'a SegmentContext<'a>,
     finished: Vec<Run>,
     run: Run,
     held: Option<BatchEntry>,
@@ -254,7 +254,7 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    fn new(base_offset: i64, around: &'a Surroundings<'a>) -> Self {
+    fn new(base_offset: i64, around: &'a SegmentContext<'a>) -> Self {
         Self {
             around,
             finished: Vec::new(),
@@ -414,7 +414,8 @@ impl<'a> Walk<'a> {
             .collect();
         let of_neighbours = match flipped[..] {
             [only] if earlier.is_some() && later.is_some() => Some(only),
-            _ => earlier.filter(|_| earlier == later),
+            _ if earlier == later => earlier,
+            _ => None,
         };
         known.filter(fits).or(of_neighbours)
     }

@@ -12,14 +12,14 @@ use super::{Segment, SegmentEnd};
 use crate::bounds::SHORTENING_COPY_BYTES;
 use crate::disk::{self, Access};
 use crate::error::{SYNC, StorageError};
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::index::TimestampOffset;
 use klamm_layout::names::{FileKind, SHORTENED_SUFFIX, file_name};
 
 /// A durable copy of the part of a log file that a truncation keeps. It is removed when dropped unused.
 #[derive(Debug)]
 pub(crate) struct ShortenedCopy {
-    home: Arc<Home>,
+    home: Arc<PartitionDir>,
     segment_id: u64,
     /// The offset of the truncation.
     offset: i64,
@@ -45,7 +45,7 @@ impl Segment {
     /// is cut off. The segment stays as it is, also after an error.
     pub(crate) fn copy_below(
         &self,
-        home: &Arc<Home>,
+        home: &Arc<PartitionDir>,
         offset: i64,
     ) -> Result<Option<ShortenedCopy>, StorageError> {
         if self.size() == 0 {

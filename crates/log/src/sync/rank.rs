@@ -31,7 +31,7 @@ ranks! {
     PartitionSettings,
     /// A partition's leader machine, and a follower's changes to its log.
     PartitionRole,
-    /// What a follower does about a hole in its log.
+    /// A follower's policy for a hole in its log.
     GapPolicy,
     /// The reopening of a deleted topic's log.
     Undelete,

@@ -16,7 +16,7 @@ use crate::voters::{ReplicaKey, VoterEndpoint, VoterNode};
 pub struct AddVoter {
     /// Which replica.
     pub key: ReplicaKey,
-    /// Where it listens.
+    /// Its listener addresses.
     pub endpoints: Vec<VoterEndpoint>,
     /// Whether the answer waits until the change is committed.
     pub ack_when_committed: bool,

@@ -19,7 +19,7 @@ pub struct SnapshotRequest {
     pub epoch: i32,
     /// Which snapshot.
     pub id: SnapshotId,
-    /// Where in the file the piece begins.
+    /// The piece's start position in the file.
     pub position: i64,
     /// The maximum size of the piece.
     pub max_bytes: i32,
@@ -79,7 +79,7 @@ pub struct SnapshotPiece {
     pub id: SnapshotId,
     /// The size of the whole file.
     pub size: i64,
-    /// Where in the file the piece begins.
+    /// The piece's start position in the file.
     pub position: i64,
     /// The size of the piece: at least 1 byte, unless there is an error.
     pub length: usize,

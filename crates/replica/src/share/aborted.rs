@@ -9,7 +9,7 @@ pub struct LogBatch {
     pub base_offset: i64,
     /// Its last offset.
     pub last_offset: i64,
-    /// Where it lies in the bytes that were read.
+    /// Its position in the bytes that were read.
     pub position: usize,
     /// The producer, if the batch belongs to a transaction.
     pub transactional_producer: Option<i64>,

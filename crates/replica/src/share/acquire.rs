@@ -23,7 +23,7 @@ pub enum AcquireMode {
     RecordLimit,
 }
 
-/// What a member asks for.
+/// A member's request to acquire records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Acquisition<'m> {
     /// The member.
@@ -36,7 +36,7 @@ pub struct Acquisition<'m> {
     pub records_max: i64,
 }
 
-/// What was read from the log.
+/// The batches that were read from the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchedBatches<'b> {
     /// The offset from which on the log was read.
@@ -57,7 +57,7 @@ pub struct AcquiredRecords {
 }
 
 /// An acquisition in progress.
-struct Taking<'a> {
+struct PendingAcquisition<'a> {
     acquisition: &'a Acquisition<'a>,
     batches: &'a [LogBatch],
     holder: Holder,
@@ -91,7 +91,7 @@ impl SharePartition {
 
         let lock_deadline_ms = now_ms + self.settings.record_lock_duration_ms;
         let member_id: Arc<str> = acquisition.member_id.into();
-        let mut taking = Taking {
+        let mut taking = PendingAcquisition {
             acquisition,
             batches: fetched.batches,
             holder: Holder {
@@ -145,7 +145,7 @@ impl SharePartition {
 
     /// Acquires records that were delivered before and released. Returns false if no new records
     /// may follow them.
-    fn take_available(&mut self, taking: &mut Taking<'_>, from: i64) -> bool {
+    fn take_available(&mut self, taking: &mut PendingAcquisition<'_>, from: i64) -> bool {
         let careful = self.careful_delivery();
         let limit = self.settings.delivery_count_limit;
         let mut at = from.max(self.start_offset);
@@ -200,7 +200,7 @@ impl SharePartition {
     }
 
     /// Acquires records that were never delivered.
-    fn take_new(&mut self, taking: &mut Taking<'_>) {
+    fn take_new(&mut self, taking: &mut PendingAcquisition<'_>) {
         let Some(batch) = taking
             .batches
             .iter()
@@ -283,7 +283,7 @@ impl SharePartition {
     }
 }
 
-impl Taking<'_> {
+impl PendingAcquisition<'_> {
     /// The last offset to acquire of `first..=last` within the room that is left.
     fn end(&self, first: i64, last: i64) -> i64 {
         if last - first < self.room {

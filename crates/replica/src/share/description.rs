@@ -68,7 +68,11 @@ impl DescribedRange {
 
         // A change that is not stored yet may be undone, and its member then holds the records again.
         let is_provisional = run.write.is_some();
-        let until_ms = run.waits_until_ms.filter(|_| !is_provisional);
+        let until_ms = if is_provisional {
+            None
+        } else {
+            run.waits_until_ms
+        };
         Self {
             first_offset,
             last_offset: run.last,

@@ -55,10 +55,12 @@ impl Run {
 
     /// `None` unless a member holds the records.
     pub(super) fn lock_deadline_ms(&self) -> Option<i64> {
-        self.holder
-            .as_ref()
-            .filter(|_| self.is_acquired())
-            .map(|holder| holder.lock_deadline_ms)
+        let holder = self.holder.as_ref()?;
+        if self.is_acquired() {
+            Some(holder.lock_deadline_ms)
+        } else {
+            None
+        }
     }
 
     pub(super) fn is_held_by(&self, member_id: &str) -> bool {

@@ -26,7 +26,7 @@ use super::in_flight::{InFlight, Run};
 use super::record_state::RecordState;
 use super::writes::{Changes, DeadLetter, DeadLetterCause, PendingWrite, StateBatch, StateWrite};
 
-/// What an operator may set about the records of a group.
+/// The operator's settings for a share group's records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareRecordSettings {
     /// `share.delivery.count.limit`: how often a record is delivered.

@@ -1,6 +1,6 @@
 //! The states of a record in a share group.
 
-/// Where a record stands in a share group.
+/// The delivery state of a record in a share group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordState {
     /// To be delivered (again).

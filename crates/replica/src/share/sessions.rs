@@ -46,13 +46,13 @@ struct Session {
     /// The epoch that the next request must carry.
     next_epoch: i32,
     /// In the order in which they are served; a partition's place is in `places`.
-    partitions: BTreeMap<u64, Cached>,
+    partitions: BTreeMap<u64, CachedSharePartition>,
     places: BTreeMap<SessionPartition, u64>,
     next_place: u64,
 }
 
 #[derive(Debug)]
-struct Cached {
+struct CachedSharePartition {
     partition: SessionPartition,
     /// Whether the next answer names the partition, with records or without.
     is_due: bool,
@@ -228,7 +228,7 @@ impl Session {
                 place.insert(self.next_place);
                 self.partitions.insert(
                     self.next_place,
-                    Cached {
+                    CachedSharePartition {
                         partition: *partition,
                         is_due,
                     },

@@ -30,7 +30,7 @@ pub struct StateWrite {
     pub start_offset: i64,
     /// How many records from the start offset on are finished.
     pub delivery_complete_count: i32,
-    /// What has changed.
+    /// The ranges of records whose state has changed.
     pub batches: Vec<StateBatch>,
 }
 

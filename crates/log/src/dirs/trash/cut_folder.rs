@@ -10,7 +10,7 @@ use crate::dirs::folders::remove_folder;
 use crate::disk::{self, Access, Disk, File};
 use crate::error::StorageError;
 use crate::files::trash::{CutCause, CutDescription, kept_path};
-use crate::forgiving::Forgiving;
+use crate::forgiving::ZeroFillingFile;
 use crate::log::Log;
 use crate::scan::{BatchEntry, Headers};
 
@@ -47,7 +47,7 @@ impl CutFolder {
         let copied = match cut.cause {
             CutCause::Truncation => self.copy_first_bytes(disk, &*segment, &temporary),
             CutCause::Damage { .. } => {
-                self.copy_first_bytes(disk, &Forgiving::new(&*segment), &temporary)
+                self.copy_first_bytes(disk, &ZeroFillingFile::new(&*segment), &temporary)
             }
         };
         copied
@@ -158,7 +158,7 @@ impl CutFolder {
 struct LogBatches<'a> {
     log: &'a Log,
     is_stopping: &'a dyn Fn() -> bool,
-    /// Where the next read begins.
+    /// The offset of the next read.
     next_offset: i64,
     buffered: std::vec::IntoIter<BatchEntry>,
 }

@@ -1,4 +1,4 @@
-//! What the trash keeps so that a deleted topic can come back.
+//! The data that the trash keeps so that a topic can be undeleted.
 //!
 //! The file `.klamm-deleted-ID` in a log directory holds the topic's description. It is not synced:
 //! a deletion must not wait for the disk, and the checksum reveals a loss.

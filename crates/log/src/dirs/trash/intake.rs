@@ -10,7 +10,7 @@ use klamm_layout::names::{FolderKind, TopicPartition, folder_name};
 
 use super::expiry::Expiry;
 use super::undelete::store_offsets;
-use super::{Expiring, FolderKey, Trash};
+use super::{ExpiringFolder, FolderKey, Trash};
 use crate::dirs::namesakes::adds_nothing;
 use crate::dirs::{FailedReplica, LogDirectory, Replica};
 use crate::disk;
@@ -122,7 +122,8 @@ impl Trash {
         }
 
         let key = FolderKey::new(replica.topic_id, expiry, partition.partition, path);
-        let folder = Expiring::new(&replica.directory, expiry, Some(Arc::clone(&replica.log)));
+        let folder =
+            ExpiringFolder::new(&replica.directory, expiry, Some(Arc::clone(&replica.log)));
         self.contents.lock().folders.insert(key, folder);
         Ok(())
     }
@@ -140,7 +141,7 @@ impl Trash {
         )?;
 
         let key = FolderKey::new(failed.topic_id, expiry, partition.partition, path);
-        let folder = Expiring::new(&failed.directory, expiry, None);
+        let folder = ExpiringFolder::new(&failed.directory, expiry, None);
         self.contents.lock().folders.insert(key, folder);
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use klamm_layout::names::{FolderKind, KEPT_SUFFIX, TopicPartition, parse_folder_name};
 use klamm_protocol::Uuid;
 
-use super::{Expiring, Trash};
+use super::{ExpiringFolder, Trash};
 use crate::bounds::REASON_BYTES_MAX;
 use crate::disk;
 use crate::error::StorageError;
@@ -29,7 +29,7 @@ pub enum TrashKind {
 /// A folder in the trash.
 #[derive(Clone, Debug)]
 pub struct TrashedFolder {
-    /// Where it is.
+    /// The folder's path.
     pub path: PathBuf,
     /// The partition in its name, which cuts a long topic short.
     pub partition: TopicPartition,
@@ -76,7 +76,7 @@ impl Trash {
         includes_expiring: bool,
         count_max: usize,
     ) -> Result<TrashListing, StorageError> {
-        let mut found: Vec<(PathBuf, Option<Expiring>)> = Vec::new();
+        let mut found: Vec<(PathBuf, Option<ExpiringFolder>)> = Vec::new();
         for directory in self.directories.online() {
             for name in self
                 .directories
@@ -105,7 +105,11 @@ impl Trash {
 
     /// Describes a `-delete` folder, or a `-stray` folder if `expiring` is `None`. Returns `None` if the folder has
     /// gone meanwhile.
-    fn describe_trashed(&self, path: PathBuf, expiring: Option<Expiring>) -> Option<TrashedFolder> {
+    fn describe_trashed(
+        &self,
+        path: PathBuf,
+        expiring: Option<ExpiringFolder>,
+    ) -> Option<TrashedFolder> {
         let (partition, _) = parse_folder_name(path.file_name()?.to_str()?)?;
         let modified_ms = self.disk.metadata(&path).ok()?.modified_ms;
         let entries = self.disk.list(&path).unwrap_or_default();
@@ -128,13 +132,13 @@ impl Trash {
         };
 
         match expiring {
-            Some(Expiring {
+            Some(ExpiringFolder {
                 error: Some(error), ..
             }) => {
                 folder.kind = TrashKind::Stuck;
                 folder.reason = error.to_string();
             }
-            Some(Expiring {
+            Some(ExpiringFolder {
                 expiry,
                 correction,
                 is_wanted,

@@ -57,7 +57,7 @@ pub struct Trash {
 
 #[derive(Debug, Default)]
 struct TrashContents {
-    folders: BTreeMap<FolderKey, Expiring>,
+    folders: BTreeMap<FolderKey, ExpiringFolder>,
     topics: BTreeMap<Uuid, KeptTopic>,
     /// The topics that are being undeleted, each with the time until which nothing of it goes.
     holds: BTreeMap<Uuid, i64>,
@@ -76,7 +76,7 @@ struct FolderKey {
 
 /// A `-delete` folder.
 #[derive(Clone, Debug)]
-struct Expiring {
+struct ExpiringFolder {
     directory: Arc<LogDirectory>,
     expiry: Expiry,
     correction: ClockCorrection,
@@ -104,7 +104,11 @@ pub enum TrashError {
 
 impl FolderKey {
     fn new(topic_id: Option<Uuid>, expiry: Expiry, index: i32, path: PathBuf) -> Self {
-        let topic_id = topic_id.filter(|_| expiry.is_of_deleted_topic);
+        let topic_id = if expiry.is_of_deleted_topic {
+            topic_id
+        } else {
+            None
+        };
         Self {
             topic_id: topic_id.unwrap_or(Uuid::ZERO),
             index,
@@ -113,7 +117,7 @@ impl FolderKey {
     }
 }
 
-impl Expiring {
+impl ExpiringFolder {
     fn new(directory: &Arc<LogDirectory>, expiry: Expiry, log: Option<Arc<Log>>) -> Self {
         Self {
             directory: Arc::clone(directory),
@@ -161,7 +165,7 @@ impl TrashContents {
         &self,
         topic_id: Uuid,
         index: i32,
-    ) -> impl Iterator<Item = (&FolderKey, &Expiring)> {
+    ) -> impl Iterator<Item = (&FolderKey, &ExpiringFolder)> {
         let first = FolderKey {
             topic_id,
             index,
@@ -173,7 +177,7 @@ impl TrashContents {
     }
 
     /// Returns the folders that may go now if `is_meant`, the first to expire first.
-    fn removable(&self, now_ms: i64, is_meant: impl Fn(&Expiring) -> bool) -> Vec<FolderKey> {
+    fn removable(&self, now_ms: i64, is_meant: impl Fn(&ExpiringFolder) -> bool) -> Vec<FolderKey> {
         let mut found: Vec<_> = self
             .folders
             .iter()
@@ -224,7 +228,7 @@ impl Trash {
         };
 
         let key = FolderKey::new(topic_id, expiry, index, path);
-        let folder = Expiring::new(directory, expiry, None);
+        let folder = ExpiringFolder::new(directory, expiry, None);
         self.contents.lock().folders.insert(key, folder);
     }
 
@@ -234,7 +238,7 @@ impl Trash {
     /// Only for segments. A folder that cannot be removed is logged once, listed, and tried again.
     pub fn remove_deleted(&self, now_ms: i64) -> Result<(), StorageError> {
         self.contents.lock().clamp_future_times(now_ms);
-        let is_due = |folder: &Expiring| folder.expires_ms() <= now_ms;
+        let is_due = |folder: &ExpiringFolder| folder.expires_ms() <= now_ms;
         let due = self.contents.lock().removable(now_ms, is_due);
         // Kept segments go first. After a crash, nothing else would prove that their topic is deleted.
         let _ = self
@@ -267,8 +271,9 @@ impl Trash {
             return 0;
         }
 
-        let is_here =
-            |folder: &Expiring| Arc::ptr_eq(&folder.directory, directory) && folder.error.is_none();
+        let is_here = |folder: &ExpiringFolder| {
+            Arc::ptr_eq(&folder.directory, directory) && folder.error.is_none()
+        };
         let keys = self.contents.lock().removable(now_ms, is_here);
 
         let mut removed = 0;

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use klamm_layout::names::{FolderKind, TopicPartition, folder_name};
 use klamm_protocol::Uuid;
 
-use super::{Expiring, FolderKey, Trash};
+use super::{ExpiringFolder, FolderKey, Trash};
 use crate::checkpoint::{OffsetTable, summed};
 use crate::config::LogConfig;
 use crate::dirs::{Claim, CreateError, Replica};
@@ -141,7 +141,7 @@ impl Trash {
     }
 
     /// Returns a partition's folder from the latest deletion of its topic.
-    fn deleted_replica(&self, topic_id: Uuid, index: i32) -> Option<(FolderKey, Expiring)> {
+    fn deleted_replica(&self, topic_id: Uuid, index: i32) -> Option<(FolderKey, ExpiringFolder)> {
         let contents = self.contents.lock();
         let (key, folder) = contents
             .replicas_from(topic_id, index)
@@ -154,7 +154,7 @@ impl Trash {
     fn reopen(
         &self,
         key: &FolderKey,
-        folder: &Expiring,
+        folder: &ExpiringFolder,
         config: &Arc<LogConfig>,
         now_ms: i64,
     ) -> Result<Arc<Log>, StorageError> {

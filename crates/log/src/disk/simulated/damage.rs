@@ -1,4 +1,5 @@
-//! What a device, or a person, does to files behind the program's back. No fault applies to it, and it is durable.
+//! External damage to files, by a device or an operator. Injected faults do not apply to it, and it
+//! is durable.
 
 use std::collections::BTreeMap;
 use std::io;

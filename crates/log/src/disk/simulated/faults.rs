@@ -36,7 +36,7 @@ pub struct Fault {
     pub after: u64,
     /// How many of them fail then; `u64::MAX` for all.
     pub times: u64,
-    /// What they fail with.
+    /// The error that they fail with.
     pub error: io::ErrorKind,
 }
 

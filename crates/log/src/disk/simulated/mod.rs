@@ -1,6 +1,6 @@
 //! A disk in memory whose failures follow from a seed.
 //!
-//! What it does to a careless program:
+//! It simulates these failures:
 //! - a power loss forgets each unsynced block and each unsynced name with even odds, and cuts a write in two
 //!   at a block's edge;
 //! - [`SimulatedDisk::crash_after`] stops the machine in the middle of an operation: that one is done in
@@ -57,11 +57,11 @@ pub struct Options {
     pub capacity_bytes: u64,
     /// How many files may be open at once, locks included.
     pub open_files_max: u64,
-    /// What is written or lost at once, in bytes.
+    /// The size in bytes of the unit that is written or lost atomically.
     pub block_bytes: usize,
-    /// What each operation costs in microseconds of counted time.
+    /// The simulated duration of each operation, in microseconds.
     pub operation_us: u64,
-    /// What a sync costs in microseconds of counted time.
+    /// The simulated duration of a sync, in microseconds.
     pub sync_us: u64,
 }
 

@@ -105,7 +105,7 @@ impl Cleaner<'_> {
         })
     }
 
-    /// Where the first segment begins that has a record within `min.compaction.lag.ms`.
+    /// Returns the start of the first segment with a record newer than `min.compaction.lag.ms`.
     fn first_lagging(&self, dirty: &[Arc<Segment>], now_ms: i64) -> Result<i64, StorageError> {
         let lag_ms = self.log.config().min_compaction_lag_ms;
         if lag_ms > 0 {

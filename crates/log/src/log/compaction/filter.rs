@@ -13,7 +13,7 @@ use crate::log::Generation;
 use crate::producers::ProducerState;
 use crate::unpacking::unpack;
 
-/// What decides whether a record stays.
+/// The criteria for keeping a record.
 pub(super) struct Retention<'a> {
     pub(super) map: &'a OffsetMap,
     /// The producers that are remembered.
@@ -29,9 +29,9 @@ pub(super) struct Retention<'a> {
     pub(super) now_ms: i64,
 }
 
-/// What is left of a batch.
+/// The remainder of a batch after filtering.
 #[derive(Debug)]
-pub(super) enum Filtered {
+pub(super) enum FilteredBatch {
     Nothing,
     /// All of it, as it is.
     Original,
@@ -41,7 +41,7 @@ pub(super) enum Filtered {
     },
 }
 
-/// What a look at the records shows.
+/// The findings of a pass over the records.
 #[derive(Default)]
 struct Survey {
     /// Whether each record stays, in their order.
@@ -57,7 +57,7 @@ impl Retention<'_> {
         &self,
         batch: &AnyBatch<'_>,
         is_obsolete: bool,
-    ) -> Result<Filtered, RecordError> {
+    ) -> Result<FilteredBatch, RecordError> {
         unpack(|limits| match batch {
             AnyBatch::V2(batch) => self.filter_batch(batch, is_obsolete, limits),
             AnyBatch::Legacy(batch) => self.filter_legacy(batch, limits),
@@ -69,7 +69,7 @@ impl Retention<'_> {
         batch: &Batch<'_>,
         is_obsolete: bool,
         limits: DecompressLimits,
-    ) -> Result<Filtered, RecordError> {
+    ) -> Result<FilteredBatch, RecordError> {
         let header = batch.header();
         let is_control = header.attributes.is_control();
         let horizon_ms = header.delete_horizon_ms();
@@ -101,7 +101,7 @@ impl Retention<'_> {
             return Ok(if keeps_header {
                 rewritten(BatchBuilder::rewriting(header))
             } else {
-                Filtered::Nothing
+                FilteredBatch::Nothing
             });
         }
 
@@ -114,11 +114,11 @@ impl Retention<'_> {
             return Ok(if keeps_header {
                 rewritten(BatchBuilder::rewriting(header))
             } else {
-                Filtered::Nothing
+                FilteredBatch::Nothing
             });
         }
         if !survey.stays.contains(&false) && !needs_horizon {
-            return Ok(Filtered::Original);
+            return Ok(FilteredBatch::Original);
         }
 
         let mut builder = BatchBuilder::rewriting(header);
@@ -136,11 +136,11 @@ impl Retention<'_> {
         &self,
         batch: &LegacyBatch<'_>,
         limits: DecompressLimits,
-    ) -> Result<Filtered, RecordError> {
+    ) -> Result<FilteredBatch, RecordError> {
         let stays = |record: &Record<'_>| self.stays(record, /* is_past */ false);
         let survey = survey(AnyBatch::Legacy(*batch), stays, limits)?;
         let Some(first_kept) = survey.first_kept else {
-            return Ok(Filtered::Nothing);
+            return Ok(FilteredBatch::Nothing);
         };
 
         let mut builder =
@@ -186,10 +186,10 @@ impl Retention<'_> {
     }
 }
 
-fn rewritten(builder: BatchBuilder) -> Filtered {
+fn rewritten(builder: BatchBuilder) -> FilteredBatch {
     let batch = builder.finish();
     let max_timestamp = batch.header().max_timestamp;
-    Filtered::Rewritten {
+    FilteredBatch::Rewritten {
         bytes: batch.into_bytes(),
         max_timestamp,
     }

@@ -49,7 +49,7 @@ use offset_map::OffsetMap;
 use round::Round;
 use transactions::Transactions;
 
-/// What a round of compaction did.
+/// The result of a compaction round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compacted {
     /// Records before it were met by this round or an earlier one.
@@ -77,16 +77,16 @@ pub enum CompactionError {
     Record {
         /// The batch's last offset.
         offset: i64,
-        /// What is wrong.
+        /// The underlying error.
         source: RecordError,
     },
 }
 
-/// What the cleaner remembers of a log between its rounds.
+/// The cleaner's state for a log, kept between rounds.
 #[derive(Debug)]
 pub(super) struct CompactionState {
     compacted_to: AtomicI64,
-    /// What made the latest round fail.
+    /// The damage that made the latest round fail.
     damage: Mutex<Option<Damage>>,
 }
 

@@ -26,7 +26,7 @@ type Slot = [u64; 3];
 
 /// A record's hashed key and its offset.
 #[derive(Clone, Copy)]
-pub(super) struct Keyed {
+pub(super) struct KeyOffset {
     hashes: [u64; 2],
     offset: i64,
 }
@@ -77,20 +77,20 @@ impl OffsetMap {
     }
 
     /// Returns a record as [`put_all`](Self::put_all) takes it.
-    pub(super) fn keyed(&self, key: &[u8], offset: i64) -> Keyed {
+    pub(super) fn keyed(&self, key: &[u8], offset: i64) -> KeyOffset {
         // The second hash is that of a longer message, so the key is read only once.
         let mut hasher = self.secret.build_hasher();
         hasher.write(key);
         let first = hasher.finish();
         hasher.write_u8(0);
-        Keyed {
+        KeyOffset {
             hashes: [first, hasher.finish()],
             offset,
         }
     }
 
     /// Notes records, which may have been noted before. False when there is no room for one of their keys.
-    pub(super) fn put_all(&mut self, records: &[Keyed]) -> bool {
+    pub(super) fn put_all(&mut self, records: &[KeyOffset]) -> bool {
         // These reads do not depend on each other, so the processor waits for all their slots at once.
         let touched = records
             .iter()
@@ -126,7 +126,7 @@ impl OffsetMap {
         self.end_offset
     }
 
-    fn put(&mut self, &Keyed { hashes, offset }: &Keyed) -> bool {
+    fn put(&mut self, &KeyOffset { hashes, offset }: &KeyOffset) -> bool {
         let at = self.find(hashes);
         let known = self.slots[at][2] as i64 - 1;
         if known < 0 {

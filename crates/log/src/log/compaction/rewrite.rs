@@ -6,7 +6,7 @@ use std::sync::Arc;
 use klamm_records::AnyBatch;
 
 use super::CompactionError;
-use super::filter::{Filtered, Retention};
+use super::filter::{FilteredBatch, Retention};
 use super::round::Round;
 use super::transactions::Transactions;
 use crate::files::Stage;
@@ -90,7 +90,7 @@ impl Cleaner<'_> {
                         }
                     })?;
 
-                if writer.is_none() && !matches!(filtered, Filtered::Original) {
+                if writer.is_none() && !matches!(filtered, FilteredBatch::Original) {
                     let writer = writer.insert(begin_writing()?);
                     copy_before(entry.position, segment, writer, round)?;
                 }
@@ -118,7 +118,7 @@ fn copy_before(
     round: &Round<'_>,
 ) -> Result<(), CompactionError> {
     let copied = round.walk(segment, 0..position, |_, batch| {
-        write(writer, &batch, &Filtered::Original, round).map(ControlFlow::Continue)
+        write(writer, &batch, &FilteredBatch::Original, round).map(ControlFlow::Continue)
     });
     copied.map(drop)
 }
@@ -128,7 +128,7 @@ fn filter(
     retention: &Retention<'_>,
     transactions: &mut Transactions,
     aborted: &mut Vec<AbortedTransaction>,
-) -> Result<Filtered, klamm_records::RecordError> {
+) -> Result<FilteredBatch, klamm_records::RecordError> {
     let is_obsolete = match batch {
         AnyBatch::V2(batch) if batch.header().attributes.is_control() => {
             let marker = transactions.meet_control_batch(batch)?;
@@ -145,13 +145,13 @@ fn filter(
 fn write(
     writer: &mut SegmentWriter<'_>,
     batch: &AnyBatch<'_>,
-    filtered: &Filtered,
+    filtered: &FilteredBatch,
     round: &Round<'_>,
 ) -> Result<(), CompactionError> {
     let (bytes, max_timestamp) = match filtered {
-        Filtered::Nothing => return Ok(()),
-        Filtered::Original => (batch.bytes(), batch.max_timestamp()),
-        Filtered::Rewritten {
+        FilteredBatch::Nothing => return Ok(()),
+        FilteredBatch::Original => (batch.bytes(), batch.max_timestamp()),
+        FilteredBatch::Rewritten {
             bytes,
             max_timestamp,
         } => (bytes.as_slice(), *max_timestamp),

@@ -13,7 +13,7 @@ use crate::log::Log;
 use crate::scan::{BatchEntry, Batches};
 use crate::segment::Segment;
 
-/// What a round of compaction may use.
+/// The resource limits of a compaction round.
 #[derive(Clone, Copy)]
 pub struct CleanerLimits<'a> {
     /// The memory for keys. What does not fit is left to the next round.

@@ -12,20 +12,20 @@ use crate::index::AbortedTransaction;
 pub(super) struct Transactions {
     /// Aborted ones that begin behind it, by their first offset.
     ahead: BTreeSet<(i64, i64, i64, i64)>,
-    aborted: BTreeMap<i64, Aborted>,
+    aborted: BTreeMap<i64, PendingAbort>,
     /// Producers with a batch of a transaction that was not aborted and whose marker did not come yet.
     committed: BTreeSet<i64>,
 }
 
 /// An aborted transaction whose marker did not come yet.
 #[derive(Debug)]
-struct Aborted {
+struct PendingAbort {
     entry: AbortedTransaction,
     /// Whether a batch of it was met: its marker is needed then.
     has_batches: bool,
 }
 
-/// What becomes of a control batch.
+/// The cleaner's decision about a control batch.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Marker {
     /// Nothing of its transaction is left: it may go when its time has come.
@@ -85,7 +85,7 @@ impl Transactions {
         Ok(match ControlType::of(&record) {
             Ok(ControlType::Commit) if self.committed.remove(&producer_id) => Marker::default(),
             Ok(ControlType::Abort) => match self.aborted.remove(&producer_id) {
-                Some(Aborted {
+                Some(PendingAbort {
                     entry,
                     has_batches: true,
                 }) => Marker {
@@ -117,7 +117,7 @@ impl Transactions {
                 last_offset,
                 last_stable_offset,
             };
-            self.aborted.entry(producer_id).or_insert(Aborted {
+            self.aborted.entry(producer_id).or_insert(PendingAbort {
                 entry,
                 has_batches: false,
             });

@@ -121,7 +121,8 @@ impl DamageTracker<'_> {
 
     /// Returns the end of the committed records that the log lacks, if that may not be stored.
     pub(crate) fn unsaved_short_end(&self) -> Option<i64> {
-        self.log.damage().short_end().filter(|_| self.is_unsaved())
+        let end = self.log.damage().short_end()?;
+        if self.is_unsaved() { Some(end) } else { None }
     }
 
     /// Turns the lost end of an only replica into a hole, which tiered storage may still fill.

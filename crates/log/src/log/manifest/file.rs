@@ -11,7 +11,7 @@ use super::{Manifest, format, legacy};
 use crate::checkpoint::{read_replaceable_text, summed};
 use crate::disk::{self, Access, Disk};
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::log::DamageList;
 
 const PREFIX: &str = ".klamm-manifest";
@@ -77,7 +77,7 @@ pub(in crate::log) struct ManifestFile {
 impl ManifestFile {
     /// Reads the manifest among `names`. Also returns whether it has an intact header.
     pub(in crate::log) fn read(
-        home: &Home,
+        home: &PartitionDir,
         names: &[String],
         repairs: &mut Vec<String>,
     ) -> Result<(Self, bool), StorageError> {
@@ -133,13 +133,16 @@ impl ManifestFile {
 
     /// Writes any changes. A list of segments is synced, because nothing else proves that a lost
     /// segment below the recovery point had records.
-    pub(in crate::log) fn save(&mut self, home: &Home) -> Result<(), StorageError> {
+    pub(in crate::log) fn save(&mut self, home: &PartitionDir) -> Result<(), StorageError> {
         self.write(home, /* sync */ !self.manifest.segments.is_empty())
     }
 
     /// Durably writes changes that the stored manifest contradicts. On a full disk it truncates the
     /// file to the part that is still true.
-    pub(in crate::log) fn save_withdrawal(&mut self, home: &Home) -> Result<(), StorageError> {
+    pub(in crate::log) fn save_withdrawal(
+        &mut self,
+        home: &PartitionDir,
+    ) -> Result<(), StorageError> {
         match self.write(home, /* sync */ true) {
             Err(error) if error.is_full() || error.is_shortage() => self.truncate(home),
             // An operator has removed the directory, and the manifest with it.
@@ -151,7 +154,7 @@ impl ManifestFile {
     /// Renames the file, or creates an empty one. Call it before segments below the offset are deleted.
     pub(in crate::log) fn set_first_segment(
         &mut self,
-        home: &Home,
+        home: &PartitionDir,
         first_segment: Option<i64>,
     ) -> Result<(), StorageError> {
         if first_segment == self.manifest.first_segment {
@@ -197,7 +200,7 @@ impl ManifestFile {
         Some(file)
     }
 
-    pub(super) fn write(&mut self, home: &Home, sync: bool) -> Result<(), StorageError> {
+    pub(super) fn write(&mut self, home: &PartitionDir, sync: bool) -> Result<(), StorageError> {
         if self.is_unsaved {
             self.replace(home, sync || self.manifest.is_irreplaceable())?;
             self.is_unsaved = false;
@@ -209,7 +212,7 @@ impl ManifestFile {
         Ok(())
     }
 
-    fn replace(&self, home: &Home, sync: bool) -> Result<(), StorageError> {
+    fn replace(&self, home: &PartitionDir, sync: bool) -> Result<(), StorageError> {
         let text = format::encode(&self.manifest);
         let temporary = home.join(TEMPORARY_NAME);
         let path = home.join(&file_name(self.manifest.first_segment));
@@ -220,7 +223,7 @@ impl ManifestFile {
         })
     }
 
-    fn truncate(&self, home: &Home) -> Result<(), StorageError> {
+    fn truncate(&self, home: &PartitionDir) -> Result<(), StorageError> {
         let path = home.join(&file_name(self.manifest.first_segment));
         let Some(text) = read_text(home.disk(), &path)? else {
             return Ok(());

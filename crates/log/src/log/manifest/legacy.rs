@@ -9,7 +9,7 @@ use super::{Manifest, SegmentEntry};
 use crate::checkpoint::summed;
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::index::{TimestampOffset, TransactionSeal};
 use crate::log::DamageList;
 
@@ -31,7 +31,7 @@ pub(in crate::log) struct MarkerFiles {
 impl MarkerFiles {
     /// Reads the marker files among `names`. `compacted_to` replaces a damaged purged offset.
     pub(in crate::log) fn read(
-        home: &Home,
+        home: &PartitionDir,
         names: &[String],
         compacted_to: i64,
     ) -> Result<Self, StorageError> {
@@ -76,7 +76,7 @@ pub(super) fn is_export(name: &str) -> bool {
 
 /// Removes the segment list, which becomes wrong with the log's next change.
 pub(in crate::log) fn remove_segment_list(
-    home: &Home,
+    home: &PartitionDir,
     names: &[String],
 ) -> Result<(), StorageError> {
     for name in names {
@@ -89,7 +89,7 @@ pub(in crate::log) fn remove_segment_list(
 }
 
 /// Removes the files that [`export`] or release 0.3.0 has written.
-pub(super) fn remove_exports(home: &Home) -> Result<(), StorageError> {
+pub(super) fn remove_exports(home: &PartitionDir) -> Result<(), StorageError> {
     home.name_changed();
     home.remove_file(DAMAGE_FILE)?;
     home.remove_file(PURGED_FILE)?;
@@ -99,7 +99,7 @@ pub(super) fn remove_exports(home: &Home) -> Result<(), StorageError> {
 
 /// Writes what release 0.3.0 could not derive from the checkpoints.
 pub(super) fn export(
-    home: &Home,
+    home: &PartitionDir,
     manifest: &Manifest,
     compacted_to: i64,
 ) -> Result<(), StorageError> {

@@ -11,7 +11,7 @@ use klamm_protocol::Writer;
 
 use super::{ManifestFile, SegmentEntry, legacy};
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::log::{DamageList, LockedState, Log};
 use crate::segment::Segment;
 use crate::sync::{Mutex, MutexGuard, rank};
@@ -58,7 +58,7 @@ impl ManifestStore {
     /// Stores the damaged ranges. The log must be locked.
     pub(in crate::log) fn save_damage(
         &self,
-        home: &Home,
+        home: &PartitionDir,
         damage: DamageList,
     ) -> Result<(), StorageError> {
         self.edit(|file| {

@@ -13,19 +13,19 @@ use super::plan::{Action, RecoveryPlan, SegmentPlan};
 use super::survey::LogSurvey;
 use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::index::AbortedTransaction;
 use crate::log::open::LogContents;
 use crate::log::producer_loader::{ProducerLoader, replay};
 use crate::log::snapshots::{self, Snapshots};
 use crate::log::{DamageKind, DamageList, LogOpening, RecoveryReport, Segments, Truncation};
 use crate::producers::{EndMarker, ProducerStates};
-use crate::segment::{RecoveryStart, Segment, SegmentEnd, Verified};
+use crate::segment::{RecoveryStart, Segment, SegmentEnd, VerifiedBatches};
 use crate::volume::has_room;
 
 /// Returns the log's state, with at least one segment.
 pub(super) fn apply(
-    home: &Arc<Home>,
+    home: &Arc<PartitionDir>,
     survey: &LogSurvey,
     plan: &RecoveryPlan,
     listing: &Listing,
@@ -46,7 +46,7 @@ pub(super) fn apply(
 }
 
 struct PlanExecutor<'a> {
-    home: &'a Arc<Home>,
+    home: &'a Arc<PartitionDir>,
     survey: &'a LogSurvey,
     opening: &'a LogOpening,
     plan: &'a RecoveryPlan,
@@ -59,7 +59,7 @@ struct PlanExecutor<'a> {
 /// The bad end that recovery has cut off one segment.
 struct Cut {
     bytes: u64,
-    /// What is wrong with the first batch that was not kept.
+    /// The reason why the first discarded batch is invalid.
     reason: String,
 }
 
@@ -199,7 +199,10 @@ impl<'a> PlanExecutor<'a> {
             let base_offset = pair[0].base_offset();
             let snapshot = self.snapshots.latest_in(-1, base_offset);
             // A snapshot also knows the transactions of a lost segment.
-            let before = producers.take().filter(|_| snapshot != Some(base_offset));
+            if snapshot == Some(base_offset) {
+                producers = None;
+            }
+            let before = producers.take();
 
             // The index knows more than a replay that skips missing batches.
             let replayed = snapshot.unwrap_or(0)..pair[1].base_offset();
@@ -505,7 +508,7 @@ impl<'a> PlanExecutor<'a> {
     fn damage_in(
         &self,
         segment: &Segment,
-        verified: &Verified,
+        verified: &VerifiedBatches,
         next_base: Option<i64>,
     ) -> Option<String> {
         if !self.survey.may_salvage(segment.base_offset()) {
@@ -534,7 +537,11 @@ impl<'a> PlanExecutor<'a> {
 
         // The records below `durable_end` were committed or flushed, so a bad one there is no torn write.
         let is_below_end = verified.next_offset() < self.survey.durable_end();
-        verified.reason.clone().filter(|_| is_below_end)
+        if is_below_end {
+            verified.reason.clone()
+        } else {
+            None
+        }
     }
 
     /// Returns the producer state at `offset`, from the newest usable snapshot and the batches behind it. Also returns

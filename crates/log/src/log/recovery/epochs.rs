@@ -8,7 +8,7 @@ use klamm_layout::epochs::LEADER_EPOCH_CHECKPOINT;
 use super::survey::LogSurvey;
 use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::log::{RecoveryReport, Segments};
 use crate::scan::BatchEntry;
 
@@ -45,7 +45,7 @@ impl EpochOrder {
 
 /// Returns the checkpoint's epochs, or none if it is missing or damaged.
 pub(super) fn load(
-    home: &Home,
+    home: &PartitionDir,
     survey: &LogSurvey,
     report: &mut RecoveryReport,
 ) -> Result<LeaderEpochs, StorageError> {

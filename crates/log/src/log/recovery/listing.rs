@@ -8,7 +8,7 @@ use klamm_layout::names::{
 
 use super::survey::{BatchesEnd, SegmentFiles};
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::log::{RecoveryReport, snapshot_copy};
 
 /// The files of a partition's folder that are in use.
@@ -26,7 +26,7 @@ impl Listing {
     /// Lists the folder; finishes deletions and replacements of segments that a stop interrupted, and removes the
     /// indexes that have no log file.
     pub(super) fn tidy_and_read(
-        home: &Home,
+        home: &PartitionDir,
         report: &mut RecoveryReport,
     ) -> Result<Self, StorageError> {
         let mut names = list(home)?;
@@ -96,7 +96,7 @@ impl Listing {
     }
 }
 
-fn list(home: &Home) -> Result<Vec<String>, StorageError> {
+fn list(home: &PartitionDir) -> Result<Vec<String>, StorageError> {
     let path = home.path();
     let entries = home.on("list", &path, |disk| disk.list(&path))?;
     Ok(entries
@@ -109,7 +109,7 @@ fn list(home: &Home) -> Result<Vec<String>, StorageError> {
 /// Completes or undoes an interrupted compaction. Unfinished segments (`.cleaned`) are removed.
 /// Finished ones (`.swap`) replace the segments that they were made from.
 fn finish_swaps(
-    home: &Home,
+    home: &PartitionDir,
     names: &[String],
     report: &mut RecoveryReport,
 ) -> Result<(), StorageError> {
@@ -176,7 +176,7 @@ fn finish_swaps(
 /// Completes a swap whose log file was renamed before the stop. Its indexes follow it, and those
 /// without a log file are removed.
 fn finish_renames(
-    home: &Home,
+    home: &PartitionDir,
     parsed: &[(&String, (i64, FileKind, &str))],
     unfinished_from: i64,
     report: &mut RecoveryReport,
@@ -212,7 +212,7 @@ fn finish_renames(
     Ok(())
 }
 
-fn next_offset_of(home: &Home, name: &str, base_offset: i64) -> Result<i64, StorageError> {
+fn next_offset_of(home: &PartitionDir, name: &str, base_offset: i64) -> Result<i64, StorageError> {
     let path = home.join(name);
     let file = home.on("open", &path, |disk| {
         disk.open(&path, crate::disk::Access::Read)

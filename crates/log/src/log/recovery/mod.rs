@@ -25,7 +25,7 @@ use super::manifest::{Manifest, ManifestFile};
 use super::open::LogContents;
 use super::{DamageKind, DamageList, DamagedRange, LastWriter, LogOpening, RecoveryReport};
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::segment::Segment;
 
 /// The result of a recovery.
@@ -37,7 +37,10 @@ pub(super) struct RecoveredLog {
     pub(super) report: RecoveryReport,
 }
 
-pub(super) fn recover(home: &Arc<Home>, opening: LogOpening) -> Result<RecoveredLog, StorageError> {
+pub(super) fn recover(
+    home: &Arc<PartitionDir>,
+    opening: LogOpening,
+) -> Result<RecoveredLog, StorageError> {
     let mut recovery = Recovery::begin(home, opening)?;
     // Each segment is salvaged at most once, so this ends.
     loop {
@@ -50,7 +53,7 @@ pub(super) fn recover(home: &Arc<Home>, opening: LogOpening) -> Result<Recovered
 }
 
 struct Recovery<'a> {
-    home: &'a Arc<Home>,
+    home: &'a Arc<PartitionDir>,
     listing: Listing,
     survey: LogSurvey,
     file: ManifestFile,
@@ -65,7 +68,7 @@ struct Recovery<'a> {
 }
 
 impl<'a> Recovery<'a> {
-    fn begin(home: &'a Arc<Home>, opening: LogOpening) -> Result<Self, StorageError> {
+    fn begin(home: &'a Arc<PartitionDir>, opening: LogOpening) -> Result<Self, StorageError> {
         let mut report = RecoveryReport::default();
         let listing = Listing::tidy_and_read(home, &mut report)?;
         let names = &listing.hidden_files;

@@ -12,9 +12,9 @@ use klamm_layout::names::{FileKind, file_name};
 use super::survey::LogSurvey;
 use crate::epochs::LeaderEpochs;
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::log::{LogOpening, RecoveryReport, Truncation, neighbours};
-use crate::segment::{Segment, Surroundings, Survey};
+use crate::segment::{Segment, SegmentContext, Survey};
 
 /// A damaged segment, and the runs of its batches that stay.
 pub(super) struct Salvage {
@@ -28,7 +28,7 @@ pub(super) struct Salvage {
 impl Salvage {
     /// Reads the whole segment. `None` if it has no log file.
     pub(super) fn prepare(
-        home: &Arc<Home>,
+        home: &Arc<PartitionDir>,
         log: &LogSurvey,
         base_offset: i64,
     ) -> Result<Option<Self>, StorageError> {
@@ -51,7 +51,7 @@ impl Salvage {
         // The checkpoint only helps to correct a batch's wrong epoch, and may lack those of unflushed batches.
         let epochs = LeaderEpochs::load(home.disk(), &home.join(LEADER_EPOCH_CHECKPOINT));
         let epochs = epochs.ok().flatten().unwrap_or_default();
-        let around = Surroundings {
+        let around = SegmentContext {
             end_offset: next_base,
             epoch_before: neighbours::epoch_before(&segments, &segment)?,
             epoch_after: neighbours::epoch_after(&segments, &segment)?,
@@ -97,7 +97,7 @@ impl Salvage {
     /// Leaves only the intact batches in the directory. The next verification builds their indexes.
     pub(super) fn rewrite(
         &self,
-        home: &Arc<Home>,
+        home: &Arc<PartitionDir>,
         opening: &LogOpening,
         report: &mut RecoveryReport,
     ) -> Result<(), StorageError> {

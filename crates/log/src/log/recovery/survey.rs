@@ -1,10 +1,10 @@
-//! What is on disk, as plain data, and how much of the stored manifest still applies.
+//! Describes the files on disk as plain data, and how much of the stored manifest still applies.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::error::StorageError;
-use crate::files::Home;
+use crate::files::PartitionDir;
 use crate::log::manifest::legacy::MarkerFiles;
 use crate::log::manifest::{Manifest, SegmentEntry};
 use crate::log::{DamageKind, DamageList, LastWriter, LogOpening};
@@ -32,7 +32,7 @@ pub(super) struct SegmentFiles {
     pub(super) end: BatchesEnd,
 }
 
-/// Where the batches of a segment end.
+/// The end of a segment's batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum BatchesEnd {
     NotRead,
@@ -149,7 +149,7 @@ impl LogSurvey {
     }
 
     /// Reads the ends of the segments for which neither the manifest nor the verification has one.
-    pub(super) fn read_ends(&mut self, home: &Arc<Home>) -> Result<(), StorageError> {
+    pub(super) fn read_ends(&mut self, home: &Arc<PartitionDir>) -> Result<(), StorageError> {
         if self.opening.is_contiguous {
             return Ok(());
         }
@@ -191,7 +191,7 @@ impl LogSurvey {
 
 impl SegmentFiles {
     /// Returns the segment, which is assumed to end at `next_offset`.
-    pub(super) fn open(&self, home: &Arc<Home>, next_offset: i64) -> Segment {
+    pub(super) fn open(&self, home: &Arc<PartitionDir>, next_offset: i64) -> Segment {
         let size = self.size;
         let end = SegmentEnd { next_offset, size };
         Segment::existing(home, self.base_offset, end, /* largest */ None)
