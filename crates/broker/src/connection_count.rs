@@ -26,7 +26,7 @@ pub(crate) struct ConnectionCount {
 /// An address has this many connections already.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this address already has {0} connections (max.connections.per.ip)")]
-pub(crate) struct Refused(usize);
+pub(crate) struct TooManyConnections(usize);
 
 /// Returns how many of a process's descriptors clients may take. The logs have one half, and the node needs some
 /// of the other for its threads and for other nodes.
@@ -93,7 +93,7 @@ impl ConnectionCount {
     }
 
     /// Counts a connection, unless its address has too many.
-    pub(crate) fn admit(&self, ip: IpAddr, max_per_ip: usize) -> Result<u64, Refused> {
+    pub(crate) fn admit(&self, ip: IpAddr, max_per_ip: usize) -> Result<u64, TooManyConnections> {
         let mut per_ip = self
             .per_ip
             .lock()
@@ -102,7 +102,7 @@ impl ConnectionCount {
         let count = per_ip.get(&ip).copied().unwrap_or(0);
         if count >= max_per_ip {
             self.count_refused();
-            return Err(Refused(count));
+            return Err(TooManyConnections(count));
         }
 
         per_ip.insert(ip, count + 1);
@@ -155,7 +155,7 @@ mod tests {
         let [one, two]: [IpAddr; 2] = [[10, 0, 0, 1].into(), [10, 0, 0, 2].into()];
         assert_eq!(count.admit(one, 2), Ok(0));
         assert_eq!(count.admit(one, 2), Ok(1));
-        assert_eq!(count.admit(one, 2), Err(Refused(2)));
+        assert_eq!(count.admit(one, 2), Err(TooManyConnections(2)));
         assert_eq!(count.admit(two, 2), Ok(2));
         count.leave(one);
         assert_eq!(count.admit(one, 2), Ok(3));

@@ -94,10 +94,10 @@ fn printable(text: &str) -> String {
 
 /// The events that a node keeps.
 #[derive(Default)]
-pub(crate) struct Events(Mutex<BTreeMap<EventKind, OfKind>>);
+pub(crate) struct Events(Mutex<BTreeMap<EventKind, EventHistory>>);
 
 #[derive(Default)]
-struct OfKind {
+struct EventHistory {
     kept: VecDeque<(i64, Event)>,
     count: u64,
     second: i64,

@@ -32,7 +32,7 @@ pub struct ClientRequest<'r> {
     pub image: &'r MetadataImage,
 }
 
-/// What happens to a request.
+/// The action to take on a request.
 pub enum Verdict {
     /// It is not carried out, and this whole frame is its response.
     Answer(Writer),

@@ -386,7 +386,7 @@ pub(crate) const INFLATION_EXPECTED: usize = 4;
 /// The bytes that a Produce or MirrorWrite request may inflate to on a helper thread. More go to the thread for heavy requests.
 pub(crate) const HELPED_INFLATED_BYTES_MAX: usize = 32 << 20;
 
-/// What a worker handles in array elements, or in batches of a mirror's writes. Long strings make elements count for more.
+/// The most array elements, or batches of a mirror's writes, that a worker handles. Long strings count extra.
 pub(crate) const LIGHT_ELEMENTS_MAX: usize = 20_000;
 
 /// The same in resources of DescribeConfigs, each of which is answered with dozens of settings.

@@ -1,4 +1,4 @@
-//! What every part of a node reads: its environment, its identity, its settings and the cluster's metadata.
+//! The state that every part of a node reads: its environment, identity, settings and the cluster's metadata.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -206,7 +206,7 @@ impl Node {
         self.config.load()
     }
 
-    /// Where each setting comes from.
+    /// Returns the configuration layers, which give the source of each setting.
     pub(crate) fn layers(&self) -> Guard<Arc<Layers>> {
         self.layers.load()
     }
@@ -253,7 +253,7 @@ impl Node {
         let _ = tokio::time::timeout(Duration::from_millis(METADATA_WAIT_MS_MAX), awaited).await;
     }
 
-    /// Where another broker listens for brokers. `None` while it is fenced.
+    /// Returns another broker's inter-broker address. `None` while it is fenced.
     pub(crate) fn peer_address(&self, broker_id: i32) -> Option<(String, u16)> {
         let image = self.image();
         let broker = image

@@ -1,4 +1,4 @@
-//! What becomes of a request: its encoded response, now or later, or the end of its connection.
+//! The outcome of a request: an encoded response, now or later, or the closing of its connection.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 /// Most answers to Produce, Fetch and Heartbeat are not longer.
 const USUAL_ANSWER_BYTES: usize = 128;
 
-/// What is needed to answer a request later, when its frame is gone.
+/// The data needed to respond to a request later, after its frame is released.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Responder {
     pub(crate) api: ApiKey,
@@ -71,7 +71,7 @@ pub(crate) enum RequestError {
     Body {
         /// The API.
         api: ApiKey,
-        /// What is wrong.
+        /// The decoding error.
         error: DecodeError,
     },
     /// The answer does not exist in the request's version. A flaw of the broker.
@@ -79,7 +79,7 @@ pub(crate) enum RequestError {
     Answer {
         /// The API.
         api: ApiKey,
-        /// What is wrong.
+        /// The encoding error.
         error: EncodeError,
     },
     /// A Produce request without acknowledgement failed; closing tells the client.
@@ -107,7 +107,7 @@ pub(crate) enum RequestError {
         api: ApiKey,
         /// The limit.
         max: usize,
-        /// What is counted.
+        /// The kind of item that is counted.
         what: &'static str,
     },
     /// The request has had no effect yet, and begins again on the thread for heavy requests. No connection is

@@ -11,7 +11,7 @@ use crate::limits::{DISK_CALM_FACTOR_MAX, DISK_RELAPSE_MS, SLOW_DISK_TIMEOUTS_MA
 
 /// A probe that has not returned.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingProbe {
     pub(crate) began_ms: i64,
     /// Whether it waits before its sync, in a step that takes microseconds on a disk that is well.
     pub(crate) is_writing: bool,
@@ -59,7 +59,7 @@ impl Speed {
         }
     }
 
-    pub(crate) fn waiting(&mut self, now_ms: i64, probe: Waiting, timeout_ms: i64) {
+    pub(crate) fn waiting(&mut self, now_ms: i64, probe: PendingProbe, timeout_ms: i64) {
         if let Some(work) = probe.work
             && work.is_much_since(*self.work_then.get_or_insert(work))
         {
@@ -152,7 +152,7 @@ mod tests {
                 self.work.requests += requests;
                 self.speed.waiting(
                     self.now_ms,
-                    Waiting {
+                    PendingProbe {
                         began_ms,
                         is_writing,
                         work: Some(self.work),
@@ -192,7 +192,7 @@ mod tests {
         let mut health_at = |now_ms| {
             speed.waiting(
                 now_ms,
-                Waiting {
+                PendingProbe {
                     began_ms: 0,
                     is_writing: true,
                     work: None,

@@ -42,7 +42,7 @@ const NEVER: Duration = Duration::from_secs(60 * 60 * 24 * 365);
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Closed {
+pub(crate) enum CloseReason {
     /// The peer closed it.
     #[error("the peer closed it")]
     ByPeer,
@@ -70,7 +70,7 @@ pub(crate) enum Closed {
     /// The client could not log in.
     #[error("the client has not logged in")]
     Unauthenticated,
-    /// What the peer sent is no frame.
+    /// The peer sent an invalid frame.
     #[error("{0}")]
     Frame(#[from] FrameError),
     /// A request could not be answered.
@@ -100,7 +100,7 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
         poll_fn(|cx| match hung_up.as_mut().poll(cx) {
             Poll::Ready(closed) => Poll::Ready(Err(closed)),
             Poll::Pending if removed.as_mut().poll(cx).is_ready() => {
-                Poll::Ready(Err(Closed::ListenerRemoved))
+                Poll::Ready(Err(CloseReason::ListenerRemoved))
             }
             Poll::Pending => connection.poll(cx),
         })
@@ -130,7 +130,7 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
 
     if matches!(
         closed,
-        Closed::Unauthenticated | Closed::Request(RequestError::LoginFailed(_))
+        CloseReason::Unauthenticated | CloseReason::Request(RequestError::LoginFailed(_))
     ) {
         // The delay slows down password guessing.
         tokio::time::sleep(connection.failed_login_delay()).await;
@@ -139,11 +139,11 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
     // time.
     if matches!(
         closed,
-        Closed::Unauthenticated
-            | Closed::Stopping
-            | Closed::ListenerRemoved
-            | Closed::Frame(_)
-            | Closed::Request(_)
+        CloseReason::Unauthenticated
+            | CloseReason::Stopping
+            | CloseReason::ListenerRemoved
+            | CloseReason::Frame(_)
+            | CloseReason::Request(_)
     ) {
         connection.send_what_is_ready().await;
     }
@@ -155,12 +155,12 @@ pub(super) async fn serve(broker: Arc<Broker>, client: Client) {
             .shared_partitions()
             .disconnected(connection.peer.connection_id);
     }
-    if matches!(closed, Closed::ByPeer | Closed::Io(_)) {
+    if matches!(closed, CloseReason::ByPeer | CloseReason::Io(_)) {
         connection.tell_of_lost_broker();
     }
     if matches!(
         closed,
-        Closed::CutOff | Closed::Request(RequestError::CutOff)
+        CloseReason::CutOff | CloseReason::Request(RequestError::CutOff)
     ) && connection.peer.is_franz_go()
     {
         // The socket then closes with a TCP reset. franz-go tries the next broker at once after that, but may wait
@@ -175,13 +175,13 @@ async fn hang_up(
     broker: &Broker,
     hang_ups: &mut watch::Receiver<()>,
     role: ListenerRole,
-) -> Closed {
+) -> CloseReason {
     while !broker.is_stopping() && hang_ups.changed().await.is_ok() {
         if role == ListenerRole::Broker && !broker.is_stopping() {
-            return Closed::CutOff;
+            return CloseReason::CutOff;
         }
     }
-    Closed::Stopping
+    CloseReason::Stopping
 }
 
 struct Connection {
@@ -273,7 +273,7 @@ impl Connection {
     }
 
     /// Does all that can be done now. Ready when the connection has ended, or can move to another worker.
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<TaskThread, Closed>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<TaskThread, CloseReason>> {
         self.try_poll(cx)?;
         if let Some(memory) = &mut self.memory {
             memory.watch(cx, &self.peer, self.last_read)?;
@@ -297,7 +297,7 @@ impl Connection {
         }
     }
 
-    fn try_poll(&mut self, cx: &mut Context<'_>) -> Result<(), Closed> {
+    fn try_poll(&mut self, cx: &mut Context<'_>) -> Result<(), CloseReason> {
         self.turn_bytes = 0;
         loop {
             let handled_all = self.handle_frames()?;
@@ -325,7 +325,7 @@ impl Connection {
         }
     }
 
-    fn poll_send(&mut self, cx: &mut Context<'_>) -> Result<(), Closed> {
+    fn poll_send(&mut self, cx: &mut Context<'_>) -> Result<(), CloseReason> {
         let unsent = self.outbound.pending_bytes();
         if unsent > 0 || self.stream.has_unsent() {
             if let Poll::Ready(sent) = self.outbound.poll_send(&mut self.stream, cx) {
@@ -338,7 +338,7 @@ impl Connection {
         Ok(())
     }
 
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<Poll<()>, Closed> {
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Result<Poll<()>, CloseReason> {
         if let Some(memory) = &mut self.memory
             && !memory.may_read(cx, &self.broker, &self.peer, self.inbound.pending())
         {
@@ -349,7 +349,7 @@ impl Connection {
             return Ok(Poll::Pending);
         };
         match read? {
-            0 => Err(Closed::ByPeer),
+            0 => Err(CloseReason::ByPeer),
             count => {
                 self.inbound.filled(count);
                 self.last_read = Instant::now();
@@ -380,7 +380,7 @@ impl Connection {
 
     /// Handles the requests that have arrived whole, as long as there is room for their answers. False when
     /// some are left.
-    fn handle_frames(&mut self) -> Result<bool, Closed> {
+    fn handle_frames(&mut self) -> Result<bool, CloseReason> {
         while self.may_handle() && !self.is_turn_over() {
             let Some(range) = self.inbound.next_frame()? else {
                 return Ok(true);
@@ -427,7 +427,7 @@ impl Connection {
             && self.outbound.pending_memory_bytes() + self.ready_bytes < self.unsent_bytes_max
     }
 
-    fn handle_frame(&mut self, range: Range<usize>) -> Result<(), Closed> {
+    fn handle_frame(&mut self, range: Range<usize>) -> Result<(), CloseReason> {
         let frame = self.inbound.frame(range);
         let mut outcome = dispatch::handle(&self.broker, &self.peer, frame, self.last_read)?;
         if let Some(memory) = &self.response_memory
@@ -464,7 +464,7 @@ impl Connection {
             Outcome::Last(response) => {
                 self.ready_bytes += response.bytes.len();
                 self.unanswered.push_back(Answer::Ready(response));
-                return Err(Closed::Unauthenticated);
+                return Err(CloseReason::Unauthenticated);
             }
             // A Produce with `acks=0` has no answer.
             Outcome::Silent => {}
@@ -489,7 +489,7 @@ impl Connection {
     }
 
     /// Polls what waits and queues the answers that are ready, up to the first that is not.
-    fn poll_answers(&mut self, cx: &mut Context<'_>) -> Result<(), Closed> {
+    fn poll_answers(&mut self, cx: &mut Context<'_>) -> Result<(), CloseReason> {
         // A follower's pipelined fetches are served in turn, so none can go on while an earlier one waits. A request
         // that holds the connection still has to be polled.
         let is_served_in_turn = !self.is_held && self.peer.fetch_queue.get().is_some();
@@ -570,13 +570,13 @@ impl Connection {
         self.outbound.push_bytes(&bytes[sent..]);
     }
 
-    fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
+    fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<CloseReason> {
         while self.idle.as_mut().poll(cx).is_ready() {
             let deadline = self
                 .login_deadline
                 .unwrap_or(self.last_active + self.idle_limit);
             if deadline <= Instant::now() {
-                return Poll::Ready(Closed::Idle);
+                return Poll::Ready(CloseReason::Idle);
             }
             self.idle.as_mut().reset(deadline);
         }
@@ -602,25 +602,28 @@ impl Connection {
     }
 
     /// Logs the end of the connection: as a warning if the peer did something wrong.
-    fn report(&self, closed: &Closed) {
+    fn report(&self, closed: &CloseReason) {
         let peer = self.peer.address;
         match closed {
-            Closed::Request(RequestError::CutOff) => {
+            CloseReason::Request(RequestError::CutOff) => {
                 tracing::debug!("reset the connection from {peer}: {closed}")
             }
-            Closed::Request(RequestError::Fault) => {
+            CloseReason::Request(RequestError::Fault) => {
                 tracing::debug!("closed the connection from {peer}: {closed}")
             }
-            Closed::Frame(_) | Closed::Request(_) | Closed::TooSlow(_) | Closed::NotReading(_) => {
+            CloseReason::Frame(_)
+            | CloseReason::Request(_)
+            | CloseReason::TooSlow(_)
+            | CloseReason::NotReading(_) => {
                 tracing::warn!("closed the connection from {peer}: {closed}");
             }
-            Closed::Unauthenticated
-            | Closed::ByPeer
-            | Closed::Idle
-            | Closed::ListenerRemoved
-            | Closed::Stopping
-            | Closed::CutOff
-            | Closed::Io(_) => {
+            CloseReason::Unauthenticated
+            | CloseReason::ByPeer
+            | CloseReason::Idle
+            | CloseReason::ListenerRemoved
+            | CloseReason::Stopping
+            | CloseReason::CutOff
+            | CloseReason::Io(_) => {
                 tracing::debug!("closed the connection from {peer}: {closed}");
             }
         }

@@ -11,7 +11,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::connection_count::{Refused, descriptors_of_clients};
+use crate::connection_count::{TooManyConnections, descriptors_of_clients};
 use crate::connections::reset::Resetter;
 use crate::connections::seat::{Client, Seat};
 use crate::connections::{connection, handshake};
@@ -156,7 +156,7 @@ fn connections_max(broker: &Broker) -> usize {
 fn hand_over(
     broker: &Arc<Broker>,
     accepted: Accepted,
-    admitted: Result<(u64, ConnectionPermit), Refused>,
+    admitted: Result<(u64, ConnectionPermit), TooManyConnections>,
     entrance: Arc<Entrance>,
     number: usize,
     quorum_logins: &Arc<Semaphore>,
@@ -261,7 +261,7 @@ fn admit(
     broker: &Arc<Broker>,
     address: SocketAddr,
     is_limited: bool,
-) -> Result<(u64, ConnectionPermit), Refused> {
+) -> Result<(u64, ConnectionPermit), TooManyConnections> {
     let config = broker.config();
     let ip = address.ip();
     let of_this_ip = config.max_connections_per_ip_overrides.get(&ip.to_string());

@@ -67,10 +67,10 @@ pub(super) struct ResponseMemory {
 
 struct Reservations {
     pool: MemoryPool,
-    /// Those of the responses that are built. They end together, since the send queue frees its memory only when
+    /// The reservations of built responses. They end together, since the send queue frees its memory only when
     /// it is empty.
     held: RefCell<Vec<OwnedSemaphorePermit>>,
-    /// Those of the responses that could not wait. They end with `held`.
+    /// The claims of responses that could not wait. They are released with `held`.
     claims: RefCell<Vec<Claim>>,
 }
 

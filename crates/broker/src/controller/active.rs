@@ -14,7 +14,7 @@ use klamm_metadata::MetadataRecord;
 use klamm_quorum::Leadership;
 
 use super::decider::{Decider, EncodedBatch, Proposal, StepContext, StepResult, Upkeep};
-use super::decision::{Decide, Decided};
+use super::decision::{Decide, DecisionOutput};
 use super::driver::{Driver, DriverError};
 use super::explanations::Cause;
 use super::offload::{self, Job};
@@ -100,7 +100,7 @@ impl Driver {
     /// dropped, which its caller sees as NOT_CONTROLLER.
     pub(super) fn decide(&mut self, cause: Cause, request: Decide) -> Result<(), DriverError> {
         self.step(move |decider, context| {
-            let Decided { records, answer } =
+            let DecisionOutput { records, answer } =
                 context.decide(|step| request(&mut decider.controller, step));
             Proposal {
                 answer: Some(answer),

@@ -56,7 +56,7 @@ pub(crate) trait NodeRequest: ControllerRequest {
 pub(crate) struct ControllerUnavailable {
     api: ApiKey,
     after_ms: u64,
-    /// What went wrong last.
+    /// The most recent error.
     last: Option<String>,
 }
 

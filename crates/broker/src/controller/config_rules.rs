@@ -160,9 +160,9 @@ mod tests {
     const GROUP: (i8, &str) = (32, "g");
 
     /// A resource's type and name, and a setting's name and value.
-    type Stored = ((i8, &'static str), (&'static str, &'static str));
+    type StoredSetting = ((i8, &'static str), (&'static str, &'static str));
 
-    fn stored(settings: &[Stored]) -> ConfigsImage {
+    fn stored(settings: &[StoredSetting]) -> ConfigsImage {
         let mut image = MetadataImage::default();
         for &((resource_type, resource), (name, value)) in settings {
             let record = ConfigRecord {

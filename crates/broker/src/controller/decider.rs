@@ -27,7 +27,7 @@ pub(super) struct Decider {
     awaited_brokers: AwaitedBrokers,
 }
 
-/// What a step knows of its node.
+/// The inputs that a step gets from the driver.
 pub(super) struct StepContext {
     pub(super) node_id: i32,
     pub(super) is_only_voter: bool,

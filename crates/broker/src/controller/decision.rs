@@ -13,7 +13,7 @@ use klamm_quorum::QuorumDescription;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::explanations::Cause;
-use super::replica_request::{ReplicaRequest, Reply, Told};
+use super::replica_request::{ReplicaRequest, ReplicaResponse, Reply};
 use super::status::{ActiveController, ReplicaStatus, Status};
 
 /// There is no active controller here, or the broker is stopping.
@@ -61,7 +61,7 @@ impl Request {
 }
 
 /// A request whose kind is no longer known: it makes records, and knows what to do when they are committed.
-pub(crate) type Decide = Box<dyn FnOnce(&mut Controller, &mut Step<'_>) -> Decided + Send>;
+pub(crate) type Decide = Box<dyn FnOnce(&mut Controller, &mut Step<'_>) -> DecisionOutput + Send>;
 
 /// The receiving end of the requests for the controller.
 pub(crate) struct Requests {
@@ -73,7 +73,7 @@ pub(crate) struct Requests {
 }
 
 /// The records of a decision, and its answer.
-pub(crate) struct Decided {
+pub(crate) struct DecisionOutput {
     pub(super) records: Vec<MetadataRecord<'static>>,
     /// To be called once the records are committed and the image that has them is published.
     pub(super) answer: Box<dyn FnOnce() + Send>,
@@ -178,7 +178,7 @@ impl ControllerHandle {
             let Decision { records, response } = decide(controller, step);
             // The caller may be gone.
             let answer = Box::new(move || drop(respond.send(response)));
-            Decided { records, answer }
+            DecisionOutput { records, answer }
         });
         self.send(Request::Decide(cause, request))?;
         response.await.map_err(|_| Unavailable)
@@ -208,7 +208,7 @@ impl ControllerHandle {
     pub(crate) async fn ask_replica<T>(
         &self,
         request: impl FnOnce(Reply<T>) -> ReplicaRequest,
-    ) -> Result<Told<T>, Unavailable> {
+    ) -> Result<ReplicaResponse<T>, Unavailable> {
         let (respond, response) = oneshot::channel();
         self.send(Request::Replica(Box::new(request(respond))))?;
         response.await.map_err(|_| Unavailable)

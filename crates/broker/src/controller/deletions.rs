@@ -23,11 +23,11 @@ pub(crate) struct Deletion {
     pub(crate) metadata_offset: i64,
     /// The time of that batch.
     pub(crate) timestamp_ms: i64,
-    pub(crate) deleted: Deleted,
+    pub(crate) deleted: DeletedResource,
 }
 
-/// What a record has removed.
-pub(crate) enum Deleted {
+/// The topic or replica that a metadata record has removed.
+pub(crate) enum DeletedResource {
     /// A topic, as it was.
     Topic {
         topic: Arc<Topic>,
@@ -47,7 +47,7 @@ impl Deletions {
             let settings = before
                 .configs
                 .of(&ConfigResource::topic(topic.name.clone()));
-            Deleted::Topic {
+            DeletedResource::Topic {
                 topic: topic.clone(),
                 settings: settings.cloned().unwrap_or_default(),
             }
@@ -62,7 +62,7 @@ impl Deletions {
                 return None;
             }
             let name = before.topics.by_id(id.topic_id)?.name.clone();
-            Some(Deleted::Replica { name, id })
+            Some(DeletedResource::Replica { name, id })
         });
 
         let provenance = &after.image.provenance;
@@ -82,8 +82,8 @@ impl Deletions {
         let count = waiting.partition_point(is_included);
 
         let still_holds = |deletion: &Deletion| match &deletion.deleted {
-            Deleted::Topic { topic, .. } => image.topics.by_id(topic.id).is_none(),
-            Deleted::Replica { id, .. } => {
+            DeletedResource::Topic { topic, .. } => image.topics.by_id(topic.id).is_none(),
+            DeletedResource::Replica { id, .. } => {
                 let state = image.topics.partition(*id);
                 state.is_none_or(|state| !state.replicas.contains(&node_id))
             }

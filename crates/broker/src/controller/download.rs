@@ -72,7 +72,7 @@ pub(super) enum DownloadError {
     Stopped(#[from] ExecutorStopped),
 }
 
-/// What to load, and from whom.
+/// The snapshot to download, and the node that has it.
 pub(super) struct Source {
     pub(super) id: SnapshotId,
     pub(super) from: i32,

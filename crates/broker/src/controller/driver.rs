@@ -35,20 +35,20 @@ use super::explanations::Explanations;
 use super::fetched::{FetchedBatches, FetchedError};
 use super::history::{History, OtherHistory, last_change};
 use super::invariants::Checkers;
-use super::joining::Joining;
+use super::joining::AutoJoin;
 use super::known_commits::KnownCommits;
 use super::metadata_log::{MetadataLog, MetadataLogError};
 use super::noop_records::NoopRecords;
 use super::obstacles::Obstacles;
 use super::offload::Job;
-use super::outbound::{Answered, Outbound, OutboundConfig, PeerAnswer, PeerAnswers};
+use super::outbound::{Outbound, OutboundConfig, PeerAnswer, PeerAnswers, PeerResponse};
 use super::periodic_elections::PeriodicElections;
 use super::publication::{Answer, Publication, publish_all};
-use super::repair::{Checked, Checks};
+use super::repair::{CheckResult, Checks};
 use super::replay::ReplayJob;
 use super::snapshots::{SnapshotPolicy, WrittenSnapshot};
 use super::status::Status;
-use super::stored::Reached;
+use super::stored::LedgerUpdate;
 use crate::environment::{Environment, ExecutorStopped, Stopped, TaskThread};
 use crate::events::Events;
 use crate::limits::STALL_MS;
@@ -143,7 +143,7 @@ pub(crate) struct DriverParts {
 
 pub(super) type Work<T> = Pin<Box<dyn Future<Output = T>>>;
 /// Up to where the log is durable.
-type Flushed = Stopped<Result<i64, MetadataLogError>>;
+type FlushResult = Stopped<Result<i64, MetadataLogError>>;
 /// The snapshot, if one was written.
 pub(super) type SnapshotEnd = Stopped<Result<Option<WrittenSnapshot>, DriverError>>;
 
@@ -169,12 +169,12 @@ pub(crate) struct Driver {
     /// The batches of the Fetch response that is being handled. Empty between responses.
     pub(super) fetched: FetchedBatches,
     pub(super) download: Option<Download>,
-    flush: Option<Work<Flushed>>,
+    flush: Option<Work<FlushResult>>,
     /// The ledger update of the last flush.
-    reached: Option<Reached>,
+    reached: Option<LedgerUpdate>,
     pub(super) snapshot: Option<Work<SnapshotEnd>>,
     /// The running check of the log's files for damage.
-    pub(super) check: Option<Work<Checked>>,
+    pub(super) check: Option<Work<CheckResult>>,
     /// Keeps this node from following a quorum with another history, such as one that was formatted again.
     pub(super) history: History,
     /// The reasons why this node cannot take part in the quorum, which are reported if they last.
@@ -188,7 +188,7 @@ pub(crate) struct Driver {
     pub(super) former_leader: Option<FormerLeader>,
     pub(super) explanations: Explanations,
     /// Adds this controller to the voters, and keeps its entry there up to date.
-    joining: Joining,
+    joining: AutoJoin,
     pub(super) known_commits: KnownCommits,
     /// Callers that wait until the other nodes know of this node's resignation.
     resigned: Vec<oneshot::Sender<()>>,
@@ -220,7 +220,7 @@ impl Driver {
             history: History::new(&parts.quorum, last_change),
             loader: MetadataLoader::new(std::mem::take(&mut parts.snapshot)),
             unapplied: parts.batches.drain(..).map(Arc::new).collect(),
-            joining: Joining::new(parts.joins_automatically, parts.joining_period_ms, now_ms),
+            joining: AutoJoin::new(parts.joins_automatically, parts.joining_period_ms, now_ms),
             next_tick_ms: now_ms + TICK_MS,
             parts,
             outbound,
@@ -570,7 +570,7 @@ impl Driver {
     /// Flushes the log and then the ledger. Only records that both have count as flushed.
     fn start_flush(&mut self) {
         let quorum = &self.parts.quorum;
-        let reached = Reached::by(quorum);
+        let reached = LedgerUpdate::by(quorum);
         let end_offset = quorum.log().end_offset;
         let is_due = quorum.log().flushed_offset < end_offset || self.reached != Some(reached);
         if self.flush.is_some() || !is_due {
@@ -659,16 +659,18 @@ impl Driver {
         let now_ms = self.now_ms();
         let quorum = &mut self.parts.quorum;
         let outputs = match answer.answer {
-            Answered::Vote(response) => quorum.handle_vote_response(now_ms, from, &response),
-            Answered::BeginEpoch(info) => quorum.handle_begin_epoch_response(now_ms, from, &info),
-            Answered::EndEpoch(info) => quorum.handle_end_epoch_response(now_ms, from, &info),
-            Answered::Failed => quorum.on_request_failed(now_ms, from),
-            Answered::OtherCluster => {
+            PeerResponse::Vote(response) => quorum.handle_vote_response(now_ms, from, &response),
+            PeerResponse::BeginEpoch(info) => {
+                quorum.handle_begin_epoch_response(now_ms, from, &info)
+            }
+            PeerResponse::EndEpoch(info) => quorum.handle_end_epoch_response(now_ms, from, &info),
+            PeerResponse::Failed => quorum.on_request_failed(now_ms, from),
+            PeerResponse::OtherCluster => {
                 self.obstacles.on_other_cluster(now_ms);
                 quorum.on_request_failed(now_ms, from)
             }
             // The node refuses connections. If it was the leader, the event of the next election names this cause.
-            Answered::Gone => {
+            PeerResponse::Gone => {
                 if let Some(former) = &mut self.former_leader
                     && former.id == from
                     && former.end == LeadEnd::Silent
@@ -677,11 +679,11 @@ impl Driver {
                 }
                 quorum.on_node_gone(now_ms, from)
             }
-            Answered::SnapshotProgress => {
+            PeerResponse::SnapshotProgress => {
                 quorum.on_snapshot_progress(now_ms);
                 return Ok(());
             }
-            Answered::Fetch(fetch) => {
+            PeerResponse::Fetch(fetch) => {
                 // The address of an earlier epoch's leader may belong to another node by now.
                 if let Some((epoch, address)) = fetch.leader
                     && epoch >= quorum.epoch()

@@ -58,7 +58,7 @@ pub(super) enum FetchedError {
     Damaged {
         /// Everything before it is intact.
         offset: i64,
-        /// What is wrong.
+        /// The underlying error.
         source: BatchError,
     },
     /// A batch is intact, but cannot be understood: it is of newer software, or never was what a controller

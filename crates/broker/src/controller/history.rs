@@ -23,7 +23,7 @@ pub(crate) fn last_change(batches: &[LogBatch], committed_offset: i64) -> Option
     })
 }
 
-/// What tells one batch from another at its offset. A rewrite of the log keeps all of it.
+/// Distinguishes a batch from any other at the same offset. Rewriting the log preserves these fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchIdentity {
     pub(crate) base_offset: i64,
@@ -59,7 +59,11 @@ impl History {
     pub(super) fn new(quorum: &Quorum, last_change: Option<&LogBatch>) -> Self {
         let is_confirmed = quorum.is_voter() || quorum.log().end_offset == 0;
         Self {
-            witness: last_change.filter(|_| !is_confirmed).map(BatchIdentity::of),
+            witness: if is_confirmed {
+                None
+            } else {
+                last_change.map(BatchIdentity::of)
+            },
             is_confirmed,
         }
     }

@@ -17,7 +17,7 @@ use crate::environment::TaskThread;
 use crate::peers::{PeerError, Peers};
 
 /// Sends these requests periodically.
-pub(super) struct Joining {
+pub(super) struct AutoJoin {
     /// Whether this node asks to be made a voter.
     is_automatic: bool,
     period_ms: i64,
@@ -28,7 +28,7 @@ pub(super) struct Joining {
 
 /// One request to the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Wish {
+enum VoterChangeRequest {
     /// To have this node's description replaced.
     Update { epoch: i32 },
     /// To have the vote removed that this node had with another directory.
@@ -37,7 +37,7 @@ enum Wish {
     Add,
 }
 
-impl Joining {
+impl AutoJoin {
     pub(super) fn new(is_automatic: bool, period_ms: i64, now_ms: i64) -> Self {
         Self {
             is_automatic,
@@ -64,7 +64,7 @@ impl Joining {
             return;
         };
 
-        let asking = Asking {
+        let asking = VoterChangeSender {
             peers: outbound.peers().clone(),
             cluster_id: outbound.config().cluster_id.clone(),
             timeout: outbound.config().request_timeout,
@@ -77,25 +77,29 @@ impl Joining {
             .spawn(TaskThread::Quorum, move || asking.run(wish));
     }
 
-    fn wish(&self, quorum: &Quorum) -> Option<Wish> {
+    fn wish(&self, quorum: &Quorum) -> Option<VoterChangeRequest> {
         let local = quorum.local();
         if quorum.kraft_version() == 0 {
             let epoch = quorum.epoch();
             let is_unknown = quorum.is_voter() && self.described_in.load(Ordering::Relaxed) < epoch;
-            return is_unknown.then_some(Wish::Update { epoch });
+            return is_unknown.then_some(VoterChangeRequest::Update { epoch });
         }
 
         match quorum.current_voters().get(local.key.id) {
-            Some(voter) if voter.key == local.key => (voter != local).then_some(Wish::Update {
-                epoch: quorum.epoch(),
-            }),
-            Some(voter) => self.is_automatic.then_some(Wish::Remove(voter.key)),
-            None => self.is_automatic.then_some(Wish::Add),
+            Some(voter) if voter.key == local.key => {
+                (voter != local).then_some(VoterChangeRequest::Update {
+                    epoch: quorum.epoch(),
+                })
+            }
+            Some(voter) => self
+                .is_automatic
+                .then_some(VoterChangeRequest::Remove(voter.key)),
+            None => self.is_automatic.then_some(VoterChangeRequest::Add),
         }
     }
 }
 
-struct Asking {
+struct VoterChangeSender {
     peers: Arc<Peers>,
     cluster_id: String,
     timeout: Duration,
@@ -104,11 +108,13 @@ struct Asking {
     described_in: Arc<AtomicI32>,
 }
 
-impl Asking {
-    async fn run(self, wish: Wish) {
+impl VoterChangeSender {
+    async fn run(self, wish: VoterChangeRequest) {
         let answer = self.ask(&wish).await;
-        if let (Wish::Update { epoch }, Ok(ErrorCode::NONE | ErrorCode::UNSUPPORTED_VERSION)) =
-            (&wish, &answer)
+        if let (
+            VoterChangeRequest::Update { epoch },
+            Ok(ErrorCode::NONE | ErrorCode::UNSUPPORTED_VERSION),
+        ) = (&wish, &answer)
         {
             // A leader of older software knows no more than the settings, whatever it is told.
             self.described_in.fetch_max(*epoch, Ordering::Relaxed);
@@ -127,17 +133,17 @@ impl Asking {
         }
     }
 
-    async fn ask(&self, wish: &Wish) -> Result<ErrorCode, PeerError> {
+    async fn ask(&self, wish: &VoterChangeRequest) -> Result<ErrorCode, PeerError> {
         match wish {
-            Wish::Update { epoch } => {
+            VoterChangeRequest::Update { epoch } => {
                 let request = self.local.to_update_request(&self.cluster_id, *epoch);
                 Ok(self.call(&request).await?.error_code)
             }
-            Wish::Remove(key) => Ok(self
+            VoterChangeRequest::Remove(key) => Ok(self
                 .call(&removal(*key, &self.cluster_id))
                 .await?
                 .error_code),
-            Wish::Add => {
+            VoterChangeRequest::Add => {
                 // Not until it is committed: the leader counts this node's vote for that, and this node
                 // fetches meanwhile.
                 let endpoints = self.local.endpoints.clone();

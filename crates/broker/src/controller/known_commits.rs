@@ -12,9 +12,9 @@ const SILENCE_MS_MAX: i64 = 2000;
 
 /// The latest Fetch of each replica, by node id.
 #[derive(Default)]
-pub(super) struct KnownCommits(BTreeMap<i32, Fetched>);
+pub(super) struct KnownCommits(BTreeMap<i32, LastFetch>);
 
-struct Fetched {
+struct LastFetch {
     high_watermark: i64,
     at_ms: i64,
 }
@@ -24,7 +24,7 @@ impl KnownCommits {
         let high_watermark = request.high_watermark.min(request.offset);
         self.0.insert(
             request.replica.id,
-            Fetched {
+            LastFetch {
                 high_watermark,
                 at_ms: now_ms,
             },

@@ -20,15 +20,15 @@ use klamm_quorum::{ElectionState, LogState, OffsetAndEpoch};
 use klamm_records::{BatchError, batches};
 use parking_lot::Mutex;
 
-pub(crate) use self::damage::Doubt;
-pub(super) use self::damage::Expected;
+pub(super) use self::damage::ExpectedContents;
+pub(crate) use self::damage::SuspectedDamage;
 pub use self::error::MetadataLogError;
 pub(crate) use self::snapshot_files::SnapshotFile;
-use super::stored::{LEDGER_FILE, LedgerFile, Reached};
+use super::stored::{LEDGER_FILE, LedgerFile, LedgerUpdate};
 
 /// The folder's name.
 pub(crate) const FOLDER: &str = "__cluster_metadata-0";
-/// What Kafka's formatting leaves in the metadata directory of a cluster that never ran.
+/// The file that Kafka's format tool leaves in the metadata directory of a cluster that never ran.
 pub(crate) const KAFKA_BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 pub(crate) const QUORUM_STATE_FILE: &str = "quorum-state";
 const QUORUM_STATE_BYTES_MAX: u64 = 1024 * 1024;
@@ -46,12 +46,12 @@ pub(crate) struct MetadataLog {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     log: Arc<Log>,
-    /// Where its recovery point is checkpointed: at once when the log is cut, since what comes next is not on
+    /// Checkpoints the log's recovery point. This is immediate after a truncation, since the next records are not on
     /// the device.
     dirs: Arc<LogDirs>,
     /// Locked while `quorum-state` is written too, so that a check finds both in step.
     ledger: Mutex<LedgerFile>,
-    doubt: Mutex<Option<Doubt>>,
+    doubt: Mutex<Option<SuspectedDamage>>,
 }
 
 impl MetadataLog {
@@ -95,7 +95,7 @@ impl MetadataLog {
         let end_offset = self.log.log_end_offset();
         let epoch = self.log.latest_epoch();
         let is_older = epoch.is_some_and(|epoch| epoch < snapshot.epoch);
-        // What ends where the snapshot ends and has another epoch there is of a leader whose records were
+        // A log that ends at the snapshot's end offset with another epoch came from a leader whose records were
         // never committed.
         let is_another =
             end_offset == snapshot.end_offset && epoch.is_some_and(|epoch| epoch != snapshot.epoch);
@@ -152,7 +152,7 @@ impl MetadataLog {
     /// Flushes the log, and then notes in the ledger how far it had `reached` before the call.
     pub(super) fn flush_to(
         &self,
-        reached: Reached,
+        reached: LedgerUpdate,
         committed_offset: i64,
     ) -> Result<(), MetadataLogError> {
         self.flush()?;

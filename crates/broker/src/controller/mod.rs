@@ -49,14 +49,14 @@ pub(crate) mod unreachable_brokers;
 
 pub(crate) use channel::{ControllerClient, NodeRequest};
 pub(crate) use decision::{ControllerHandle, Requests, Unavailable};
-pub(crate) use deletions::{Deleted, Deletion};
+pub(crate) use deletions::{DeletedResource, Deletion};
 pub use driver::DriverError;
 pub(crate) use driver::{Driver, DriverParts, Publisher};
 pub(crate) use explanations::Cause;
 pub(crate) use fetched::control_records;
 pub use metadata_log::MetadataLogError;
 pub(crate) use metadata_log::{
-    Doubt, KAFKA_BOOTSTRAP_FILE, MetadataLog, QUORUM_STATE_FILE, SnapshotFile, format,
+    KAFKA_BOOTSTRAP_FILE, MetadataLog, QUORUM_STATE_FILE, SnapshotFile, SuspectedDamage, format,
     make_private, metadata_name, read_election_state,
 };
 pub(crate) use noop_records::NoopRecords;
@@ -64,7 +64,7 @@ pub(crate) use outbound::{OutboundConfig, bootstrap_ids};
 pub(crate) use periodic_elections::PeriodicElections;
 pub(crate) use repair::Checks;
 pub(crate) use replay::apply;
-pub(crate) use replica_request::{ReplicaRequest, Told};
+pub(crate) use replica_request::{ReplicaRequest, ReplicaResponse};
 pub(crate) use snapshots::SnapshotPolicy;
 pub(crate) use status::{ActiveController, ReplicaStatus};
 pub(crate) use topic_creation::Failures;

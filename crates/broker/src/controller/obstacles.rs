@@ -19,7 +19,7 @@ enum Refusal {
     OtherCluster,
 }
 
-/// What stands in this node's way, and since when.
+/// The problems that keep this node out of the quorum, and when they began.
 #[derive(Default)]
 pub(super) struct Obstacles {
     /// The latest refusal since the last Fetch that has worked, and its time.

@@ -28,7 +28,7 @@ pub(crate) fn bootstrap_ids(count: usize) -> Vec<i32> {
         .collect()
 }
 
-/// What the requests of the quorum need to know.
+/// The settings for outgoing quorum requests.
 #[derive(Debug, Clone)]
 pub(crate) struct OutboundConfig {
     pub(crate) cluster_id: String,
@@ -46,9 +46,9 @@ pub(super) struct Outbound {
     environment: Environment,
     peers: Arc<Peers>,
     config: OutboundConfig,
-    /// Where this node's controller listens.
+    /// The endpoints of this node's controller.
     endpoints: Vec<VoterEndpoint>,
-    /// Where nodes listen that are no voters, or were no voters when they were last heard of.
+    /// The addresses of nodes that are not voters, or were not when they were last heard from.
     learned: BTreeMap<i32, HostPort>,
     answers: mpsc::UnboundedSender<PeerAnswer>,
     latest: LatestRequests,
@@ -89,16 +89,16 @@ impl LatestRequests {
     }
 }
 
-/// What came of a request.
+/// The outcome of a request to another node.
 pub(super) struct PeerAnswer {
     pub(super) from: i32,
-    pub(super) answer: Answered,
+    pub(super) answer: PeerResponse,
     /// `None` for the progress of a snapshot.
     request: Option<SentRequest>,
 }
 
-/// What another node said.
-pub(super) enum Answered {
+/// Another node's response, or the reason why there is none.
+pub(super) enum PeerResponse {
     Vote(VoteResponse),
     BeginEpoch(EpochInfo),
     EndEpoch(EpochInfo),
@@ -113,7 +113,7 @@ pub(super) enum Answered {
     Gone,
 }
 
-/// Where answers come out.
+/// The channel that delivers the outcomes of requests.
 pub(super) type PeerAnswers = mpsc::UnboundedReceiver<PeerAnswer>;
 
 impl Outbound {
@@ -178,7 +178,7 @@ impl Outbound {
         self.learned.retain(|&id, _| voters.get(id).is_none());
     }
 
-    /// Where a node listens, a bootstrap server's stand-in included. What a node was last heard to say of
+    /// Returns the address of a node, or of a bootstrap server's placeholder. The address that a node last reported for
     /// itself is newer than the voters' description of it.
     pub(super) fn address(&self, id: i32, voters: &VoterSet) -> Option<HostPort> {
         if id <= FIRST_BOOTSTRAP_ID {
@@ -211,7 +211,7 @@ impl Outbound {
             // The loop, which holds the other end, may be gone.
             let _ = answers.send(PeerAnswer {
                 from: to,
-                answer: Answered::Failed,
+                answer: PeerResponse::Failed,
                 request: sent,
             });
             return;
@@ -254,7 +254,7 @@ impl PeerAnswer {
     pub(super) fn snapshot_progress(from: i32) -> Self {
         Self {
             from,
-            answer: Answered::SnapshotProgress,
+            answer: PeerResponse::SnapshotProgress,
             request: None,
         }
     }
@@ -278,24 +278,24 @@ enum ExchangeError {
 }
 
 impl ExchangeError {
-    fn report(&self, to: i32) -> Answered {
+    fn report(&self, to: i32) -> PeerResponse {
         tracing::debug!("a request to node {to} of the metadata quorum failed: {self}");
         match self {
-            Self::Peer(PeerError::Refused { .. }) => Answered::Gone,
-            Self::Refused(ErrorCode::INCONSISTENT_CLUSTER_ID) => Answered::OtherCluster,
-            _ => Answered::Failed,
+            Self::Peer(PeerError::Refused { .. }) => PeerResponse::Gone,
+            Self::Refused(ErrorCode::INCONSISTENT_CLUSTER_ID) => PeerResponse::OtherCluster,
+            _ => PeerResponse::Failed,
         }
     }
 }
 
 impl Exchange<'_> {
-    async fn run(&self, request: Request) -> Result<Answered, ExchangeError> {
+    async fn run(&self, request: Request) -> Result<PeerResponse, ExchangeError> {
         let cluster_id = &self.config.cluster_id;
         let refused = ExchangeError::Refused;
         match request {
             Request::Vote(request) => {
                 let response = self.call(&request.to_wire(cluster_id)).await?;
-                Ok(Answered::Vote(
+                Ok(PeerResponse::Vote(
                     VoteResponse::from_wire(&response).map_err(refused)?,
                 ))
             }
@@ -303,7 +303,7 @@ impl Exchange<'_> {
                 let response = self
                     .call(&request.to_wire(cluster_id, self.endpoints))
                     .await?;
-                Ok(Answered::BeginEpoch(
+                Ok(PeerResponse::BeginEpoch(
                     EpochInfo::from_begin_response(&response).map_err(refused)?,
                 ))
             }
@@ -311,7 +311,7 @@ impl Exchange<'_> {
                 let response = self
                     .call(&request.to_wire(cluster_id, self.endpoints))
                     .await?;
-                Ok(Answered::EndEpoch(
+                Ok(PeerResponse::EndEpoch(
                     EpochInfo::from_end_response(&response).map_err(refused)?,
                 ))
             }
@@ -323,7 +323,9 @@ impl Exchange<'_> {
                 response.error_code.check().map_err(refused)?;
                 // The decoding fails only if this node is stopping.
                 let decoded = DecodedFetch::new(self.environment, response).await;
-                Ok(decoded.map_or(Answered::Failed, |fetch| Answered::Fetch(Box::new(fetch))))
+                Ok(decoded.map_or(PeerResponse::Failed, |fetch| {
+                    PeerResponse::Fetch(Box::new(fetch))
+                }))
             }
         }
     }

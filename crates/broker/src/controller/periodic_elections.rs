@@ -19,20 +19,20 @@ pub(crate) struct PeriodicElections {
     /// None without `auto.leader.rebalance.enable`.
     balance_interval_ms: Option<i64>,
     unclean_interval_ms: i64,
-    balance: Planned,
+    balance: ElectionSchedule,
     next_unclean_ms: i64,
-    maintenance: Planned,
-    damage: Planned,
+    maintenance: ElectionSchedule,
+    damage: ElectionSchedule,
 }
 
 /// Elections that replace working leaders, and so are announced first.
 #[derive(Clone)]
-struct Planned {
+struct ElectionSchedule {
     next_ms: i64,
     is_announced: bool,
 }
 
-impl Planned {
+impl ElectionSchedule {
     fn at(next_ms: i64) -> Self {
         Self {
             next_ms,
@@ -72,22 +72,22 @@ impl PeriodicElections {
                 .auto_leader_rebalance_enable
                 .then(|| seconds.saturating_mul(1000)),
             unclean_interval_ms: config.unclean_leader_election_interval_ms,
-            balance: Planned::at(i64::MAX),
+            balance: ElectionSchedule::at(i64::MAX),
             next_unclean_ms: i64::MAX,
-            maintenance: Planned::at(i64::MAX),
-            damage: Planned::at(i64::MAX),
+            maintenance: ElectionSchedule::at(i64::MAX),
+            damage: ElectionSchedule::at(i64::MAX),
         }
     }
 
     /// A controller takes over: the intervals begin.
     pub(super) fn begin(&mut self, now_ms: i64) {
-        self.balance = Planned::at(
+        self.balance = ElectionSchedule::at(
             self.balance_interval_ms
                 .map_or(i64::MAX, |ms| now_ms.saturating_add(ms)),
         );
         self.next_unclean_ms = now_ms.saturating_add(self.unclean_interval_ms);
-        self.maintenance = Planned::at(now_ms);
-        self.damage = Planned::at(now_ms);
+        self.maintenance = ElectionSchedule::at(now_ms);
+        self.damage = ElectionSchedule::at(now_ms);
     }
 
     /// Returns the records of one kind of election that is due. A step elects a limited number of leaders, and stays

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::driver::Publisher;
 use crate::limits::UNOPENED_RETRY_MS;
 
-/// What is called when a decision is committed, and the image that has it is published.
+/// A callback that runs once a decision is committed and the image that contains it is published.
 pub(super) type Answer = Box<dyn FnOnce() + Send>;
 
 /// One step of the log that is committed.
@@ -102,9 +102,9 @@ mod tests {
     const WAITING_MAX: usize = 8;
 
     /// Remembers up to where each image reaches, and whether it came with a delta.
-    struct Seen(Arc<Mutex<Vec<(i64, bool)>>>);
+    struct RecordingPublisher(Arc<Mutex<Vec<(i64, bool)>>>);
 
-    impl Publisher for Seen {
+    impl Publisher for RecordingPublisher {
         fn publish(
             &mut self,
             image: Arc<MetadataImage>,
@@ -145,7 +145,11 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .build()
             .unwrap();
-        runtime.block_on(publish_all(Seen(seen.clone()), received, WAITING_MAX));
+        runtime.block_on(publish_all(
+            RecordingPublisher(seen.clone()),
+            received,
+            WAITING_MAX,
+        ));
         let (seen, answered) = (seen.lock().clone(), answered.lock().clone());
         (seen, answered)
     }

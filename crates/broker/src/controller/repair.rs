@@ -12,7 +12,7 @@ use klamm_metadata::snapshot::{Snapshot, SnapshotId};
 use klamm_metadata::{MetadataImage, MetadataRecord};
 
 use super::driver::{Driver, DriverError, Work};
-use super::metadata_log::{Expected, MetadataLogError};
+use super::metadata_log::{ExpectedContents, MetadataLogError};
 use super::snapshots::quorum_records;
 use super::stored::{Contents, Damage};
 use crate::environment::Stopped;
@@ -22,7 +22,7 @@ use crate::limits::{
 };
 
 /// The damage, if the check has found any.
-pub(super) type Checked = Stopped<Result<Option<Damage>, MetadataLogError>>;
+pub(super) type CheckResult = Stopped<Result<Option<Damage>, MetadataLogError>>;
 
 /// When the files are checked, and when they may be written again.
 pub(crate) struct Checks {
@@ -83,14 +83,14 @@ impl Driver {
 
         let log = self.parts.log.clone();
         // Appends go on during the check, so the files must have at least this much.
-        let expected = Expected {
+        let expected = ExpectedContents {
             end_offset: self.parts.quorum.log().end_offset,
             log_bytes: log.log().size(),
             snapshot: self.parts.quorum.log().latest_snapshot,
             doubt,
         };
         let environment = self.parts.environment.clone();
-        let check: Work<Checked> = Box::pin(async move {
+        let check: Work<CheckResult> = Box::pin(async move {
             environment
                 .blocking_for_quorum(move || log.check(expected))
                 .await

@@ -34,11 +34,11 @@ pub(crate) enum ReplicaRequest {
     UpdateVoter(VoterNode, i32, Reply<EpochInfo>),
 }
 
-/// Where an answer goes.
-pub(crate) type Reply<T> = oneshot::Sender<Told<T>>;
+/// The channel for the response.
+pub(crate) type Reply<T> = oneshot::Sender<ReplicaResponse<T>>;
 
 /// An answer, with what goes into every response.
-pub(crate) struct Told<T> {
+pub(crate) struct ReplicaResponse<T> {
     pub(crate) answer: T,
     pub(crate) leader: LeaderEndpoints,
     /// The log that the answer is about.
@@ -137,8 +137,8 @@ impl Driver {
         let _ = reply.send(self.told(answer));
     }
 
-    fn told<T>(&self, answer: T) -> Told<T> {
-        Told {
+    fn told<T>(&self, answer: T) -> ReplicaResponse<T> {
+        ReplicaResponse {
             answer,
             leader: self.leader_endpoints().unwrap_or_default(),
             log: self.parts.log.clone(),

@@ -56,7 +56,7 @@ struct DueSnapshot {
 /// A snapshot that is complete on disk.
 pub(super) struct WrittenSnapshot {
     pub(super) id: SnapshotId,
-    /// Where the log begins now.
+    /// The current log start offset.
     pub(super) log_start_offset: i64,
 }
 

@@ -7,9 +7,9 @@ use klamm_protocol::messages::create_topics_request::CreatableTopic;
 use super::ControllerClient;
 
 /// Topics that were not created, and why.
-pub(crate) type Failures = Vec<NotCreated>;
+pub(crate) type Failures = Vec<CreationFailure>;
 
-pub(crate) struct NotCreated {
+pub(crate) struct CreationFailure {
     pub(crate) name: String,
     pub(crate) reason: String,
     /// The controller's answer; `None` if it gave none.
@@ -34,7 +34,7 @@ impl ControllerClient {
         if self.node().is_cut_off() {
             return names
                 .into_iter()
-                .map(|name| NotCreated {
+                .map(|name| CreationFailure {
                     name,
                     reason: "this broker has lost its cluster".to_owned(),
                     code: None,
@@ -54,7 +54,7 @@ impl ControllerClient {
                 }
                 return names
                     .into_iter()
-                    .map(|name| NotCreated {
+                    .map(|name| CreationFailure {
                         name,
                         reason: reason.clone(),
                         code: None,
@@ -72,14 +72,14 @@ impl ControllerClient {
         let failures: Failures = failed
             .map(|topic| {
                 let message = topic.error_message.as_deref().unwrap_or_default();
-                NotCreated {
+                CreationFailure {
                     name: topic.name.to_string(),
                     reason: format!("{}: {message}", topic.error_code),
                     code: Some(topic.error_code),
                 }
             })
             .collect();
-        for NotCreated { name, reason, .. } in &failures {
+        for CreationFailure { name, reason, .. } in &failures {
             tracing::warn!("topic {name} was not created automatically: {reason}");
         }
 

@@ -23,7 +23,7 @@ pub(crate) type GroupCoordinator = Coordinator<Shard>;
 /// The answer of a group's coordinator, now or later.
 pub(crate) type Reply = driver::Reply<Response>;
 
-/// What a shard needs to know about the caller.
+/// The details of the caller that a shard needs.
 pub(crate) struct Caller<'c> {
     pub(crate) api_version: i16,
     pub(crate) client_id: &'c str,

@@ -23,7 +23,7 @@ const COMPRESSED_BATCH_BYTES_MIN: usize = 1024;
 /// Answers to requests, each with the request that it belongs to.
 pub(crate) type Answers<M> = Vec<(RequestId, <M as Machine>::Response)>;
 
-/// What one input did.
+/// The effects of one input.
 pub(crate) struct Step<'a, M: Machine> {
     /// May leave at once.
     pub(crate) answers: Answers<M>,
@@ -78,7 +78,7 @@ pub(crate) trait Machine: Sized + Send + 'static {
         now_ms: i64,
     ) -> Result<AcceptedBatch<'static>, EncodeError>;
 
-    /// What the log checks of the batch, where it belongs to a transaction.
+    /// Returns the checks that the log applies to the batch if it is transactional.
     fn transaction_rules(_write: &Self::Write<'_>) -> TransactionRules {
         TransactionRules::default()
     }

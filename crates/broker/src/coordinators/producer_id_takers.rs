@@ -17,11 +17,11 @@ type Name = (String, String);
 
 /// The clients that have taken producer ids here.
 #[derive(Default)]
-pub(crate) struct ProducerIdTakers(Mutex<BTreeMap<Name, Taken>>);
+pub(crate) struct ProducerIdTakers(Mutex<BTreeMap<Name, IdUsage>>);
 
 /// The ids of one client in its present hour, which begins with its first id.
 #[derive(Clone, Copy, Default)]
-struct Taken {
+struct IdUsage {
     since_ms: i64,
     count: i64,
     /// The count of the hour before.
@@ -46,7 +46,7 @@ pub(crate) struct Taker {
     pub(crate) refused: i64,
 }
 
-impl Taken {
+impl IdUsage {
     /// Returns the counts for the hour that `now_ms` lies in.
     fn at(self, now_ms: i64) -> Self {
         match (now_ms - self.since_ms) / HOUR_MS {
@@ -89,9 +89,9 @@ impl ProducerIdTakers {
             }
         }
 
-        let taken = takers.entry(name).or_insert(Taken {
+        let taken = takers.entry(name).or_insert(IdUsage {
             since_ms: now_ms,
-            ..Taken::default()
+            ..IdUsage::default()
         });
         *taken = taken.at(now_ms);
         if per_hour_max > 0 && taken.count >= per_hour_max {
@@ -109,7 +109,7 @@ impl ProducerIdTakers {
 
     /// Returns the clients that take the most, in that order.
     pub(crate) fn greediest(&self, count_max: usize, now_ms: i64) -> Vec<Taker> {
-        let taker = |((user, client_id), taken): (&Name, &Taken)| {
+        let taker = |((user, client_id), taken): (&Name, &IdUsage)| {
             let taken = taken.at(now_ms);
             let user = user.clone();
             let client_id = client_id.clone();

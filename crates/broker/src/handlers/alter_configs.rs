@@ -8,7 +8,7 @@ use klamm_protocol::messages::alter_configs_response::{
 use klamm_protocol::{ErrorCode, Reader};
 use klamm_security::acl::Operation;
 
-use crate::handlers::config_changes::{self, Answer, Asked, Order, Wanted};
+use crate::handlers::config_changes::{self, Answer, Order, RequestedChanges, ResourceChanges};
 use crate::handlers::forwarding;
 use crate::requests::{RequestContext, access};
 use crate::response::HandlerResult;
@@ -81,15 +81,15 @@ pub(crate) fn prepare(context: &RequestContext<'_>, mut body: Reader<'_>) -> Han
     })
 }
 
-fn asked<'r>(resource: &'r AlterConfigsResource<'_>) -> Asked<'r> {
+fn asked<'r>(resource: &'r AlterConfigsResource<'_>) -> ResourceChanges<'r> {
     let settings = resource
         .configs
         .iter()
         .map(|config| (&*config.name, config.value.as_deref()));
-    Asked {
+    ResourceChanges {
         resource_type: resource.resource_type,
         resource_name: &resource.resource_name,
-        wanted: Wanted::Whole(settings.collect()),
+        wanted: RequestedChanges::Whole(settings.collect()),
     }
 }
 

@@ -26,7 +26,7 @@ type Refusal = (ErrorCode, String);
 pub(crate) type Answer = (ErrorCode, Option<Cow<'static, str>>);
 
 /// The changes that are asked of one resource.
-pub(crate) enum Wanted<'r> {
+pub(crate) enum RequestedChanges<'r> {
     /// Name, operation and value of single settings.
     Single(Vec<(&'r str, i8, Option<&'r str>)>),
     /// All settings that there shall be.
@@ -34,13 +34,13 @@ pub(crate) enum Wanted<'r> {
 }
 
 /// One resource of a request.
-pub(crate) struct Asked<'r> {
+pub(crate) struct ResourceChanges<'r> {
     pub(crate) resource_type: i8,
     pub(crate) resource_name: &'r str,
-    pub(crate) wanted: Wanted<'r>,
+    pub(crate) wanted: RequestedChanges<'r>,
 }
 
-/// What has become of a resource here.
+/// The outcome of this broker's check of a resource.
 pub(crate) enum Verdict {
     /// The controller decides.
     ForController,
@@ -52,7 +52,7 @@ pub(crate) enum Verdict {
 pub(crate) struct Order(HashMap<(i8, String), usize>);
 
 impl Order {
-    pub(crate) fn of(resources: &[Asked<'_>]) -> Self {
+    pub(crate) fn of(resources: &[ResourceChanges<'_>]) -> Self {
         let names = resources
             .iter()
             .map(|asked| (asked.resource_type, asked.resource_name.to_owned()));
@@ -92,7 +92,7 @@ pub(crate) fn part<R>(resources: Vec<R>, verdicts: Vec<Verdict>) -> (Vec<R>, Vec
 /// validates.
 pub(crate) fn judge(
     context: &RequestContext<'_>,
-    resources: &[Asked<'_>],
+    resources: &[ResourceChanges<'_>],
     validate_only: bool,
 ) -> Vec<Verdict> {
     let mut seen = HashSet::new();
@@ -136,7 +136,7 @@ pub(crate) fn judge(
 }
 
 /// Checks settings of this broker, or of all brokers, as they would be afterwards.
-fn check(broker: &Broker, asked: &Asked<'_>) -> Result<(), String> {
+fn check(broker: &Broker, asked: &ResourceChanges<'_>) -> Result<(), String> {
     let name = asked.resource_name;
     // The layers are this broker's file and its dynamic settings. An empty name stands for all brokers.
     let layers = broker.layers();
@@ -148,8 +148,8 @@ fn check(broker: &Broker, asked: &Asked<'_>) -> Result<(), String> {
 
     let current = dynamic_values(&broker.image(), ConfigResourceType::Broker, name);
     let edits = match &asked.wanted {
-        Wanted::Whole(settings) => alter::replace(resource, &current, settings),
-        Wanted::Single(changes) => {
+        RequestedChanges::Whole(settings) => alter::replace(resource, &current, settings),
+        RequestedChanges::Single(changes) => {
             let changes = changes.iter().map(change).collect::<Result<Vec<_>, _>>()?;
             alter::incremental(resource, &current, &changes)
         }
@@ -194,10 +194,14 @@ fn check_is_here(broker: &Broker, name: &str) -> Result<(), String> {
     }
 }
 
-fn set_log_level(broker: &Broker, asked: &Asked<'_>, validate_only: bool) -> Result<(), Refusal> {
+fn set_log_level(
+    broker: &Broker,
+    asked: &ResourceChanges<'_>,
+    validate_only: bool,
+) -> Result<(), Refusal> {
     let refused = |message| (ErrorCode::INVALID_REQUEST, message);
     check_is_here(broker, asked.resource_name).map_err(refused)?;
-    let Wanted::Single(changes) = &asked.wanted else {
+    let RequestedChanges::Single(changes) = &asked.wanted else {
         return Err(refused(
             "loggers change one by one, with IncrementalAlterConfigs".to_owned(),
         ));

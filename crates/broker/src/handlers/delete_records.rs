@@ -18,11 +18,11 @@ use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
 /// A partition's index, the partition or why it is not served here, and the requested offset.
-type Wish = (i32, Result<Arc<Partition>, ErrorCode>, i64);
+type PartitionToTrim = (i32, Result<Arc<Partition>, ErrorCode>, i64);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DeleteRecordsRequest<'_> = context.decode(&mut body)?;
-    let topics: Vec<(String, Vec<Wish>)> = request
+    let topics: Vec<(String, Vec<PartitionToTrim>)> = request
         .topics
         .iter()
         .map(|topic| {
@@ -64,9 +64,9 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 }
 
 /// A topic's partitions with what was begun in each: up to where records are to go, or why not.
-type Begun = (String, Vec<(i32, Result<(Arc<Partition>, i64), ErrorCode>)>);
+type TopicDeletions = (String, Vec<(i32, Result<(Arc<Partition>, i64), ErrorCode>)>);
 
-fn begin((name, wishes): (String, Vec<Wish>)) -> Begun {
+fn begin((name, wishes): (String, Vec<PartitionToTrim>)) -> TopicDeletions {
     let begun = wishes.into_iter().map(|(index, partition, offset)| {
         let moved = partition.and_then(|partition| {
             let offset = delete(&partition, offset)?;
@@ -78,7 +78,7 @@ fn begin((name, wishes): (String, Vec<Wish>)) -> Begun {
 }
 
 /// Writes the new log starts to disk and waits for that, so that no crash brings the records back.
-fn store(replicas: &Replicas, mut topics: Vec<Begun>) -> Vec<Begun> {
+fn store(replicas: &Replicas, mut topics: Vec<TopicDeletions>) -> Vec<TopicDeletions> {
     let all = topics
         .iter_mut()
         .flat_map(|(_, begun)| begun)

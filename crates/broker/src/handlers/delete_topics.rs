@@ -92,9 +92,8 @@ fn refuse_topic(
         Some(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
     };
 
-    let shown = name
-        .or(found.filter(|_| is_visible))
-        .map(|name| name.to_owned().into());
+    let visible_name = if is_visible { found } else { None };
+    let shown = name.or(visible_name).map(|name| name.to_owned().into());
     let error_message = Some(access::reason(error_code).into());
     Some(DeletableTopicResult {
         name: shown,

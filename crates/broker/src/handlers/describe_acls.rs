@@ -10,7 +10,7 @@ use klamm_protocol::{ErrorCode, Reader};
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
-/// What a broker without an authorizer says of ACLs.
+/// The error message for ACL requests to a broker without an authorizer.
 pub(super) const NO_AUTHORIZER: &str = "authorizer.class.name is not set, so there are no ACLs";
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {

@@ -30,7 +30,7 @@ use crate::requests::{RequestContext, access};
 use crate::response::HandlerResult;
 use crate::version::{self, VERSION_SETTING};
 
-/// What a resource that cannot be described is answered with.
+/// The error code and message for a resource that cannot be described.
 type Refusal = (ErrorCode, String);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -332,15 +332,16 @@ fn config(
     with_synonyms: bool,
     with_documentation: bool,
 ) -> DescribeConfigsResourceResult<'static> {
-    let synonyms = entry
-        .synonyms
-        .iter()
-        .filter(|_| with_synonyms)
-        .map(|synonym| DescribeConfigsSynonym {
-            name: synonym.name.clone().into(),
-            value: synonym.value.clone().map(Into::into),
-            source: synonym.source.code(),
-        });
+    let synonyms = if with_synonyms {
+        &entry.synonyms[..]
+    } else {
+        &[]
+    };
+    let synonyms = synonyms.iter().map(|synonym| DescribeConfigsSynonym {
+        name: synonym.name.clone().into(),
+        value: synonym.value.clone().map(Into::into),
+        source: synonym.source.code(),
+    });
     DescribeConfigsResourceResult {
         name: entry.name.clone().into(),
         value: entry.value.clone().map(Into::into),

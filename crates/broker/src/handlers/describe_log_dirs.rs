@@ -13,11 +13,11 @@ use crate::requests::RequestContext;
 use crate::response::{HandlerResult, RequestError};
 
 /// The partitions asked for; none stands for all.
-type Wanted = Option<BTreeSet<(String, i32)>>;
+type PartitionFilter = Option<BTreeSet<(String, i32)>>;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeLogDirsRequest<'_> = context.decode(&mut body)?;
-    let wanted: Wanted = request.topics.map(|topics| {
+    let wanted: PartitionFilter = request.topics.map(|topics| {
         let partitions = topics.iter().flat_map(|topic| {
             topic
                 .partitions
@@ -52,7 +52,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     })
 }
 
-fn result(directory: DirectoryDescription, wanted: &Wanted) -> DescribeLogDirsResult<'static> {
+fn result(
+    directory: DirectoryDescription,
+    wanted: &PartitionFilter,
+) -> DescribeLogDirsResult<'static> {
     if directory.error.is_some() {
         return DescribeLogDirsResult {
             error_code: ErrorCode::KAFKA_STORAGE_ERROR,
@@ -96,7 +99,7 @@ fn result(directory: DirectoryDescription, wanted: &Wanted) -> DescribeLogDirsRe
     }
 }
 
-fn is_wanted(replica: &ReplicaDescription, wanted: &Wanted) -> bool {
+fn is_wanted(replica: &ReplicaDescription, wanted: &PartitionFilter) -> bool {
     let partition = &replica.partition;
     wanted
         .as_ref()

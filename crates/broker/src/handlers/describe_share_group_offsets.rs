@@ -32,7 +32,7 @@ const UNKNOWN: i64 = -1;
 const LATEST: i64 = -1;
 
 /// A topic by name, with its id if it exists or the error if it is refused, and the partitions asked for.
-type Asked = (String, Result<Option<Uuid>, ErrorCode>, Vec<i32>);
+type RequestedTopic = (String, Result<Option<Uuid>, ErrorCode>, Vec<i32>);
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: DescribeShareGroupOffsetsRequest<'_> = context.decode(&mut body)?;
@@ -67,7 +67,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 fn asked_of(
     context: &RequestContext<'_>,
     group: &DescribeShareGroupOffsetsRequestGroup<'_>,
-) -> Result<Vec<Asked>, ErrorCode> {
+) -> Result<Vec<RequestedTopic>, ErrorCode> {
     // Share groups may be turned off in this cluster.
     if GroupProtocol::Share.refusal(context.broker).is_some() {
         return Err(ErrorCode::UNSUPPORTED_VERSION);
@@ -113,7 +113,7 @@ fn asked_of(
 async fn describe(
     broker: &Arc<Broker>,
     group_id: String,
-    asked: Vec<Asked>,
+    asked: Vec<RequestedTopic>,
 ) -> DescribeShareGroupOffsetsResponseGroup<'static> {
     let mut topics = Vec::with_capacity(asked.len());
     for (name, topic_id, indexes) in asked {

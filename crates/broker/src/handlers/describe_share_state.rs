@@ -17,7 +17,7 @@ use crate::security::authorization::Resource;
 use crate::share::Description;
 
 /// A topic of the request.
-struct Asked {
+struct RequestedTopic {
     name: String,
     id: Result<Uuid, ErrorCode>,
     partitions: Vec<i32>,
@@ -31,7 +31,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         let mut partitions = topic.partitions;
         partitions.sort_unstable();
         partitions.dedup();
-        Asked {
+        RequestedTopic {
             id: topic_id(context, Operation::Describe, &topic.name),
             name: topic.name.into_owned(),
             partitions,

@@ -24,24 +24,24 @@ type Handler = fn(&RequestContext<'_>, Reader<'_>) -> HandlerResult;
 
 /// On which listeners an API is served.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum On {
+enum ListenerScope {
     Broker,
     Controller,
     Both,
 }
 
-struct Served {
+struct ApiEntry {
     api: ApiKey,
-    on: On,
+    on: ListenerScope,
     handler: Handler,
     /// For what only the active controller carries out, the answer where there is none.
     refusal: Option<Refusal>,
-    /// What the node that is asked does itself before it hands the request on.
+    /// A step that the receiving node runs before it forwards the request.
     preparation: Option<Handler>,
 }
 
-const fn served(api: ApiKey, on: On, handler: Handler) -> Served {
-    Served {
+const fn served(api: ApiKey, on: ListenerScope, handler: Handler) -> ApiEntry {
+    ApiEntry {
         api,
         on,
         handler,
@@ -50,11 +50,11 @@ const fn served(api: ApiKey, on: On, handler: Handler) -> Served {
     }
 }
 
-/// What brokers hand on to the active controller, and controllers refuse where they are not active.
-const fn by_controller(api: ApiKey, handler: Handler, refusal: Refusal) -> Served {
-    Served {
+/// Declares an API that brokers forward to the active controller, and that inactive controllers reject.
+const fn by_controller(api: ApiKey, handler: Handler, refusal: Refusal) -> ApiEntry {
+    ApiEntry {
         api,
-        on: On::Both,
+        on: ListenerScope::Both,
         handler,
         refusal: Some(refusal),
         preparation: None,
@@ -62,69 +62,98 @@ const fn by_controller(api: ApiKey, handler: Handler, refusal: Refusal) -> Serve
 }
 
 /// The same for what is decided in part by the node that is asked.
-const fn prepared(api: ApiKey, preparation: Handler, handler: Handler, refusal: Refusal) -> Served {
-    Served {
+const fn prepared(
+    api: ApiKey,
+    preparation: Handler,
+    handler: Handler,
+    refusal: Refusal,
+) -> ApiEntry {
+    ApiEntry {
         preparation: Some(preparation),
         ..by_controller(api, handler, refusal)
     }
 }
 
 /// Everything that is served, by key.
-const SERVED: &[Served] = &[
-    served(ApiKey::Produce, On::Broker, handlers::produce::handle),
-    served(ApiKey::Fetch, On::Broker, handlers::fetch::handle),
+const SERVED: &[ApiEntry] = &[
+    served(
+        ApiKey::Produce,
+        ListenerScope::Broker,
+        handlers::produce::handle,
+    ),
     served(
         ApiKey::Fetch,
-        On::Controller,
+        ListenerScope::Broker,
+        handlers::fetch::handle,
+    ),
+    served(
+        ApiKey::Fetch,
+        ListenerScope::Controller,
         handlers::metadata_fetch::handle,
     ),
     served(
         ApiKey::ListOffsets,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::list_offsets::handle,
     ),
-    served(ApiKey::Metadata, On::Broker, handlers::metadata::handle),
+    served(
+        ApiKey::Metadata,
+        ListenerScope::Broker,
+        handlers::metadata::handle,
+    ),
     served(
         ApiKey::OffsetCommit,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::offset_commit::handle,
     ),
     served(
         ApiKey::OffsetFetch,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::offset_fetch::handle,
     ),
     served(
         ApiKey::FindCoordinator,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::find_coordinator::handle,
     ),
-    served(ApiKey::JoinGroup, On::Broker, handlers::join_group::handle),
-    served(ApiKey::Heartbeat, On::Broker, handlers::heartbeat::handle),
+    served(
+        ApiKey::JoinGroup,
+        ListenerScope::Broker,
+        handlers::join_group::handle,
+    ),
+    served(
+        ApiKey::Heartbeat,
+        ListenerScope::Broker,
+        handlers::heartbeat::handle,
+    ),
     served(
         ApiKey::LeaveGroup,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::leave_group::handle,
     ),
-    served(ApiKey::SyncGroup, On::Broker, handlers::sync_group::handle),
+    served(
+        ApiKey::SyncGroup,
+        ListenerScope::Broker,
+        handlers::sync_group::handle,
+    ),
     served(
         ApiKey::DescribeGroups,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::describe_groups::handle,
     ),
     served(
         ApiKey::ListGroups,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::list_groups::handle,
     ),
     served(
         ApiKey::SaslHandshake,
-        On::Both,
+        ListenerScope::Both,
         handlers::sasl_handshake::handle,
     ),
     served(
         ApiKey::ApiVersions,
-        On::Both,
+        ListenerScope::Both,
         handlers::api_versions::handle,
     ),
     by_controller(
@@ -139,22 +168,22 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::DeleteRecords,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::delete_records::handle,
     ),
     served(
         ApiKey::InitProducerId,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::init_producer_id::handle,
     ),
     served(
         ApiKey::OffsetForLeaderEpoch,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::offset_for_leader_epoch::handle,
     ),
     served(
         ApiKey::DescribeAcls,
-        On::Both,
+        ListenerScope::Both,
         handlers::describe_acls::handle,
     ),
     by_controller(
@@ -169,28 +198,32 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::AddPartitionsToTxn,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::add_partitions_to_txn::handle,
     ),
     served(
         ApiKey::AddOffsetsToTxn,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::add_offsets_to_txn::handle,
     ),
-    served(ApiKey::EndTxn, On::Broker, handlers::end_txn::handle),
+    served(
+        ApiKey::EndTxn,
+        ListenerScope::Broker,
+        handlers::end_txn::handle,
+    ),
     served(
         ApiKey::WriteTxnMarkers,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::write_txn_markers::handle,
     ),
     served(
         ApiKey::TxnOffsetCommit,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::txn_offset_commit::handle,
     ),
     served(
         ApiKey::DescribeConfigs,
-        On::Both,
+        ListenerScope::Both,
         handlers::describe_configs::handle,
     ),
     prepared(
@@ -201,17 +234,17 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::AlterReplicaLogDirs,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::alter_replica_log_dirs::handle,
     ),
     served(
         ApiKey::DescribeLogDirs,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::describe_log_dirs::handle,
     ),
     served(
         ApiKey::SaslAuthenticate,
-        On::Both,
+        ListenerScope::Both,
         handlers::sasl_authenticate::handle,
     ),
     by_controller(
@@ -239,12 +272,12 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::DescribeDelegationToken,
-        On::Both,
+        ListenerScope::Both,
         handlers::delegation_tokens::describe,
     ),
     served(
         ApiKey::DeleteGroups,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::delete_groups::handle,
     ),
     by_controller(
@@ -270,12 +303,12 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::OffsetDelete,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::offset_delete::handle,
     ),
     served(
         ApiKey::DescribeClientQuotas,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::describe_client_quotas::handle,
     ),
     by_controller(
@@ -285,7 +318,7 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::DescribeUserScramCredentials,
-        On::Both,
+        ListenerScope::Both,
         handlers::describe_user_scram_credentials::handle,
     ),
     by_controller(
@@ -293,15 +326,19 @@ const SERVED: &[Served] = &[
         handlers::alter_user_scram_credentials::handle,
         handlers::alter_user_scram_credentials::refuse,
     ),
-    served(ApiKey::Vote, On::Controller, handlers::vote::handle),
+    served(
+        ApiKey::Vote,
+        ListenerScope::Controller,
+        handlers::vote::handle,
+    ),
     served(
         ApiKey::BeginQuorumEpoch,
-        On::Controller,
+        ListenerScope::Controller,
         handlers::begin_quorum_epoch::handle,
     ),
     served(
         ApiKey::EndQuorumEpoch,
-        On::Controller,
+        ListenerScope::Controller,
         handlers::end_quorum_epoch::handle,
     ),
     by_controller(
@@ -311,7 +348,7 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::AlterPartition,
-        On::Controller,
+        ListenerScope::Controller,
         handlers::alter_partition::handle,
     ),
     by_controller(
@@ -319,30 +356,34 @@ const SERVED: &[Served] = &[
         handlers::update_features::handle,
         handlers::update_features::refuse,
     ),
-    served(ApiKey::Envelope, On::Controller, handlers::envelope::handle),
+    served(
+        ApiKey::Envelope,
+        ListenerScope::Controller,
+        handlers::envelope::handle,
+    ),
     served(
         ApiKey::FetchSnapshot,
-        On::Controller,
+        ListenerScope::Controller,
         handlers::fetch_snapshot::handle,
     ),
     served(
         ApiKey::DescribeCluster,
-        On::Both,
+        ListenerScope::Both,
         handlers::describe_cluster::handle,
     ),
     served(
         ApiKey::DescribeProducers,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::describe_producers::handle,
     ),
     served(
         ApiKey::BrokerRegistration,
-        On::Controller,
+        ListenerScope::Controller,
         handlers::broker_registration::handle,
     ),
     served(
         ApiKey::BrokerHeartbeat,
-        On::Controller,
+        ListenerScope::Controller,
         handlers::broker_heartbeat::handle,
     ),
     by_controller(
@@ -352,47 +393,47 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::DescribeTransactions,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::describe_transactions::handle,
     ),
     served(
         ApiKey::ListTransactions,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::list_transactions::handle,
     ),
     served(
         ApiKey::AllocateProducerIds,
-        On::Controller,
+        ListenerScope::Controller,
         handlers::allocate_producer_ids::handle,
     ),
     served(
         ApiKey::ConsumerGroupHeartbeat,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::consumer_group_heartbeat::handle,
     ),
     served(
         ApiKey::ConsumerGroupDescribe,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::consumer_group_describe::handle,
     ),
     served(
         ApiKey::ControllerRegistration,
-        On::Controller,
+        ListenerScope::Controller,
         handlers::controller_registration::handle,
     ),
     served(
         ApiKey::GetTelemetrySubscriptions,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::get_telemetry_subscriptions::handle,
     ),
     served(
         ApiKey::PushTelemetry,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::push_telemetry::handle,
     ),
     served(
         ApiKey::AssignReplicasToDirs,
-        On::Controller,
+        ListenerScope::Controller,
         handlers::assign_replicas_to_dirs::handle,
     ),
     by_controller(
@@ -407,87 +448,87 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::UpdateRaftVoter,
-        On::Controller,
+        ListenerScope::Controller,
         handlers::update_raft_voter::handle,
     ),
     served(
         ApiKey::ShareGroupHeartbeat,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::share_group_heartbeat::handle,
     ),
     served(
         ApiKey::ShareGroupDescribe,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::share_group_describe::handle,
     ),
     served(
         ApiKey::ShareFetch,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::share_fetch::handle,
     ),
     served(
         ApiKey::ShareAcknowledge,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::share_acknowledge::handle,
     ),
     served(
         ApiKey::InitializeShareGroupState,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::share_state::initialize,
     ),
     served(
         ApiKey::ReadShareGroupState,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::share_state::read,
     ),
     served(
         ApiKey::WriteShareGroupState,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::share_state::write,
     ),
     served(
         ApiKey::DeleteShareGroupState,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::share_state::delete,
     ),
     served(
         ApiKey::ReadShareGroupStateSummary,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::share_state::read_summary,
     ),
     served(
         ApiKey::DescribeShareGroupOffsets,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::describe_share_group_offsets::handle,
     ),
     served(
         ApiKey::AlterShareGroupOffsets,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::alter_share_group_offsets::handle,
     ),
     served(
         ApiKey::DeleteShareGroupOffsets,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::delete_share_group_offsets::handle,
     ),
     served(
         ApiKey::StreamsGroupHeartbeat,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::streams_group_heartbeat::handle,
     ),
     served(
         ApiKey::StreamsGroupDescribe,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::streams_group_describe::handle,
     ),
     served(
         ApiKey::ListConfigResources,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::list_config_resources::handle,
     ),
     served(
         ApiKey::DescribeTopicPartitions,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::describe_topic_partitions::handle,
     ),
     by_controller(
@@ -497,82 +538,82 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::StreamsGroupTopologyDescriptionUpdate,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::streams_group_topology_description_update::handle,
     ),
     served(
         ApiKey::MirrorWrite,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::produce_from_mirror::handle,
     ),
     served(
         ApiKey::DescribeNode,
-        On::Both,
+        ListenerScope::Both,
         handlers::describe_node::handle,
     ),
     served(
         ApiKey::DescribeScramKeys,
-        On::Both,
+        ListenerScope::Both,
         handlers::scram_keys::describe,
     ),
     served(
         ApiKey::AlterScramKeys,
-        On::Both,
+        ListenerScope::Both,
         handlers::scram_keys::alter,
     ),
     served(
         ApiKey::MirrorCommit,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::respelled::commit,
     ),
     served(
         ApiKey::ListRecordTimes,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::respelled::list_times,
     ),
     served(
         ApiKey::HoldCommits,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::hold_commits::handle,
     ),
     served(
         ApiKey::ReportHealth,
-        On::Controller,
+        ListenerScope::Controller,
         handlers::report_health::handle,
     ),
     served(
         ApiKey::RelayPointers,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::relay_pointers::handle,
     ),
     served(
         ApiKey::FetchRange,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::fetch_range::handle,
     ),
     served(
         ApiKey::AlterCopies,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::alter_copies::handle,
     ),
     served(
         ApiKey::DescribeTrash,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::describe_trash::handle,
     ),
     served(
         ApiKey::RemoveTrash,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::remove_trash::handle,
     ),
     served(
         ApiKey::HoldDeletedTopic,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::hold_deleted_topic::handle,
     ),
     served(
         ApiKey::RestoreOffsets,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::restore_offsets::handle,
     ),
     by_controller(
@@ -582,17 +623,17 @@ const SERVED: &[Served] = &[
     ),
     served(
         ApiKey::DescribeShareState,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::describe_share_state::handle,
     ),
     served(
         ApiKey::AlterShareState,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::alter_share_state::handle,
     ),
     served(
         ApiKey::EndShareWaits,
-        On::Broker,
+        ListenerScope::Broker,
         handlers::end_share_waits::handle,
     ),
 ];
@@ -699,7 +740,7 @@ pub(crate) fn handle_admitted(
 /// Begins an admitted request, or hands it to the thread for heavy ones.
 fn begin_on_worker(
     context: RequestContext<'_>,
-    entry: &Served,
+    entry: &ApiEntry,
     frame: &[u8],
     body: Reader<'_>,
 ) -> HandlerResult {
@@ -737,7 +778,7 @@ fn handle_heavy(
 /// Serves a request here, or sends it on to the active controller.
 fn begin(
     context: &RequestContext<'_>,
-    entry: &Served,
+    entry: &ApiEntry,
     frame: &[u8],
     body: Reader<'_>,
 ) -> HandlerResult {
@@ -799,7 +840,7 @@ pub(crate) fn refuse(
 }
 
 /// Runs the handler, if the client may send the request at all.
-fn serve(context: &RequestContext<'_>, entry: &Served, body: Reader<'_>) -> HandlerResult {
+fn serve(context: &RequestContext<'_>, entry: &ApiEntry, body: Reader<'_>) -> HandlerResult {
     match access::check(context, &body)? {
         Ok(()) => changes::audited(context, body, entry.handler),
         Err(error_code) => {
@@ -816,7 +857,7 @@ fn check_version(broker: &Broker, api: ApiKey, version: i16) -> Result<(), Reque
     }
 }
 
-fn find(api: ApiKey, role: ListenerRole) -> Option<&'static Served> {
+fn find(api: ApiKey, role: ListenerRole) -> Option<&'static ApiEntry> {
     SERVED
         .iter()
         .find(|entry| entry.api == api && entry.is_on(role))
@@ -855,7 +896,7 @@ pub(crate) fn advertised(role: ListenerRole, unstable: bool) -> impl Iterator<It
         })
 }
 
-impl Served {
+impl ApiEntry {
     /// Returns how to answer a client that may not send the request.
     fn denial(&self) -> Option<Refusal> {
         refusals::of(self.api).or(self.refusal)
@@ -863,8 +904,8 @@ impl Served {
 
     fn is_on(&self, role: ListenerRole) -> bool {
         match role {
-            ListenerRole::Broker => self.on != On::Controller,
-            ListenerRole::Controller => self.on != On::Broker,
+            ListenerRole::Broker => self.on != ListenerScope::Controller,
+            ListenerRole::Controller => self.on != ListenerScope::Broker,
         }
     }
 }

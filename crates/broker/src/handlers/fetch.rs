@@ -39,19 +39,19 @@ use tokio::time::{Instant, timeout_at};
 use crate::broker::Broker;
 use crate::environment::Help;
 use crate::handlers::fetch_pipeline;
-use crate::handlers::fetch_plan::{Found, find_all, plan, reader, session_request};
+use crate::handlers::fetch_plan::{PartitionLookup, find_all, plan, reader, session_request};
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::limits::TIER_READS_PER_FETCH_MAX;
 use crate::node::Distance;
 use crate::replicas::fetch_queue::Turn;
 use crate::replicas::parking::SessionFetch;
-use crate::replicas::partition::{FetchedPartition, Partition, Reader, Waiting};
+use crate::replicas::partition::{FetchedPartition, Partition, Reader, WaiterGuard};
 use crate::replicas::replication::Nearby;
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 use crate::security::client_quotas::{Account, Quota};
 use crate::security::peer::Peer;
-use crate::tier::RemoteWish;
+use crate::tier::RemoteFetchParams;
 
 /// From this version on answers tell where leaders are reached (KIP-951).
 const NODE_ENDPOINTS_SINCE: i16 = 16;
@@ -145,7 +145,8 @@ pub(super) fn serve(
     }
 
     // Replication is exempt from the request quota, but a client that only claims to be a follower is not.
-    let is_refused = |found: &Found| matches!(found, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+    let is_refused =
+        |found: &PartitionLookup| matches!(found, Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
     context
         .is_exempt
         .set(is_follower && !fetch.found.iter().any(is_refused));
@@ -164,7 +165,7 @@ pub(super) fn serve(
     }
 }
 
-/// What the request limits the answer to.
+/// The request's limits on the response.
 struct Limits {
     min_bytes: usize,
     max_bytes: usize,
@@ -203,7 +204,7 @@ struct Fetch {
     /// The plan of a session leaves idle partitions out, and grows by those that change during the wait.
     plan: FetchPlan,
     /// One entry for each partition of the plan, in its order. The two grow together.
-    found: Vec<Found>,
+    found: Vec<PartitionLookup>,
     /// How many partitions the plan began with. Only these may be parked: a follower was counted for them.
     planned_len: usize,
     session: Option<SessionFetch>,
@@ -228,7 +229,7 @@ enum Pass<'a> {
 }
 
 /// The result of one read of all partitions, in the plan's order.
-struct Fetched {
+struct ReadResult {
     partitions: Vec<FetchedPartition>,
     bytes: usize,
     /// Whether a partition has an error, a diverging epoch or a redirection, which the client must
@@ -244,7 +245,7 @@ struct Fetched {
 
 impl Fetch {
     /// Finishes a first read that has met cold data, and answers.
-    async fn answer_cold(self, fetched: Fetched) -> Result<Response, RequestError> {
+    async fn answer_cold(self, fetched: ReadResult) -> Result<Response, RequestError> {
         let (fetch, fetched) = self.read_cold(fetched, Arc::default()).await?;
         if fetch.is_complete(&fetched) {
             fetch.answer(fetched)
@@ -256,9 +257,9 @@ impl Fetch {
     /// Has a helper thread read the partitions that `fetched` lacks. The result is that of a read which had waited.
     async fn read_cold(
         self,
-        mut fetched: Fetched,
+        mut fetched: ReadResult,
         woken: Arc<Notify>,
-    ) -> Result<(Self, Fetched), RequestError> {
+    ) -> Result<(Self, ReadResult), RequestError> {
         let broker = self.broker.clone();
         let read = move || {
             fetched.is_cold = false;
@@ -271,8 +272,8 @@ impl Fetch {
     }
 
     /// Reads each partition once, as far as that needs no wait for the disk.
-    fn read(&self, pass: Pass<'_>) -> Fetched {
-        let mut fetched = Fetched {
+    fn read(&self, pass: Pass<'_>) -> ReadResult {
+        let mut fetched = ReadResult {
             partitions: Vec::with_capacity(self.plan.partitions.len()),
             bytes: 0,
             is_urgent: false,
@@ -286,7 +287,7 @@ impl Fetch {
 
     /// Reads the partitions that `fetched` lacks. The order matters: earlier partitions use up the room of later
     /// ones.
-    fn read_rest(&self, fetched: &mut Fetched, pass: Pass<'_>) {
+    fn read_rest(&self, fetched: &mut ReadResult, pass: Pass<'_>) {
         let planned = self.plan.partitions.iter().zip(&self.found);
         for ((key, wanted), found) in planned.skip(fetched.partitions.len()) {
             // The partitions behind a cold one are read again later. A follower's offsets in them count now, so
@@ -336,7 +337,7 @@ impl Fetch {
         wanted: &Wanted,
         room: Option<usize>,
         pass: Pass<'a>,
-    ) -> RemoteWish<'a> {
+    ) -> RemoteFetchParams<'a> {
         let wanted = Wanted {
             max_bytes: wanted.max_bytes.min(self.limits.max_bytes as i32),
             ..*wanted
@@ -346,7 +347,7 @@ impl Fetch {
         } else {
             None
         };
-        RemoteWish {
+        RemoteFetchParams {
             wanted,
             reader: self.reader,
             room,
@@ -447,9 +448,12 @@ impl Fetch {
         let Reader::Follower { replica_id, .. } = self.reader else {
             return None;
         };
-        relay
-            .offered_end(partition, replica_id, finished_beat)
-            .filter(|_| self.distance == Distance::OtherRack)
+        let end = relay.offered_end(partition, replica_id, finished_beat);
+        if self.distance == Distance::OtherRack {
+            end
+        } else {
+            None
+        }
     }
 
     /// Whether the bytes that a follower gets of this partition count against the replication
@@ -528,7 +532,7 @@ impl Fetch {
     }
 
     /// Whether the response can be sent without waiting for more records.
-    fn is_complete(&self, fetched: &Fetched) -> bool {
+    fn is_complete(&self, fetched: &ReadResult) -> bool {
         if fetched.awaiting_remote > 0 && fetched.bytes == 0 && !self.limits.is_over_quota {
             return fetched.is_urgent;
         }
@@ -611,7 +615,7 @@ impl Fetch {
 
     /// Registers `woken` with each partition, for records beyond the fetch offset. Throttled
     /// partitions are left out; they are read again when the request times out.
-    fn register(&self, woken: &Arc<Notify>) -> Vec<Waiting> {
+    fn register(&self, woken: &Arc<Notify>) -> Vec<WaiterGuard> {
         let wanted = self
             .served()
             .filter(|(_, _, partition)| !self.is_held_up(partition));
@@ -626,7 +630,7 @@ impl Fetch {
 
     /// Tells the pipeline what the answer holds, and has each partition name the position that it was read from.
     /// The session takes the acknowledgements of idle partitions.
-    fn note_in_pipeline(&self, fetched: &mut Fetched) -> KlammOffer {
+    fn note_in_pipeline(&self, fetched: &mut ReadResult) -> KlammOffer {
         let Some(turn) = &self.turn else {
             return KlammOffer::default();
         };
@@ -647,7 +651,7 @@ impl Fetch {
     }
 
     /// Encodes the response. In a session it has only the partitions that have changed.
-    fn answer(&self, mut fetched: Fetched) -> Result<Response, RequestError> {
+    fn answer(&self, mut fetched: ReadResult) -> Result<Response, RequestError> {
         let klamm_offer = self.note_in_pipeline(&mut fetched);
         let bytes = fetched.bytes;
         // The session compares these summaries with its last answer, and says for each partition whether it is sent.
@@ -670,11 +674,11 @@ impl Fetch {
                 .zip(&notes)
                 .take(self.planned_len);
             let idle = planned.filter_map(|(((key, wanted), found), note)| {
-                Some((
-                    key,
-                    wanted,
-                    found.as_ref().ok().filter(|_| note.is_idle(wanted))?,
-                ))
+                let partition = found.as_ref().ok()?;
+                if !note.is_idle(wanted) {
+                    return None;
+                }
+                Some((key, wanted, partition))
             });
             session.park(self.broker.replicas(), idle);
         }

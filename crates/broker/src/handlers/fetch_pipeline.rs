@@ -101,7 +101,7 @@ fn arrival(
                 is_stepwise: on_wire.klamm_is_stepwise,
             },
             // The queue takes a position as an acknowledgement only if it gets the partition.
-            partition: found.ok().filter(|_| is_session_current),
+            partition: if is_session_current { found.ok() } else { None },
         });
     }
 

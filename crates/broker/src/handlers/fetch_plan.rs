@@ -26,7 +26,7 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const SESSIONS_SINCE: i16 = 7;
 
 /// A partition of a plan, or why it is not served.
-pub(super) type Found = Result<Arc<Partition>, ErrorCode>;
+pub(super) type PartitionLookup = Result<Arc<Partition>, ErrorCode>;
 
 /// Returns who sends the request. A follower names its broker id, and from version 15 on its
 /// incarnation.
@@ -146,7 +146,7 @@ pub(super) fn find_all(
     peer: &Peer,
     reader: Reader,
     planned: &[(PartitionKey, Wanted)],
-) -> Vec<Found> {
+) -> Vec<PartitionLookup> {
     let is_guarded = broker.security().authorizer().is_some();
     let may = |operation, resource: Resource<'_>| {
         let is_allowed = broker

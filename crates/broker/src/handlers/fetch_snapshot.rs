@@ -16,7 +16,9 @@ use klamm_quorum::message::EpochInfo;
 use klamm_quorum::wire::{SnapshotPiece, SnapshotRequest, check_cluster_id};
 
 use crate::broker::Broker;
-use crate::controller::{Doubt, MetadataLog, ReplicaRequest, SnapshotFile, Told};
+use crate::controller::{
+    MetadataLog, ReplicaRequest, ReplicaResponse, SnapshotFile, SuspectedDamage,
+};
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 
@@ -53,7 +55,7 @@ async fn run(
         .controller()
         .ask_replica(|reply| ReplicaRequest::FetchSnapshot(wanted, reply))
         .await;
-    let Told {
+    let ReplicaResponse {
         answer: info,
         leader,
         log,
@@ -133,7 +135,7 @@ fn find(log: &MetadataLog, wanted: &SnapshotRequest) -> Result<(i64, FileSlice),
             && log.is_snapshot_intact(id).is_ok_and(|is_intact| !is_intact) =>
         {
             // This has the metadata log's files checked. The damaged snapshot is answered as not found.
-            log.doubt(Doubt::Snapshot);
+            log.doubt(SuspectedDamage::Snapshot);
             None
         }
         id => log.open_snapshot(id).map_err(|error| {

@@ -33,7 +33,10 @@ const SHARE: i8 = 2;
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: FindCoordinatorRequest<'_> = context.decode(&mut body)?;
     // A client without rights, or without a valid key, must not cause the topic to be created.
-    let topic = topic_of(request.key_type).filter(|_| may_find_any(context, &request));
+    let topic = match topic_of(request.key_type) {
+        Some(topic) if may_find_any(context, &request) => Some(topic),
+        _ => None,
+    };
     let missing = topic.filter(|name| context.broker.image().topics.by_name(name).is_none());
     // A leader is lost if this broker's fetch connection to it has just ended. An answer that could name it waits for
     // the election, since some clients pause for a second when they are sent to a dead broker again.

@@ -26,7 +26,7 @@ use crate::security::forwarded;
 use crate::security::peer::{ListenerRole, Peer};
 
 /// A request on its way to the active controller.
-struct Forwarded {
+struct ForwardedRequest {
     broker: Arc<Broker>,
     peer: Arc<Peer>,
     frame: Vec<u8>,
@@ -34,7 +34,7 @@ struct Forwarded {
 }
 
 /// The answer to a request that only the active controller carries out, once it is there.
-pub(crate) type CarriedOut = Pin<Box<dyn Future<Output = Result<Response, RequestError>>>>;
+pub(crate) type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response, RequestError>>>>;
 
 /// Has the active controller carry out a request that came over this connection.
 pub(crate) fn forward(
@@ -42,11 +42,11 @@ pub(crate) fn forward(
     peer: &Arc<Peer>,
     frame: &[u8],
     received_at: Instant,
-) -> CarriedOut {
+) -> ResponseFuture {
     let broker = broker.clone();
     let peer = peer.clone();
     let frame = frame.to_vec();
-    let forwarded = Forwarded {
+    let forwarded = ForwardedRequest {
         broker,
         peer,
         frame,
@@ -108,7 +108,7 @@ pub(crate) fn carry_out(
     peer: &Arc<Peer>,
     frame: &[u8],
     received_at: Instant,
-) -> CarriedOut {
+) -> ResponseFuture {
     let broker = broker.clone();
     let peer = peer.clone();
     let frame = frame.to_vec();
@@ -118,7 +118,7 @@ pub(crate) fn carry_out(
         if !dispatch::is_by_controller(api) {
             return Err(RequestError::NotServed(api));
         }
-        Forwarded {
+        ForwardedRequest {
             broker,
             peer,
             frame,
@@ -140,7 +140,7 @@ pub(crate) fn is_refused(response: &Response) -> bool {
     response.error_codes.contains(&refusal)
 }
 
-impl Forwarded {
+impl ForwardedRequest {
     /// Asks whichever controller is active, until one answers or the request's time is up.
     async fn carry_out_anywhere(&self) -> Result<Response, RequestError> {
         if self.broker.is_cut_off() {

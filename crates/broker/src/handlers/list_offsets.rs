@@ -51,39 +51,39 @@ const DEBUGGER: i32 = -2;
 type View = Option<Isolation>;
 
 /// A special time, and the first version that knows it.
-struct Special {
+struct SpecialTimestamp {
     timestamp: i64,
     since: i16,
-    find: fn(&Log, View) -> Result<Found, StorageError>,
+    find: fn(&Log, View) -> Result<TimestampAndOffset, StorageError>,
 }
 
-const SPECIALS: &[Special] = &[
-    Special {
+const SPECIALS: &[SpecialTimestamp] = &[
+    SpecialTimestamp {
         timestamp: LATEST,
         since: 0,
         find: latest,
     },
-    Special {
+    SpecialTimestamp {
         timestamp: EARLIEST,
         since: 0,
         find: earliest,
     },
-    Special {
+    SpecialTimestamp {
         timestamp: MAX_TIMESTAMP,
         since: 7,
         find: max_timestamp,
     },
-    Special {
+    SpecialTimestamp {
         timestamp: EARLIEST_LOCAL,
         since: 8,
         find: earliest_local,
     },
-    Special {
+    SpecialTimestamp {
         timestamp: LATEST_TIERED,
         since: 9,
         find: nothing_tiered,
     },
-    Special {
+    SpecialTimestamp {
         timestamp: EARLIEST_PENDING_UPLOAD,
         since: 11,
         find: nothing_tiered,
@@ -91,13 +91,13 @@ const SPECIALS: &[Special] = &[
 ];
 
 /// An offset with its time and leader epoch, each −1 where it has none.
-struct Found {
+struct TimestampAndOffset {
     timestamp: i64,
     offset: i64,
     leader_epoch: i32,
 }
 
-impl Found {
+impl TimestampAndOffset {
     const NONE: Self = Self {
         timestamp: -1,
         offset: -1,
@@ -107,7 +107,7 @@ impl Found {
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     let request: ListOffsetsRequest<'_> = context.decode(&mut body)?;
-    let asker = Asker {
+    let asker = Requester {
         view: (request.replica_id == CONSUMER)
             .then(|| Isolation::from_wire(request.isolation_level)),
         needs_leader: request.replica_id != DEBUGGER,
@@ -134,7 +134,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
                 };
                 // A question that reads the log gets its answer later.
                 let found = if question.reads_log() {
-                    Found::NONE
+                    TimestampAndOffset::NONE
                 } else {
                     question.find_locally()?
                 };
@@ -206,14 +206,14 @@ async fn search(
     Ok(response)
 }
 
-/// What a request asks about one partition.
+/// The offset lookup for one partition.
 #[derive(Clone)]
 struct Question {
     /// The numbers of the topic and the partition in the response.
     place: (usize, usize),
     partition: Arc<Partition>,
     asked: ListOffsetsPartition,
-    asker: Asker,
+    asker: Requester,
 }
 
 impl Question {
@@ -223,12 +223,12 @@ impl Question {
         matches!(timestamp, 0.. | MAX_TIMESTAMP) || offset_in_question(timestamp).is_some()
     }
 
-    fn find_locally(&self) -> Result<Found, ErrorCode> {
+    fn find_locally(&self) -> Result<TimestampAndOffset, ErrorCode> {
         find(&self.partition, &self.asked, &self.asker)
     }
 
     /// Whether the local log, which has found this, cannot answer alone (KIP-1075).
-    fn may_be_remote(&self, tier: Option<&Tier>, found: &Found) -> bool {
+    fn may_be_remote(&self, tier: Option<&Tier>, found: &TimestampAndOffset) -> bool {
         let concerns_tier = match self.asked.timestamp {
             // A follower's other partitions would wait behind its question.
             EARLIEST => {
@@ -242,13 +242,21 @@ impl Question {
         concerns_tier && self.partition.config().remote_storage_enable
     }
 
-    fn answer(&self, found: Result<Found, ErrorCode>, response: &mut ListOffsetsResponse<'_>) {
+    fn answer(
+        &self,
+        found: Result<TimestampAndOffset, ErrorCode>,
+        response: &mut ListOffsetsResponse<'_>,
+    ) {
         let (topic_at, partition_at) = self.place;
         response.topics[topic_at].partitions[partition_at] =
             answer(self.asked.partition_index, found, self.asker.version);
     }
 
-    async fn ask_tier(&self, tier: Option<Tier>, timeout_ms: i32) -> Result<Found, ErrorCode> {
+    async fn ask_tier(
+        &self,
+        tier: Option<Tier>,
+        timeout_ms: i32,
+    ) -> Result<TimestampAndOffset, ErrorCode> {
         let tier = tier.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?;
         let timeout_ms = if timeout_ms > 0 {
             timeout_ms.into()
@@ -272,7 +280,10 @@ impl Question {
             })
     }
 
-    async fn find_in_tier(&self, tier: &Tier) -> Result<Result<Found, ErrorCode>, TierError> {
+    async fn find_in_tier(
+        &self,
+        tier: &Tier,
+    ) -> Result<Result<TimestampAndOffset, ErrorCode>, TierError> {
         let partition = &self.partition;
         let log = Arc::clone(&self.partition.log());
         Ok(match self.asked.timestamp {
@@ -308,7 +319,7 @@ fn duplicates<'r>(request: &'r ListOffsetsRequest<'_>) -> HashSet<(&'r str, i32)
 
 /// The sender of a request: what it may see, whether it needs the leader, and its version.
 #[derive(Clone, Copy)]
-struct Asker {
+struct Requester {
     view: View,
     needs_leader: bool,
     version: i16,
@@ -317,8 +328,8 @@ struct Asker {
 fn find(
     partition: &Partition,
     asked: &ListOffsetsPartition,
-    asker: &Asker,
-) -> Result<Found, ErrorCode> {
+    asker: &Requester,
+) -> Result<TimestampAndOffset, ErrorCode> {
     if asker.needs_leader {
         partition
             .leadership()
@@ -356,7 +367,7 @@ fn find(
             .batch_reader()
             .first_waiting_batch(offset)
             .ok_or(not_available)?;
-        return Ok(Found {
+        return Ok(TimestampAndOffset {
             timestamp,
             offset,
             leader_epoch: -1,
@@ -383,34 +394,34 @@ fn visible_end(log: &Log, view: View) -> i64 {
     }
 }
 
-fn latest(log: &Log, view: View) -> Result<Found, StorageError> {
+fn latest(log: &Log, view: View) -> Result<TimestampAndOffset, StorageError> {
     let leader_epoch = log.latest_epoch().unwrap_or(-1);
-    Ok(Found {
+    Ok(TimestampAndOffset {
         timestamp: -1,
         offset: visible_end(log, view),
         leader_epoch,
     })
 }
 
-fn earliest(log: &Log, _: View) -> Result<Found, StorageError> {
+fn earliest(log: &Log, _: View) -> Result<TimestampAndOffset, StorageError> {
     let leader_epoch = log.reader().earliest_epoch().unwrap_or(-1);
-    Ok(Found {
+    Ok(TimestampAndOffset {
         timestamp: -1,
         offset: log.log_start_offset(),
         leader_epoch,
     })
 }
 
-fn max_timestamp(log: &Log, view: View) -> Result<Found, StorageError> {
+fn max_timestamp(log: &Log, view: View) -> Result<TimestampAndOffset, StorageError> {
     Ok(visible(log, log.reader().max_timestamp_record()?, view))
 }
 
-fn earliest_local(log: &Log, _: View) -> Result<Found, StorageError> {
+fn earliest_local(log: &Log, _: View) -> Result<TimestampAndOffset, StorageError> {
     Ok(at_offset(log, log.local_log_start_offset()))
 }
 
-fn at_offset(log: &Log, offset: i64) -> Found {
-    Found {
+fn at_offset(log: &Log, offset: i64) -> TimestampAndOffset {
+    TimestampAndOffset {
         timestamp: -1,
         offset,
         leader_epoch: log.epoch_for_offset(offset).unwrap_or(-1),
@@ -418,29 +429,29 @@ fn at_offset(log: &Log, offset: i64) -> Found {
 }
 
 /// The answer for a topic that is not tiered.
-fn nothing_tiered(_: &Log, _: View) -> Result<Found, StorageError> {
-    Ok(Found::NONE)
+fn nothing_tiered(_: &Log, _: View) -> Result<TimestampAndOffset, StorageError> {
+    Ok(TimestampAndOffset::NONE)
 }
 
-fn visible(log: &Log, found: Option<RecordPosition>, view: View) -> Found {
+fn visible(log: &Log, found: Option<RecordPosition>, view: View) -> TimestampAndOffset {
     match found {
-        Some(at) if at.offset < visible_end(log, view) => Found {
+        Some(at) if at.offset < visible_end(log, view) => TimestampAndOffset {
             timestamp: at.timestamp,
             offset: at.offset,
             leader_epoch: at.leader_epoch.unwrap_or(-1),
         },
-        _ => Found::NONE,
+        _ => TimestampAndOffset::NONE,
     }
 }
 
 fn answer(
     partition_index: i32,
-    found: Result<Found, ErrorCode>,
+    found: Result<TimestampAndOffset, ErrorCode>,
     version: i16,
 ) -> ListOffsetsPartitionResponse {
     let (error_code, found) = match found {
         Ok(found) => (ErrorCode::NONE, found),
-        Err(error_code) => (error_code, Found::NONE),
+        Err(error_code) => (error_code, TimestampAndOffset::NONE),
     };
     ListOffsetsPartitionResponse {
         partition_index,

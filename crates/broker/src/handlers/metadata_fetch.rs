@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
 use crate::controller::{
-    Doubt, MetadataLog, MetadataLogError, ReplicaRequest, ReplicaStatus, Told,
+    MetadataLog, MetadataLogError, ReplicaRequest, ReplicaResponse, ReplicaStatus, SuspectedDamage,
 };
 use crate::limits::METADATA_FETCH_BYTES_MAX;
 use crate::requests::RequestContext;
@@ -107,8 +107,8 @@ impl MetadataFetch {
             || !status.is_leader()
     }
 
-    async fn respond(self, told: Told<FetchReply>) -> Result<Response, RequestError> {
-        let Told {
+    async fn respond(self, told: ReplicaResponse<FetchReply>) -> Result<Response, RequestError> {
+        let ReplicaResponse {
             answer: reply,
             leader,
             log,
@@ -128,7 +128,7 @@ impl MetadataFetch {
                 Err(error) => {
                     // The driver says what is wrong, once it has checked the files.
                     tracing::debug!("the metadata log cannot be read for another node: {error}");
-                    log.doubt(Doubt::Batches(self.fetch.offset));
+                    log.doubt(SuspectedDamage::Batches(self.fetch.offset));
                     partition.error_code = ErrorCode::UNKNOWN_SERVER_ERROR;
                     Vec::new()
                 }

@@ -229,17 +229,17 @@ fn failed_topic(
 }
 
 /// A topic and its partitions, as they were asked for.
-type Asked = (String, Vec<i32>);
+type RequestedTopic = (String, Vec<i32>);
 
 /// The coordinator's reply for a group, and the group's topics that were refused here.
-type Pending = (Reply, Vec<OffsetFetchResponseTopics<'static>>);
+type PendingGroup = (Reply, Vec<OffsetFetchResponseTopics<'static>>);
 
 /// Answers when all groups have. Before v2 a response has no place for the group's error, so each
 /// partition in `asked` gets it.
 fn respond(
     context: &RequestContext<'_>,
-    replies: Vec<Pending>,
-    asked: Vec<Asked>,
+    replies: Vec<PendingGroup>,
+    asked: Vec<RequestedTopic>,
 ) -> HandlerResult {
     let broker = context.broker.clone();
     let peer = context.peer.clone();
@@ -298,7 +298,7 @@ fn put_together(
     image: &MetadataImage,
     version: i16,
     mut groups: Vec<OffsetFetchResponseGroup<'static>>,
-    asked: &[Asked],
+    asked: &[RequestedTopic],
 ) -> OffsetFetchResponse<'static> {
     if version >= TOPIC_IDS_SINCE {
         for group in &mut groups {
@@ -345,7 +345,7 @@ fn name_by_id(image: &MetadataImage, group: &mut OffsetFetchResponseGroup<'stati
 }
 
 fn old_failed_topic(
-    (name, indexes): &Asked,
+    (name, indexes): &RequestedTopic,
     error_code: ErrorCode,
 ) -> OffsetFetchResponseTopic<'static> {
     let partitions = indexes

@@ -28,14 +28,14 @@ use klamm_security::acl::Operation;
 use tokio::time::Instant;
 
 use super::produce_from_mirror;
-use super::produce_in_transaction::{self, Verified};
-use super::produce_later::Waiting;
+use super::produce_in_transaction::{self, VerificationResults};
+use super::produce_later::PendingProduce;
 use super::produce_partition::{Produce, note_refused_first_batch};
 use super::produce_refusal::Refusal;
 use crate::condition::hand_over::HandOver;
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::limits::FULL_DISK_ANSWER_MS;
-use crate::replicas::partition::{Acks, Appended, Partition};
+use crate::replicas::partition::{Acks, AppendInfo, Partition};
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError};
 use crate::schemas::Question;
@@ -64,12 +64,14 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         context,
         &request,
         may_transact,
-        &Verified::default(),
+        &VerificationResults::default(),
         None,
         Thread::of(context),
     )? {
-        Appending::Done(produced) => produced.answer(context, &request),
-        Appending::Needs(need) => Ok(Waiting::new(context, request, may_transact).after(need)),
+        AppendAttempt::Done(produced) => produced.answer(context, &request),
+        AppendAttempt::Needs(need) => {
+            Ok(PendingProduce::new(context, request, may_transact).after(need))
+        }
     }
 }
 
@@ -125,7 +127,7 @@ pub(super) fn deadline(request: &ProduceRequest<'_>) -> Instant {
 }
 
 /// The outcome of a request's appends, and what its response still waits for.
-pub(super) struct Produced {
+pub(super) struct ProduceOutcome {
     pub(super) response: ProduceResponse<'static>,
     pub(super) waits: Vec<CommitWait>,
     /// The first refusal as text. With acks=0 it becomes the reason for closing the connection.
@@ -134,7 +136,7 @@ pub(super) struct Produced {
     awaits_hand_over: bool,
 }
 
-impl Produced {
+impl ProduceOutcome {
     pub(super) fn answer(
         self,
         context: &RequestContext<'_>,
@@ -174,13 +176,13 @@ impl Produced {
 }
 
 /// Whether a request was appended, or has to wait first.
-pub(super) enum Appending {
-    Done(Produced),
+pub(super) enum AppendAttempt {
+    Done(ProduceOutcome),
     /// Nothing was appended.
     Needs(Need),
 }
 
-/// What a request needs before it can be appended.
+/// A prerequisite that a request must wait for before it can be appended.
 pub(super) enum Need {
     /// The schema registry's answers.
     Schemas(Vec<Question>),
@@ -192,7 +194,7 @@ pub(super) enum Need {
     EndOfPause,
 }
 
-/// Where a request is checked. That decides how much it may decompress and compress.
+/// The thread that validates a request. It determines how much the request may decompress and compress.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Thread {
     Worker,
@@ -223,13 +225,13 @@ pub(super) fn append(
     context: &RequestContext<'_>,
     request: &ProduceRequest<'_>,
     right: Result<(), ErrorCode>,
-    verified: &Verified,
+    verified: &VerificationResults,
     answers: Option<&Answers>,
     thread: Thread,
-) -> Result<Appending, RequestError> {
+) -> Result<AppendAttempt, RequestError> {
     // A pause mostly ends by closing the connection. Records with acks=0 would not be sent again, so they do not wait.
     if context.broker.condition().hand_over().are_appends_paused() && request.acks != 0 {
-        return Ok(Appending::Needs(Need::EndOfPause));
+        return Ok(AppendAttempt::Needs(Need::EndOfPause));
     }
 
     // The topics are only borrowed. Cloning their `Arc`s would make the workers contend for the
@@ -249,12 +251,12 @@ pub(super) fn append(
                 Err(error_code) => Err(Refusal::from(error_code)),
             });
             if produce.needs_helper {
-                return Ok(Appending::Needs(Need::Helper));
+                return Ok(AppendAttempt::Needs(Need::Helper));
             }
         }
     }
     if !produce.questions.is_empty() {
-        return Ok(Appending::Needs(Need::Schemas(produce.questions)));
+        return Ok(AppendAttempt::Needs(Need::Schemas(produce.questions)));
     }
 
     // The first append after a start or a truncation reads the log's indexes. A helper loads them beforehand, so that
@@ -266,7 +268,7 @@ pub(super) fn append(
         .map(|(partition, _)| Arc::clone(&partition.log()))
         .collect();
     if !unprepared.is_empty() {
-        return Ok(Appending::Needs(Need::Indexes(unprepared)));
+        return Ok(AppendAttempt::Needs(Need::Indexes(unprepared)));
     }
 
     // Second pass: append. From here on the request cannot start again.
@@ -304,7 +306,7 @@ pub(super) fn append(
         node_endpoints,
         throttle_time_ms,
     };
-    Ok(Appending::Done(Produced {
+    Ok(AppendAttempt::Done(ProduceOutcome {
         response,
         waits,
         first_error,
@@ -323,7 +325,7 @@ pub(super) struct PlaceInRequest {
 pub(super) struct CommitWait {
     pub(super) place: PlaceInRequest,
     pub(super) partition: Arc<Partition>,
-    pub(super) appended: Appended,
+    pub(super) appended: AppendInfo,
     /// Set if the append has `acks=1` and the broker is handing over its leaders.
     pub(super) hand_over: Option<Arc<HandOver>>,
 }

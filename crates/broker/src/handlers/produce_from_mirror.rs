@@ -40,7 +40,7 @@ use crate::security::peer::Peer;
 const KEEP_LOG_START: i64 = -1;
 
 /// The part of a write that has to wait.
-enum Rest {
+enum WriteRemainder {
     Commit {
         end: MirrorEnd,
         log_start_offset: i64,
@@ -52,8 +52,8 @@ enum Rest {
     },
 }
 
-/// What the writes of one request may take, and what they have taken so far.
-struct Room {
+/// The limits on the writes of one request, and their usage so far.
+struct WriteBudget {
     /// The bytes of batches that the request may still have.
     bytes: usize,
     /// The bytes that this thread may decompress.
@@ -64,7 +64,7 @@ struct Room {
     needs_disk: bool,
 }
 
-type Begun = Result<(Arc<Partition>, Rest), ErrorCode>;
+type WriteProgress = Result<(Arc<Partition>, WriteRemainder), ErrorCode>;
 
 pub(super) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     serve(context, &context.decode(&mut body)?, identity)
@@ -91,7 +91,7 @@ fn serve<M: Encode + 'static>(
         return context.respond_later(async move { Ok(spell(started.end().await)) });
     }
 
-    let moved = Moved {
+    let moved = OffloadedRequest {
         broker: context.broker.clone(),
         peer: context.peer.clone(),
         client_id: context.client_id.to_owned(),
@@ -103,7 +103,7 @@ fn serve<M: Encode + 'static>(
 
 /// A request that has left its worker before any effect. Later requests of its connection wait for its appends, and
 /// not for their replication.
-struct Moved {
+struct OffloadedRequest {
     broker: Arc<Broker>,
     peer: Arc<Peer>,
     client_id: String,
@@ -111,7 +111,7 @@ struct Moved {
     request: MirrorWriteRequest<'static>,
 }
 
-impl Moved {
+impl OffloadedRequest {
     /// Loads the logs' indexes, and appends on a helper thread. Writes that are too much for a helper begin again on
     /// the thread for heavy requests.
     async fn answer<M: Encode + 'static>(
@@ -150,7 +150,7 @@ impl Moved {
         responder.encode(&spell(started.end().await))
     }
 
-    fn start_on_helper(&self) -> Option<Started> {
+    fn start_on_helper(&self) -> Option<PendingWrites> {
         let context = self.context();
         let began = Instant::now();
         let started = start(&context, &self.request, Thread::Helper);
@@ -171,9 +171,9 @@ impl Moved {
 }
 
 /// The writes of a request whose appends are done.
-struct Started {
+struct PendingWrites {
     /// The id of each topic, with the index and the write of each of its partitions.
-    topics: Vec<(Uuid, Vec<(i32, Begun)>)>,
+    topics: Vec<(Uuid, Vec<(i32, WriteProgress)>)>,
     deadline: Instant,
     throttle_time_ms: i32,
 }
@@ -183,8 +183,8 @@ fn start(
     context: &RequestContext<'_>,
     request: &MirrorWriteRequest<'_>,
     thread: Thread,
-) -> Option<Started> {
-    let mut room = Room {
+) -> Option<PendingWrites> {
+    let mut room = WriteBudget {
         bytes: context.broker.config().socket_request_max_bytes.max(0) as usize,
         inflated_max: match thread {
             Thread::Worker => LIGHT_INFLATED_BYTES_MAX,
@@ -230,14 +230,14 @@ fn start(
         topics.push((topic_id, begun.collect::<Vec<_>>()));
     }
 
-    Some(Started {
+    Some(PendingWrites {
         topics,
         deadline: Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64),
         throttle_time_ms: throttle(context, request),
     })
 }
 
-impl Started {
+impl PendingWrites {
     /// Waits until each write is committed or has failed.
     async fn end(self) -> MirrorWriteResponse {
         let mut responses = Vec::with_capacity(self.topics.len());
@@ -304,7 +304,7 @@ fn read<'r>(
     topic_id: Uuid,
     published_epoch: i32,
     data: &'r PartitionWrite<'_>,
-    room: &mut Room,
+    room: &mut WriteBudget,
 ) -> Result<(Arc<Partition>, MirrorWrite<'r>), ErrorCode> {
     let partition = context
         .broker
@@ -361,17 +361,21 @@ fn count_batches(mut bytes: &[u8]) -> usize {
 
 /// Does the part of a write that needs no wait, and returns the rest. `end_offset` is where the mirror expects the log
 /// to end.
-fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorWrite<'_>) -> Begun {
+fn begin(
+    context: &RequestContext<'_>,
+    partition: Arc<Partition>,
+    write: MirrorWrite<'_>,
+) -> WriteProgress {
     let MirrorWrite {
         mirror_epoch,
         action,
     } = write;
     let rest = match action {
-        MirrorAction::Probe => Rest::Commit {
+        MirrorAction::Probe => WriteRemainder::Commit {
             end: partition.mirror().probe(mirror_epoch)?,
             log_start_offset: KEEP_LOG_START,
         },
-        MirrorAction::Truncate { end_offset, offset } => Rest::Truncate {
+        MirrorAction::Truncate { end_offset, offset } => WriteRemainder::Truncate {
             mirror_epoch,
             offset,
             end_offset,
@@ -398,7 +402,7 @@ fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorW
                 records.sum(),
                 batches.len() as u64,
             );
-            Rest::Commit {
+            WriteRemainder::Commit {
                 end,
                 log_start_offset,
             }
@@ -409,14 +413,14 @@ fn begin(context: &RequestContext<'_>, partition: Arc<Partition>, write: MirrorW
 
 /// Carries out the rest of a write, and waits until the log's end is committed. Returns the log start offset and the
 /// log end offset.
-async fn finish(begun: Begun, deadline: Instant) -> Result<(i64, i64), ErrorCode> {
+async fn finish(begun: WriteProgress, deadline: Instant) -> Result<(i64, i64), ErrorCode> {
     let (partition, rest) = begun?;
     let (end, log_start_offset) = match rest {
-        Rest::Commit {
+        WriteRemainder::Commit {
             end,
             log_start_offset,
         } => (end, log_start_offset),
-        Rest::Truncate {
+        WriteRemainder::Truncate {
             mirror_epoch,
             offset,
             end_offset,

@@ -13,7 +13,7 @@ use klamm_protocol::messages::produce_request::ProduceRequest;
 use klamm_records::BatchHeader;
 
 use super::produce::{self, PlaceInRequest};
-use super::produce_later::Waiting;
+use super::produce_later::PendingProduce;
 use super::produce_refusal::Refusal;
 use crate::coordinators::transactions::membership::Membership;
 use crate::replicas::partition::TransactionRules;
@@ -37,11 +37,13 @@ pub(super) struct Check {
     guard: VerificationGuard,
 }
 
-/// What the coordinator said of the partitions that it was asked about.
+/// The transaction coordinator's result for each partition that it was asked to verify.
 #[derive(Default)]
-pub(super) struct Verified(BTreeMap<PlaceInRequest, Result<VerificationGuard, ErrorCode>>);
+pub(super) struct VerificationResults(
+    BTreeMap<PlaceInRequest, Result<VerificationGuard, ErrorCode>>,
+);
 
-impl Verified {
+impl VerificationResults {
     /// Returns what the log has to check of a transactional batch.
     pub(super) fn rules(
         &self,
@@ -134,7 +136,7 @@ pub(super) fn handle(
     request: ProduceRequest<'_>,
     checks: Vec<Check>,
 ) -> HandlerResult {
-    let mut waiting = Waiting::new(context, request, Ok(()));
+    let mut waiting = PendingProduce::new(context, request, Ok(()));
     Ok(Outcome::BlocksConnection(Box::pin(async move {
         waiting.verified = ask(
             &waiting.broker,
@@ -153,14 +155,14 @@ async fn ask(
     request: &ProduceRequest<'_>,
     version: i16,
     checks: Vec<Check>,
-) -> Verified {
+) -> VerificationResults {
     let Some(&Check {
         producer_id,
         producer_epoch,
         ..
     }) = checks.first()
     else {
-        return Verified::default();
+        return VerificationResults::default();
     };
 
     let membership = Membership {
@@ -191,7 +193,7 @@ async fn ask(
         };
         (check.place, outcome)
     });
-    Verified(outcomes.collect())
+    VerificationResults(outcomes.collect())
 }
 
 /// Translates the coordinator's error into one that producers of this request version understand.

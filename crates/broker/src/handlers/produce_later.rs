@@ -11,8 +11,8 @@ use klamm_protocol::messages::produce_request::ProduceRequest;
 use tokio::time::Instant;
 
 use super::heavy;
-use super::produce::{self, Appending, Need, Thread};
-use super::produce_in_transaction::Verified;
+use super::produce::{self, AppendAttempt, Need, Thread};
+use super::produce_in_transaction::VerificationResults;
 use crate::broker::Broker;
 use crate::environment::Help;
 use crate::requests::{RequestContext, request_quota};
@@ -21,11 +21,11 @@ use crate::security::peer::Peer;
 use crate::validation::Answers;
 
 /// A request of which nothing has been appended yet.
-pub(super) struct Waiting {
+pub(super) struct PendingProduce {
     pub(super) broker: Arc<Broker>,
     pub(super) request: ProduceRequest<'static>,
     pub(super) responder: Responder,
-    pub(super) verified: Verified,
+    pub(super) verified: VerificationResults,
     peer: Arc<Peer>,
     client_id: String,
     is_on_worker: bool,
@@ -33,7 +33,7 @@ pub(super) struct Waiting {
     answers: Option<Answers>,
 }
 
-impl Waiting {
+impl PendingProduce {
     pub(super) fn new(
         context: &RequestContext<'_>,
         request: ProduceRequest<'_>,
@@ -43,7 +43,7 @@ impl Waiting {
             broker: context.broker.clone(),
             request: request.into_static(),
             responder: context.responder(),
-            verified: Verified::default(),
+            verified: VerificationResults::default(),
             peer: context.peer.clone(),
             client_id: context.client_id.to_owned(),
             is_on_worker: context.is_on_worker(),
@@ -106,7 +106,7 @@ impl Waiting {
         self.go_on(appending)
     }
 
-    fn append_on_helper(&self) -> Result<Appending, RequestError> {
+    fn append_on_helper(&self) -> Result<AppendAttempt, RequestError> {
         let context = self.context();
         let began = Instant::now();
         let appending = self.append_on(&context, Thread::Helper);
@@ -118,7 +118,7 @@ impl Waiting {
         &self,
         context: &RequestContext<'_>,
         thread: Thread,
-    ) -> Result<Appending, RequestError> {
+    ) -> Result<AppendAttempt, RequestError> {
         produce::append(
             context,
             &self.request,
@@ -146,14 +146,14 @@ impl Waiting {
     }
 
     /// Answers after an attempt that has appended, or prepares the next attempt.
-    fn go_on(mut self, appending: Result<Appending, RequestError>) -> HandlerResult {
+    fn go_on(mut self, appending: Result<AppendAttempt, RequestError>) -> HandlerResult {
         match appending {
-            Ok(Appending::Done(produced)) => {
+            Ok(AppendAttempt::Done(produced)) => {
                 let outcome = produced.answer(&self.context(), &self.request)?;
                 self.peer.release_hold();
                 Ok(outcome)
             }
-            Ok(Appending::Needs(need)) => Ok(self.after(need)),
+            Ok(AppendAttempt::Needs(need)) => Ok(self.after(need)),
             Err(RequestError::Heavy) => {
                 self.is_on_worker = false;
                 let broker = self.broker.clone();

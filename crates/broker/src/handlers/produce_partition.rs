@@ -21,7 +21,7 @@ use klamm_records::{
 };
 
 use super::produce::{CommitWait, PlaceInRequest, TOPIC_IDS_SINCE, Thread, batches, may_write};
-use super::produce_in_transaction::Verified;
+use super::produce_in_transaction::VerificationResults;
 use super::produce_refusal::Refusal;
 use crate::internal_topics;
 use crate::limits::{
@@ -30,7 +30,8 @@ use crate::limits::{
 };
 use crate::refused_batches::Sequence;
 use crate::replicas::partition::{
-    Acks, AppendError, Appended, DueFlushes, HostedTopic, HostedTopics, Partition, TransactionRules,
+    Acks, AppendError, AppendInfo, DueFlushes, HostedTopic, HostedTopics, Partition,
+    TransactionRules,
 };
 use crate::requests::RequestContext;
 use crate::response::RequestError;
@@ -51,7 +52,7 @@ pub(super) struct Produce<'p> {
     /// An error refuses every partition: the value of `acks` is invalid, or the client may not use
     /// the transactional id.
     acks: Result<Acks, ErrorCode>,
-    verified: &'p Verified,
+    verified: &'p VerificationResults,
     /// `None` until the request has waited for the schema registry.
     answers: Option<&'p Answers>,
     /// The schemas to look up before the request can be appended.
@@ -72,7 +73,7 @@ pub(super) struct Produce<'p> {
     batch_count: usize,
 }
 
-/// What the check of a batch has to do beside reading it.
+/// The work that validating a batch requires in addition to reading it.
 struct Work {
     /// The batch's size as it came.
     bytes: usize,
@@ -107,13 +108,13 @@ impl Work {
 }
 
 /// The outcome of a batch's checks, and of its validation against schemas.
-type Validated<'r> = (Result<AcceptedBatch<'r>, ProduceError>, Verdict);
+type ValidationResult<'r> = (Result<AcceptedBatch<'r>, ProduceError>, Verdict);
 
 /// Validates a batch within the process's memory for decompressing. Only one that proves large waits for others.
 fn within_budget<'r>(
     rules: ProduceRules,
-    mut validate: impl FnMut(ProduceRules) -> Validated<'r>,
-) -> Validated<'r> {
+    mut validate: impl FnMut(ProduceRules) -> ValidationResult<'r>,
+) -> ValidationResult<'r> {
     let validated = klamm_log::unpack(|budget| {
         let limits = DecompressLimits {
             batch_bytes_max: rules.limits.batch_bytes_max.min(budget.batch_bytes_max),
@@ -128,7 +129,7 @@ fn within_budget<'r>(
 }
 
 /// A batch that is ready for its partition.
-type Checked<'p, 'r> = Result<(&'p Arc<Partition>, AcceptedBatch<'r>), Refusal>;
+type CheckedBatch<'p, 'r> = Result<(&'p Arc<Partition>, AcceptedBatch<'r>), Refusal>;
 
 impl<'p> Produce<'p> {
     pub(super) fn new(
@@ -136,7 +137,7 @@ impl<'p> Produce<'p> {
         hosted: &'p HostedTopics,
         request: &ProduceRequest<'_>,
         acks: Result<Acks, ErrorCode>,
-        verified: &'p Verified,
+        verified: &'p VerificationResults,
         answers: Option<&'p Answers>,
         thread: Thread,
     ) -> Self {
@@ -165,7 +166,7 @@ impl<'p> Produce<'p> {
         &mut self,
         topic_at: usize,
         data: &TopicProduceData<'_>,
-        checked: &mut impl Iterator<Item = Checked<'p, 'r>>,
+        checked: &mut impl Iterator<Item = CheckedBatch<'p, 'r>>,
     ) -> TopicProduceResponse<'static> {
         let mut partition_responses = Vec::with_capacity(data.partition_data.len());
         for ((partition_at, partition_data), checked) in
@@ -236,9 +237,10 @@ impl<'p> Produce<'p> {
             return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
         }
 
-        Ok(topic
-            .filter(|_| !self.context.broker.is_cut_off())
-            .map(|topic| &**topic))
+        match topic {
+            Some(topic) if !self.context.broker.is_cut_off() => Ok(Some(&**topic)),
+            _ => Ok(None),
+        }
     }
 
     /// Refuses a later batch of a producer whose first one was refused, and has not reached the log since.
@@ -290,7 +292,7 @@ impl<'p> Produce<'p> {
         topic: Option<&'p HostedTopic>,
         topic_data: &TopicProduceData<'_>,
         data: &'r PartitionProduceData<'_>,
-    ) -> Result<Checked<'p, 'r>, RequestError> {
+    ) -> Result<CheckedBatch<'p, 'r>, RequestError> {
         let Some(partition) = topic.and_then(|topic| topic.partition(data.index)) else {
             return Ok(Err(self.not_here(topic_data, data.index)));
         };
@@ -364,7 +366,7 @@ impl<'p> Produce<'p> {
     }
 
     /// Has the request begin again on the next thread: a helper after the worker, and then that for heavy requests.
-    fn move_on<'r>(&mut self) -> Result<Checked<'p, 'r>, RequestError> {
+    fn move_on<'r>(&mut self) -> Result<CheckedBatch<'p, 'r>, RequestError> {
         if self.thread == Thread::Helper {
             return Err(RequestError::Heavy);
         }
@@ -381,7 +383,7 @@ impl<'p> Produce<'p> {
         config: &TopicConfig,
         records: &'r [u8],
         mut rules: ProduceRules,
-    ) -> Validated<'r> {
+    ) -> ValidationResult<'r> {
         let broker = self.context.broker;
         let began_ms = *self
             .began_ms
@@ -450,7 +452,7 @@ impl<'p> Produce<'p> {
 
         let is_elsewhere = error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER;
         Refusal {
-            leader: leader.filter(|_| is_elsewhere),
+            leader: if is_elsewhere { leader } else { None },
             ..error_code.into()
         }
     }
@@ -460,7 +462,7 @@ impl<'p> Produce<'p> {
         partition: &Arc<Partition>,
         batch: AcceptedBatch<'_>,
         place: PlaceInRequest,
-    ) -> Result<Appended, Refusal> {
+    ) -> Result<AppendInfo, Refusal> {
         let acks = self.acks?;
         let is_transactional = batch.header().attributes.is_transactional();
         let rules = if is_transactional {
@@ -478,7 +480,7 @@ impl<'p> Produce<'p> {
             self.context.now_ms,
             &mut self.due_flushes,
         );
-        // A broker with a full disk hands over to an in-sync follower, and `Produced::answer` waits for that.
+        // A broker with a full disk hands over to an in-sync follower, and `ProduceOutcome::answer` waits for that.
         if matches!(&appended, Err(AppendError::Log(klamm_log::AppendError::Storage(error))) if error.is_full())
             && partition.leadership().has_followers()
         {
@@ -547,7 +549,10 @@ impl<'p> Produce<'p> {
             log_start_offset: refusal.log_start_offset,
             record_errors: refusal.records,
             error_message: refusal.message.map(Into::into),
-            current_leader: refusal.leader.filter(|_| knows_leader).unwrap_or_default(),
+            current_leader: match refusal.leader {
+                Some(leader) if knows_leader => leader,
+                _ => LeaderIdAndEpoch::default(),
+            },
             ..PartitionProduceResponse::default()
         }
     }
@@ -585,7 +590,7 @@ fn sequence_of(
     }
 }
 
-fn success(index: i32, appended: &Appended) -> PartitionProduceResponse<'static> {
+fn success(index: i32, appended: &AppendInfo) -> PartitionProduceResponse<'static> {
     PartitionProduceResponse {
         index,
         base_offset: appended.base_offset,

@@ -14,7 +14,7 @@ use klamm_replica::share::ShareSessionKey;
 use crate::broker::Broker;
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::handlers::share_acknowledgements::{
-    Acknowledged, Acknowledgements, check_member, leader_hint,
+    AcknowledgementResults, Acknowledgements, check_member, leader_hint,
 };
 use crate::requests::RequestContext;
 use crate::response::HandlerResult;
@@ -73,7 +73,7 @@ fn answer(
     broker: &Broker,
     listener: &str,
     session: &ShareSessionKey,
-    acknowledged: Acknowledged,
+    acknowledged: AcknowledgementResults,
 ) -> ShareAcknowledgeResponse<'static> {
     let image = broker.image();
     let mut leaders = BTreeSet::new();

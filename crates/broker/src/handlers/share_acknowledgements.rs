@@ -14,13 +14,13 @@ use tokio::sync::oneshot;
 
 use crate::broker::Broker;
 use crate::requests::RequestContext;
-use crate::share::Stored;
+use crate::share::StateWriteReceiver;
 
 /// Longer member ids are refused: a Uuid written out has this many characters.
 const MEMBER_ID_LENGTH_MAX: usize = 36;
 
-/// What became of the acknowledgements of each partition: an error code, and perhaps a reason.
-pub(crate) type Acknowledged = BTreeMap<SessionPartition, (ErrorCode, Option<String>)>;
+/// The outcome of each partition's acknowledgements: an error code and an optional message.
+pub(crate) type AcknowledgementResults = BTreeMap<SessionPartition, (ErrorCode, Option<String>)>;
 
 /// Checks the sender's ids, and returns the key of its session. It does not check that the member
 /// is in the group.
@@ -72,17 +72,19 @@ pub(crate) fn leader_hint(
 }
 
 /// The acknowledgements of one request, before they are applied.
-pub(crate) struct Requested<'r>(Vec<(SessionPartition, Vec<Acknowledgement<'r>>)>);
+pub(crate) struct RequestedAcknowledgements<'r>(Vec<(SessionPartition, Vec<Acknowledgement<'r>>)>);
 
 /// The acknowledgements of one request, which are applied and perhaps not yet stored.
 #[derive(Default)]
 pub(crate) struct Acknowledgements {
-    settled: Acknowledged,
-    waiting: Mutex<Vec<(SessionPartition, Stored)>>,
+    settled: AcknowledgementResults,
+    waiting: Mutex<Vec<(SessionPartition, StateWriteReceiver)>>,
 }
 
 impl Acknowledgements {
-    pub(crate) fn of_fetch<'r>(request: &'r ShareFetchRequest<'_>) -> Requested<'r> {
+    pub(crate) fn of_fetch<'r>(
+        request: &'r ShareFetchRequest<'_>,
+    ) -> RequestedAcknowledgements<'r> {
         let mut all = Vec::new();
         for topic in &request.topics {
             for partition in &topic.partitions {
@@ -102,10 +104,12 @@ impl Acknowledgements {
                 all.push((at, batches.collect()));
             }
         }
-        Requested(all)
+        RequestedAcknowledgements(all)
     }
 
-    pub(crate) fn of_acknowledge<'r>(request: &'r ShareAcknowledgeRequest<'_>) -> Requested<'r> {
+    pub(crate) fn of_acknowledge<'r>(
+        request: &'r ShareAcknowledgeRequest<'_>,
+    ) -> RequestedAcknowledgements<'r> {
         let mut all = Vec::new();
         for topic in &request.topics {
             for partition in &topic.partitions {
@@ -125,11 +129,11 @@ impl Acknowledgements {
                 all.push((at, batches.collect()));
             }
         }
-        Requested(all)
+        RequestedAcknowledgements(all)
     }
 
     /// Waits until all of them are stored, or refused.
-    pub(crate) async fn outcomes(&self) -> Acknowledged {
+    pub(crate) async fn outcomes(&self) -> AcknowledgementResults {
         let mut all = self.settled.clone();
         let waiting = std::mem::take(&mut *self.waiting.lock());
         for (at, stored) in waiting {
@@ -142,7 +146,7 @@ impl Acknowledgements {
     }
 }
 
-impl Requested<'_> {
+impl RequestedAcknowledgements<'_> {
     pub(crate) fn has_any(&self) -> bool {
         self.0.iter().any(|(_, batches)| !batches.is_empty())
     }
@@ -170,7 +174,7 @@ impl Requested<'_> {
     }
 }
 
-type Refused = (ErrorCode, Option<String>);
+type AcknowledgementFailure = (ErrorCode, Option<String>);
 
 /// Applies one partition's acknowledgements. Returns the outcome of storing them to wait for;
 /// `None` if there is nothing to wait for.
@@ -180,7 +184,7 @@ fn acknowledge(
     at: SessionPartition,
     batches: &[Acknowledgement<'_>],
     may_renew: bool,
-) -> Result<Option<oneshot::Receiver<Result<(), ErrorCode>>>, Refused> {
+) -> Result<Option<oneshot::Receiver<Result<(), ErrorCode>>>, AcknowledgementFailure> {
     if !are_well_formed(batches, may_renew) {
         return Err((ErrorCode::INVALID_REQUEST, None));
     }

@@ -24,15 +24,17 @@ use tokio::time::{Instant, timeout_at};
 use crate::broker::Broker;
 use crate::handlers::leader_endpoints::leader_endpoints;
 use crate::handlers::share_acknowledgements::{
-    Acknowledged, Acknowledgements, check_member, leader_hint,
+    AcknowledgementResults, Acknowledgements, check_member, leader_hint,
 };
 use crate::limits::SESSION_UNKNOWN_PARTITIONS_MAX;
 use crate::node::Distance;
-use crate::replicas::partition::{Reader, Waiting};
+use crate::replicas::partition::{Reader, WaiterGuard};
 use crate::requests::RequestContext;
 use crate::response::{HandlerResult, Outcome, RequestError, Responder, Response};
 use crate::security::client_quotas::{Account, Quota};
-use crate::share::{Available, ShareSettings, SharedPartition, Taken, Wish};
+use crate::share::{
+    PrefetchedRecords, ShareFetchParams, ShareFetchResult, ShareSettings, SharedPartition,
+};
 
 /// The epoch of a request that closes its session.
 const FINAL_EPOCH: i32 = -1;
@@ -235,7 +237,7 @@ impl ShareFetch {
     }
 
     /// Waits for enough records, for an error, or for the request's time to pass.
-    async fn fetch(&self) -> Result<Vec<(SessionPartition, Taken)>, RequestError> {
+    async fn fetch(&self) -> Result<Vec<(SessionPartition, ShareFetchResult)>, RequestError> {
         let woken = Arc::new(Notify::new());
         loop {
             let shared: Vec<_> = self
@@ -246,7 +248,7 @@ impl ShareFetch {
             let known = || shared.iter().filter_map(|(_, shared)| shared.as_ref().ok());
 
             // Registering comes before the read, so that an append in between is read or wakes this task.
-            let places: Vec<Waiting> = known()
+            let places: Vec<WaiterGuard> = known()
                 .flat_map(|shared| shared.wake(self.reader(), &woken))
                 .collect();
             let is_last = Instant::now() >= self.deadline;
@@ -270,7 +272,7 @@ impl ShareFetch {
     async fn available(
         &self,
         shared: &[(SessionPartition, Result<Arc<SharedPartition>, ErrorCode>)],
-    ) -> Result<Vec<Option<Available>>, RequestError> {
+    ) -> Result<Vec<Option<PrefetchedRecords>>, RequestError> {
         let mut all = Vec::with_capacity(shared.len());
         for (_, shared) in shared {
             let available = match shared {
@@ -302,9 +304,9 @@ impl ShareFetch {
     fn take(
         &self,
         shared: &[(SessionPartition, Result<Arc<SharedPartition>, ErrorCode>)],
-        available: Vec<Option<Available>>,
+        available: Vec<Option<PrefetchedRecords>>,
         woken: &Arc<Notify>,
-    ) -> Vec<(SessionPartition, Taken)> {
+    ) -> Vec<(SessionPartition, ShareFetchResult)> {
         let now_ms = self.broker.environment().clock.monotonic_ms();
         let mut records = 0;
         let mut bytes = 0;
@@ -316,7 +318,7 @@ impl ShareFetch {
                 batch_size: self.batch_size,
                 records_max: self.records_max - records,
             };
-            let wish = Wish {
+            let wish = ShareFetchParams {
                 acquisition,
                 bytes_max: self.max_bytes.saturating_sub(bytes),
                 // The response's first batch may exceed the limit, so that a large one cannot block the member.
@@ -327,9 +329,9 @@ impl ShareFetch {
             };
 
             let taken = match shared {
-                Ok(_) if records >= self.records_max => Taken::default(),
+                Ok(_) if records >= self.records_max => ShareFetchResult::default(),
                 Ok(shared) => shared.take(&wish, available, &self.settings, now_ms),
-                Err(error_code) => Taken::failed(*error_code),
+                Err(error_code) => ShareFetchResult::failed(*error_code),
             };
             records += taken.record_count();
             bytes += taken.record_bytes();
@@ -342,8 +344,8 @@ impl ShareFetch {
     /// acknowledgements.
     fn answer(
         &self,
-        mut taken: Vec<(SessionPartition, Taken)>,
-        mut acknowledged: Acknowledged,
+        mut taken: Vec<(SessionPartition, ShareFetchResult)>,
+        mut acknowledged: AcknowledgementResults,
     ) -> Result<Response, RequestError> {
         let mut slices = Vec::new();
         let mut leaders = BTreeSet::new();
@@ -385,7 +387,7 @@ impl ShareFetch {
 
         // The remaining partitions have acknowledgements, but were not fetched.
         for (at, (error_code, message)) in acknowledged {
-            let mut data = partition_data(at.partition, Taken::default(), &mut slices);
+            let mut data = partition_data(at.partition, ShareFetchResult::default(), &mut slices);
             data.acknowledge_error_code = error_code;
             data.acknowledge_error_message = message.map(Into::into);
             by_topic.entry(at.topic_id).or_default().push(data);
@@ -415,7 +417,7 @@ impl ShareFetch {
 
 fn partition_data(
     partition_index: i32,
-    taken: Taken,
+    taken: ShareFetchResult,
     slices: &mut Vec<FileSlice>,
 ) -> PartitionData<'static> {
     let length = taken.record_bytes();

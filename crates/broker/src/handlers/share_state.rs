@@ -28,7 +28,7 @@ use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
 /// A partition of a request: its index, and what is asked.
-type Asked = (i32, ShareStateRequest);
+type PartitionRequest = (i32, ShareStateRequest);
 
 pub(crate) fn initialize(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
     use initialize_share_group_state_response::{InitializeStateResult, PartitionResult};
@@ -254,12 +254,13 @@ pub(crate) fn read_summary(context: &RequestContext<'_>, mut body: Reader<'_>) -
 fn ask(
     broker: &Arc<Broker>,
     group_id: &str,
-    topics: Vec<(Uuid, Vec<Asked>)>,
+    topics: Vec<(Uuid, Vec<PartitionRequest>)>,
 ) -> impl Future<Output = Vec<(Uuid, Vec<(i32, ShareStateResult)>)>> + use<> {
     let broker = broker.clone();
     let group_id = group_id.to_owned();
     async move {
-        let unanswered = |asked: &Asked| (asked.0, Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+        let unanswered =
+            |asked: &PartitionRequest| (asked.0, Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
         let mut results: Vec<(Uuid, Vec<(i32, ShareStateResult)>)> = topics
             .iter()
             .map(|(topic_id, asked)| (*topic_id, asked.iter().map(unanswered).collect()))

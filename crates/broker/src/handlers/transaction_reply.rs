@@ -1,4 +1,4 @@
-//! What the handlers of transaction requests share: calling the coordinator, and its errors in old versions.
+//! Shared code of the transaction handlers: calling the coordinator, and mapping its errors for old versions.
 
 use klamm_coordinator::{RequestContext as ShardContext, TransactionShard, TransactionStep};
 use klamm_protocol::ErrorCode;

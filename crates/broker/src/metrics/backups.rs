@@ -58,9 +58,11 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
     let mut family = page.family("klamm_backup_whole_point_seconds", Kind::Gauge, help);
     for (location, report) in &reports.by_location {
         // A report of an earlier release lacks `whole_point_ms`. Its newest point is whole if it names no problem.
-        let point_ms = report
-            .whole_point_ms
-            .or(report.point_ms.filter(|_| !report.has_problems));
+        let point_ms = if report.has_problems {
+            report.whole_point_ms
+        } else {
+            report.whole_point_ms.or(report.point_ms)
+        };
         if let Some(point_ms) = point_ms {
             family.sample(&[("location", shortened(location))], point_ms / 1000);
         }

@@ -187,10 +187,12 @@ fn scrub(metrics: &Metrics) -> Value {
 fn scrub_age_ms(metrics: &Metrics, status: &ScrubStatus) -> i64 {
     let node = metrics.node();
     let since_ms = status.finished_ms.or(status.first_ms);
-    since_ms
-        .filter(|_| node.roles().broker)
-        .map_or(0, |since_ms| node.environment().clock.now_ms() - since_ms)
-        .max(0)
+    match since_ms {
+        Some(since_ms) if node.roles().broker => {
+            (node.environment().clock.now_ms() - since_ms).max(0)
+        }
+        _ => 0,
+    }
 }
 
 fn flawed_copies(metrics: &Metrics) -> Vec<FlawedCopy> {

@@ -1,4 +1,4 @@
-//! Where a scrape's samples go: into Prometheus' text, or into the points of an OpenTelemetry export.
+//! Writes a scrape's samples as Prometheus text, or as the points of an OpenTelemetry export.
 //!
 //! The writers have hundreds of callers, so they are not inlined. That keeps the machine code small.
 

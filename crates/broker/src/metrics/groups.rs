@@ -12,7 +12,7 @@ use super::exposition::{Kind, Page};
 use crate::coordinators::groups::GroupCoordinator;
 use crate::limits::METRICS_GROUP_OFFSETS_MAX;
 
-/// What is known of the groups.
+/// The metric samples of the groups.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct GroupSamples {
     /// Groups by the name of their state.

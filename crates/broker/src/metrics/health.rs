@@ -97,7 +97,7 @@ fn isr_problem(image: &MetadataImage, node_id: i32) -> Option<String> {
     ))
 }
 
-/// What keeps the broker out of the cluster, given its registration and the epoch that it registered with.
+/// Returns why the broker is not in the cluster, given its registration and the epoch that it registered with.
 fn place_problem(
     registration: Option<&BrokerRegistration>,
     epoch: i64,

@@ -33,7 +33,7 @@ impl Reply {
     }
 }
 
-/// What is asked for.
+/// A parsed HTTP request.
 #[derive(Debug, PartialEq, Eq)]
 struct Request {
     path: String,
@@ -44,7 +44,7 @@ struct Request {
 /// nothing.
 ///
 /// # Errors
-/// Those of the stream, and a time-out.
+/// Returns the stream's I/O errors, or a timeout.
 pub(super) async fn serve<F: Future<Output = Reply>>(
     stream: &mut Stream,
     place: &ConnectionPlace,
@@ -179,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    /// What a peer gets that sends `parts` one by one and then nothing more.
+    /// Sends `parts` one by one and then nothing more, and returns the response.
     async fn exchange(parts: &[&[u8]]) -> String {
         let (near, mut far) = tokio::io::duplex(64);
         let mut stream = Stream::Other(Box::new(near));

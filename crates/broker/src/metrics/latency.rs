@@ -18,7 +18,7 @@ pub(super) struct Latency {
     sum_us: AtomicU64,
 }
 
-/// What some histograms said at one time, together.
+/// A combined snapshot of several histograms.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct LatencySample {
     buckets: [u64; BOUNDS + 1],

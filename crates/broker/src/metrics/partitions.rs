@@ -9,7 +9,7 @@ use super::exposition::{Kind, Page};
 use crate::limits::METRICS_PARTITIONS_MAX;
 use crate::replicas::partition::{HostedTopics, Partition};
 
-/// What is known of the replicas here.
+/// The metric samples of this broker's replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct ReplicaSamples {
     replicas: usize,
@@ -20,7 +20,7 @@ pub(super) struct ReplicaSamples {
     logs: Vec<LogSample>,
 }
 
-/// What is known of one log.
+/// The metric sample of one log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct LogSample {
     topic: Arc<str>,

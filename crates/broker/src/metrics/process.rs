@@ -7,7 +7,7 @@ use super::exposition::Page;
 /// The kernel's unit of processor time in `/proc`, the same on all of Linux's machines that run Klamm.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// What is shown of a process.
+/// The metric sample of a process.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct ProcessSample {
     cpu_seconds: Option<f64>,

@@ -15,13 +15,13 @@ const ERROR_CODES: usize = 256;
 /// Counters of requests.
 pub(super) struct RequestCounters {
     threads: Box<[ThreadCounters]>,
-    /// Where in a thread's `received` an API's lowest version is, by API key.
+    /// The index of each API's lowest version in a thread's `received`, by API key.
     first_slots: Box<[usize]>,
     /// By API key, then by error code; made when the API first fails.
     errors: Box<[OnceLock<Box<[AtomicU64]>>]>,
 }
 
-/// What one thread counts.
+/// The request counters of one thread.
 struct ThreadCounters {
     /// By API and version.
     received: Box<[AtomicU64]>,

@@ -15,7 +15,7 @@ use crate::environment::TaskThread;
 use crate::limits::{ACCEPT_RETRY_MS, METRICS_SCRAPES_MAX};
 use crate::metrics::Metrics;
 
-/// What the connections share.
+/// The state that the connections share.
 struct Port {
     metrics: Arc<Metrics>,
     guard: Guard,

@@ -15,7 +15,7 @@ use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
 
 /// A partition that this node shows.
-struct Shown<'a> {
+struct PartitionSample<'a> {
     topic: &'a str,
     index: i32,
     state: &'a Registration,
@@ -23,7 +23,7 @@ struct Shown<'a> {
     led: Option<&'a Arc<Partition>>,
 }
 
-impl Shown<'_> {
+impl PartitionSample<'_> {
     /// Returns how many in-sync replicas it has beyond `min.insync.replicas`.
     fn spare(&self) -> Option<i64> {
         let min_isr =
@@ -37,7 +37,11 @@ impl Shown<'_> {
     }
 }
 
-type Gauge = (&'static str, &'static str, fn(&Shown<'_>) -> Option<i64>);
+type Gauge = (
+    &'static str,
+    &'static str,
+    fn(&PartitionSample<'_>) -> Option<i64>,
+);
 
 const GAUGES: [Gauge; 10] = [
     (
@@ -115,10 +119,12 @@ pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
             .partitions()
             .filter(|(_, state)| state.leader == own_id || is_first && !state.has_leader())
         {
-            let led = here
-                .and_then(|here| here.partition(index))
-                .filter(|_| state.has_leader());
-            all.push(Shown {
+            let led = if state.has_leader() {
+                here.and_then(|here| here.partition(index))
+            } else {
+                None
+            };
+            all.push(PartitionSample {
                 topic: &topic.name,
                 index,
                 state,
@@ -129,7 +135,7 @@ pub(super) fn write(page: &mut Page, replicas: &Replicas) -> usize {
 
     let count = |test: fn(i64) -> bool| {
         all.iter()
-            .filter_map(Shown::spare)
+            .filter_map(PartitionSample::spare)
             .filter(|spare| test(*spare))
             .count()
     };
@@ -214,7 +220,7 @@ fn write_cluster(page: &mut Page, image: Option<&MetadataImage>, listener: &str)
     }
 }
 
-fn write_followers(page: &mut Page, shown: &[Shown<'_>]) {
+fn write_followers(page: &mut Page, shown: &[PartitionSample<'_>]) {
     let help = "Records that a follower outside the ISR lacks, as of its latest fetch.";
     let mut family = page.family("klamm_follower_lag", Kind::Gauge, help);
     for (partition, led) in shown
@@ -240,7 +246,7 @@ fn write_followers(page: &mut Page, shown: &[Shown<'_>]) {
     }
 }
 
-fn write_held_compactions(page: &mut Page, shown: &[Shown<'_>]) {
+fn write_held_compactions(page: &mut Page, shown: &[PartitionSample<'_>]) {
     let help = "Offsets in which compaction keeps tombstones and markers, because this follower may lack them.";
     let mut family = page.family("klamm_compaction_held_back_offsets", Kind::Gauge, help);
     for partition in shown

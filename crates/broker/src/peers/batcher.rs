@@ -99,7 +99,7 @@ struct Queue<E: Entry> {
 
 struct QueueState<E: Entry> {
     /// If there are any, either `is_starting` is set or the window is full.
-    waiting: Vec<Queued<E>>,
+    waiting: Vec<QueuedEntry<E>>,
     /// Whether a task has been spawned that will take all waiting entries.
     is_starting: bool,
     /// The batches that have neither completed nor stalled, including one that is starting.
@@ -107,7 +107,7 @@ struct QueueState<E: Entry> {
     window: Window,
 }
 
-struct Queued<E: Entry> {
+struct QueuedEntry<E: Entry> {
     entry: E,
     since: Instant,
     caller: oneshot::Sender<Result<E::Outcome, BatchError>>,
@@ -115,7 +115,7 @@ struct Queued<E: Entry> {
 
 /// The entries of one request.
 struct Part<E: Entry> {
-    entries: BTreeMap<E::Key, Queued<E>>,
+    entries: BTreeMap<E::Key, QueuedEntry<E>>,
     size_bytes: usize,
 }
 
@@ -138,7 +138,7 @@ impl<E: Entry> Batcher<E> {
     ) -> Result<E::Outcome, BatchError> {
         let (caller, outcome) = oneshot::channel();
         let since = Instant::now();
-        self.queue(address, class).push(Queued {
+        self.queue(address, class).push(QueuedEntry {
             entry,
             since,
             caller,
@@ -177,7 +177,7 @@ impl<E: Entry> Batcher<E> {
 }
 
 impl<E: Entry> Queue<E> {
-    fn push(self: &Arc<Self>, queued: Queued<E>) {
+    fn push(self: &Arc<Self>, queued: QueuedEntry<E>) {
         let mut state = self.state.lock();
         state.waiting.push(queued);
         self.start_if_due(state);
@@ -210,7 +210,7 @@ impl<E: Entry> Queue<E> {
         }
     }
 
-    fn take_waiting(&self) -> Vec<Queued<E>> {
+    fn take_waiting(&self) -> Vec<QueuedEntry<E>> {
         let mut state = self.state.lock();
         state.is_starting = false;
         let batch = std::mem::take(&mut state.waiting);
@@ -249,7 +249,7 @@ impl<E: Entry> Queue<E> {
 }
 
 /// Splits a batch into requests of bounded size without duplicate keys. Cancelled entries are dropped.
-fn split<E: Entry>(batch: Vec<Queued<E>>) -> Vec<Part<E>> {
+fn split<E: Entry>(batch: Vec<QueuedEntry<E>>) -> Vec<Part<E>> {
     let mut parts: Vec<Part<E>> = Vec::new();
     for queued in batch
         .into_iter()

@@ -22,14 +22,14 @@ const WARN_AFTER: Duration = Duration::from_secs(5);
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
 
 /// A listener's certificate and login, which may be reloaded at any time.
-pub(crate) trait Outgoing: Send + Sync {
+pub(crate) trait OutgoingSecurity: Send + Sync {
     /// Returns how this node secures a connection to another node's listener of this name.
     fn outgoing(&self) -> LinkSecurity;
 }
 
 pub(crate) struct Dialer {
     /// `None` dials in plaintext.
-    listener: Option<Arc<dyn Outgoing>>,
+    listener: Option<Arc<dyn OutgoingSecurity>>,
     /// How long a socket may take to open. It doubles with each failure, up to `setup_timeout_max`.
     setup_timeout: Duration,
     setup_timeout_max: Duration,
@@ -46,7 +46,7 @@ struct Failure {
 }
 
 impl Dialer {
-    pub(crate) fn new(listener: Option<Arc<dyn Outgoing>>) -> Self {
+    pub(crate) fn new(listener: Option<Arc<dyn OutgoingSecurity>>) -> Self {
         Self {
             listener,
             setup_timeout: Duration::MAX,

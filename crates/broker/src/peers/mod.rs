@@ -13,7 +13,7 @@ mod tests;
 mod window;
 
 pub(crate) use batcher::{BatchError, Batcher, Entry, Outcomes, Recipient};
-pub(crate) use dialer::{Dialer, Outgoing};
+pub(crate) use dialer::{Dialer, OutgoingSecurity};
 pub(crate) use klamm_net::peer::{PeerAddress, PeerConnection, PeerError};
 pub(crate) use pool::Peers;
 pub(crate) use reach::{Reach, reach};

@@ -42,18 +42,18 @@ pub(crate) struct Peers {
 #[derive(Default)]
 struct Pool {
     /// The most recently used connection is last.
-    idle: Mutex<VecDeque<Idle>>,
+    idle: Mutex<VecDeque<IdleConnection>>,
     permits: Mutex<BTreeMap<ApiKey, Arc<Semaphore>>>,
 }
 
-struct Idle {
+struct IdleConnection {
     link: Link,
     since: Instant,
     /// The thread whose runtime watches the socket.
     thread: ThreadId,
 }
 
-impl Idle {
+impl IdleConnection {
     fn is_fresh(&self) -> bool {
         self.since.elapsed() < Duration::from_millis(PEER_CONNECTION_IDLE_MS_MAX)
     }
@@ -181,11 +181,11 @@ impl Pool {
         if is_fresh || Box::pin(probe(&mut connection, probe_timeout)).await {
             return Some(connection);
         }
-        self.idle.lock().retain(Idle::is_fresh);
+        self.idle.lock().retain(IdleConnection::is_fresh);
         None
     }
 
-    fn pop_open(&self) -> Option<Idle> {
+    fn pop_open(&self) -> Option<IdleConnection> {
         loop {
             let mut idle = self.idle.lock().pop_back()?;
             if !idle.link.is_stale() {
@@ -200,7 +200,7 @@ impl Pool {
         };
 
         let mut idle = self.idle.lock();
-        idle.push_back(Idle {
+        idle.push_back(IdleConnection {
             link,
             since: Instant::now(),
             thread: thread::current().id(),

@@ -162,9 +162,9 @@ fn hanging_requests_do_not_block_another_request_type() {
 }
 
 /// An entry whose outcome is the keys of its request. The request hangs if one is `UNHEARD`.
-struct Numbered(i32);
+struct NumberedEntry(i32);
 
-impl Entry for Numbered {
+impl Entry for NumberedEntry {
     type Class = ();
     type Key = i32;
     type Outcome = Vec<i32>;
@@ -187,10 +187,14 @@ impl Entry for Numbered {
     }
 }
 
-async fn send(batcher: &Batcher<Numbered>, port: u16, key: i32) -> Result<Vec<i32>, BatchError> {
+async fn send(
+    batcher: &Batcher<NumberedEntry>,
+    port: u16,
+    key: i32,
+) -> Result<Vec<i32>, BatchError> {
     let host = "127.0.0.1".to_owned();
     batcher
-        .call(PeerAddress { host, port }, (), Numbered(key))
+        .call(PeerAddress { host, port }, (), NumberedEntry(key))
         .await
 }
 

@@ -25,7 +25,7 @@ use crate::internal_topics::is_internal;
 use crate::replicas::catching_up::is_announcement;
 use crate::replicas::partition::{HostedTopic, HostedTopics, Partition, PartitionSettings};
 use crate::replicas::replication::key_of;
-use crate::replicas::trash::{self, Leaving};
+use crate::replicas::trash::{self, PendingRemovals};
 use crate::replicas::{
     Dependents, Replicas, catching_up, directory_assignments, offline_directories, repair,
 };
@@ -40,17 +40,17 @@ pub(crate) struct MetadataPublisher {
     /// Whether the image that is being applied gives this broker logs to report to the controller.
     has_reports: bool,
     /// Each image tries these again.
-    unopened: Unopened,
+    unopened: UnopenedPartitions,
     /// The replicas that were created empty because their log directory is gone, until the metadata
     /// has this incarnation. An earlier image may be too old to show which are only replicas.
     recreated: BTreeSet<TopicIdPartition>,
 }
 
 /// The partitions that could not be created for lack of room or descriptors, each with the path that failed.
-type Unopened = BTreeMap<TopicIdPartition, PathBuf>;
+type UnopenedPartitions = BTreeMap<TopicIdPartition, PathBuf>;
 
 /// A partition that this broker should host.
-struct Wanted {
+struct AssignedPartition {
     name: Arc<str>,
     id: TopicIdPartition,
     directory: Uuid,
@@ -108,7 +108,7 @@ impl MetadataPublisher {
             dependents,
             is_registered: false,
             has_reports: false,
-            unopened: Unopened::new(),
+            unopened: UnopenedPartitions::new(),
             recreated: BTreeSet::new(),
         }
     }
@@ -143,7 +143,8 @@ impl MetadataPublisher {
         given_up.extend(self.leave_reassigned(&image, &delta.changed_partitions, &mut hosted));
         // This only lists the folders that leave the broker. `carry_out` moves them to the trash, which keeps them for
         // an undelete.
-        let mut leaving = Leaving::of(&replicas, &*self.dependents, &image, given_up, is_first);
+        let mut leaving =
+            PendingRemovals::of(&replicas, &*self.dependents, &image, given_up, is_first);
 
         // The folders of a topic that was created again must be out of the way before the new ones
         // are made. All others are removed last, so that the image does not wait for the disk.
@@ -378,7 +379,7 @@ impl MetadataPublisher {
         }
 
         let dirs = self.replicas.log_dirs().clone();
-        let is_gone = |wanted: &&Wanted| {
+        let is_gone = |wanted: &&AssignedPartition| {
             directory_assignments::is_lost(&dirs, wanted.directory)
                 && dirs
                     .get(&name_of(&wanted.name, wanted.id.partition))
@@ -400,7 +401,7 @@ impl MetadataPublisher {
         let (opened, unopened) = opened.unwrap_or_default();
         self.unopened = unopened;
         for (wanted, replica) in opened {
-            let Wanted {
+            let AssignedPartition {
                 name, id, settings, ..
             } = wanted;
             let environment = self.replicas.node().environment().clone();
@@ -438,7 +439,7 @@ impl MetadataPublisher {
         image: &MetadataImage,
         changed: &BTreeSet<TopicIdPartition>,
         hosted: &HostedTopics,
-    ) -> Vec<Wanted> {
+    ) -> Vec<AssignedPartition> {
         let mut settings: BTreeMap<Uuid, Arc<PartitionSettings>> = BTreeMap::new();
         let mut wanted = Vec::new();
         for (id, topic, _) in
@@ -457,7 +458,7 @@ impl MetadataPublisher {
                 .or_insert_with(|| self.settings_of(image, &topic.name));
             let name = topic.name.clone();
             let is_alone = partition.replicas.len() == 1;
-            wanted.push(Wanted {
+            wanted.push(AssignedPartition {
                 name,
                 id,
                 directory,
@@ -720,12 +721,12 @@ fn name_of(topic: &Arc<str>, partition: i32) -> TopicPartition {
 /// Also returns the partitions that are worth another try. The errors of `failed_before` are not logged again.
 fn open_all(
     dirs: &LogDirs,
-    wanted: Vec<Wanted>,
-    failed_before: &Unopened,
+    wanted: Vec<AssignedPartition>,
+    failed_before: &UnopenedPartitions,
     now_ms: i64,
-) -> (Vec<(Wanted, Replica)>, Unopened) {
+) -> (Vec<(AssignedPartition, Replica)>, UnopenedPartitions) {
     let mut opened = Vec::with_capacity(wanted.len());
-    let mut unopened = Unopened::new();
+    let mut unopened = UnopenedPartitions::new();
     // Each directory can go offline only once, so all partitions share these attempts.
     let mut attempts_left = dirs.directories().len();
 
@@ -771,7 +772,7 @@ fn open_all(
     (opened, unopened)
 }
 
-fn open(dirs: &LogDirs, wanted: &Wanted, now_ms: i64) -> Result<Replica, CreateError> {
+fn open(dirs: &LogDirs, wanted: &AssignedPartition, now_ms: i64) -> Result<Replica, CreateError> {
     let mirror = wanted.settings.mirror.as_ref();
     let claim = Claim {
         partition: name_of(&wanted.name, wanted.id.partition),

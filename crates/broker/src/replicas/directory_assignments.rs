@@ -174,7 +174,7 @@ fn untold_directory(
 
 /// Whether committed records may be only in a copy of this broker's that is gone, as the metadata sees it. An
 /// empty replica in its place must not pass for it: as the leader it would have all others cut their logs.
-/// Where there are no others it can do no harm.
+/// If there are no other replicas, it can do no harm.
 fn counts_on_lost_copy(state: &Partition, broker_id: i32, is_lost: impl Fn(Uuid) -> bool) -> bool {
     let may_be_elected = [&state.elr, &state.last_known_elr]
         .iter()

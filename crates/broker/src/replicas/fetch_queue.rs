@@ -90,8 +90,8 @@ pub(crate) struct Turn {
     _answered: oneshot::Sender<()>,
 }
 
-/// What a fetch asks for once it is its turn.
-pub(crate) struct Begun {
+/// The parameters of a queued fetch once its turn has come.
+pub(crate) struct ActiveFetch {
     /// The follower, as the latest fetch identifies it.
     pub(crate) reader: Reader,
     /// How long it may still wait for records.
@@ -193,7 +193,7 @@ impl QueuedFetches {
 impl Turn {
     /// Waits until the earlier fetches are answered and the window has room. `wait` is the request's own, which begins
     /// with the turn. So an idle follower gets as many answers as one with a single fetch.
-    pub(crate) async fn begin(&mut self, wait: Duration) -> Begun {
+    pub(crate) async fn begin(&mut self, wait: Duration) -> ActiveFetch {
         if let Some(earlier_answered) = self.earlier_answered.take() {
             let _ = earlier_answered.await;
         }
@@ -212,7 +212,7 @@ impl Turn {
         } else {
             deadline.saturating_duration_since(Instant::now())
         };
-        Begun {
+        ActiveFetch {
             reader,
             wait,
             changes: state.pipeline.take_changes(),

@@ -45,7 +45,7 @@ struct PeriodicTask {
 #[derive(Clone)]
 struct MaintenanceContext {
     replicas: Arc<Replicas>,
-    /// Where the metadata log has a directory of its own.
+    /// Set if the metadata log has a directory of its own.
     metadata_dirs: Option<Arc<LogDirs>>,
 }
 

@@ -107,9 +107,11 @@ impl Replicas {
         // Until the cleaner has run, the metric of its idle time counts from the start.
         let cleaner_ran_ms = node.environment().clock.monotonic_ms().into();
         // The relay replicates to other racks through the object store, so it needs both a store and a rack.
-        let relay = store
-            .filter(|_| node.rack().is_some())
-            .map(|store| Arc::new(Relay::new(node.clone(), store)));
+        let relay = if node.rack().is_some() {
+            store.map(|store| Arc::new(Relay::new(node.clone(), store)))
+        } else {
+            None
+        };
 
         Self {
             node,

@@ -22,7 +22,7 @@ use crate::replicas::{Dependents, Replicas, apply_metadata};
 /// The entry of `cordoned.log.dirs` that stands for all directories.
 const ALL: &str = "*";
 
-/// What was done about directories that are offline.
+/// Tracks the actions already taken for offline directories.
 #[derive(Default)]
 pub(crate) struct OfflineDirectories {
     /// Notified when another one went offline.

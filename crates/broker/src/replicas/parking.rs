@@ -23,8 +23,8 @@ use tokio::sync::Notify;
 
 use crate::limits::{CONSUMER_PARKING_MS, NEW_LEADERSHIP_MS, NEW_LEADERSHIP_WAIT_MS_MAX};
 use crate::replicas::Replicas;
-use crate::replicas::partition::{Partition, Reader, Waiting};
-use crate::replicas::session_cache::{Cached, SessionCache};
+use crate::replicas::partition::{Partition, Reader, WaiterGuard};
+use crate::replicas::session_cache::{CachedSession, SessionCache};
 
 /// A prime that spreads consecutive numbers over any span of time.
 const SPREAD: u64 = 7919;
@@ -47,7 +47,7 @@ pub(crate) struct Session {
 /// The partitions of a session, and the watches on the parked ones.
 struct SessionPartitions {
     machine: FetchSession,
-    by_spot: BTreeMap<Spot, (PartitionKey, Waiting)>,
+    by_spot: BTreeMap<Spot, (PartitionKey, WaiterGuard)>,
     spots: HashMap<PartitionKey, Spot, RandomState>,
     count: u64,
 }
@@ -79,7 +79,7 @@ impl Wake for Watch {
 
 /// A fetch in a session.
 pub(crate) struct SessionFetch {
-    session: Arc<Cached<Session>>,
+    session: Arc<CachedSession<Session>>,
     reader: Reader,
     woken: Arc<Notify>,
     began_ms: i64,
@@ -182,7 +182,7 @@ impl Parking {
         request: &SessionRequest,
         partitions_max: usize,
         now_ms: i64,
-    ) -> Option<(i32, Arc<Cached<Session>>)> {
+    ) -> Option<(i32, Arc<CachedSession<Session>>)> {
         let mut rank = SessionRank {
             privileged: request.privileged,
             partition_count: request.partitions.len(),
@@ -232,7 +232,7 @@ impl Parking {
         &self,
         replicas: &Replicas,
         plan: &FetchPlan,
-        session: Arc<Cached<Session>>,
+        session: Arc<CachedSession<Session>>,
         reader: Reader,
         woken: Arc<Notify>,
         began_ms: i64,

@@ -15,22 +15,22 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 pub(crate) struct SessionCache<S> {
     slots: RwLock<SessionSlots>,
     /// Has the same ids as `slots`, and is replaced only under its write lock.
-    by_id: ArcSwap<OrdMap<i32, Arc<Cached<S>>>>,
+    by_id: ArcSwap<OrdMap<i32, Arc<CachedSession<S>>>>,
 }
 
 /// A session and the time of its last use. A fetch that is in progress keeps it after its eviction.
-pub(super) struct Cached<S> {
+pub(super) struct CachedSession<S> {
     used_ms: AtomicI64,
     session: S,
 }
 
-impl<S> Cached<S> {
+impl<S> CachedSession<S> {
     pub(super) fn note_use(&self, now_ms: i64) {
         self.used_ms.store(now_ms, Ordering::Relaxed);
     }
 }
 
-impl<S> Deref for Cached<S> {
+impl<S> Deref for CachedSession<S> {
     type Target = S;
 
     fn deref(&self) -> &S {
@@ -54,7 +54,7 @@ impl<S> SessionCache<S> {
         self.by_id.load().contains_key(&id)
     }
 
-    pub(super) fn get(&self, id: i32) -> Option<Arc<Cached<S>>> {
+    pub(super) fn get(&self, id: i32) -> Option<Arc<CachedSession<S>>> {
         self.by_id.load().get(&id).cloned()
     }
 
@@ -76,8 +76,8 @@ impl<S> SessionCache<S> {
         rank: SessionRank,
         random: u32,
         now_ms: i64,
-    ) -> Option<(i32, Arc<Cached<S>>)> {
-        let cached = Arc::new(Cached {
+    ) -> Option<(i32, Arc<CachedSession<S>>)> {
+        let cached = Arc::new(CachedSession {
             used_ms: AtomicI64::new(now_ms),
             session,
         });
@@ -116,7 +116,7 @@ impl<S> SessionCache<S> {
     fn publish(
         &self,
         mut slots: RwLockWriteGuard<'_, SessionSlots>,
-        opened: Option<(i32, Arc<Cached<S>>)>,
+        opened: Option<(i32, Arc<CachedSession<S>>)>,
     ) {
         let closed = slots.take_closed();
         if closed.is_empty() && opened.is_none() {

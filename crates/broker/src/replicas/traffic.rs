@@ -189,12 +189,12 @@ pub(crate) struct TopicTraffic(Mutex<Topics>);
 
 #[derive(Default)]
 struct Topics {
-    present: BTreeMap<Uuid, OfTopic>,
+    present: BTreeMap<Uuid, TopicCounters>,
     /// The sum of all topics that were deleted.
     deleted: TrafficSample,
 }
 
-struct OfTopic {
+struct TopicCounters {
     name: Arc<str>,
     /// The latest replica of each partition.
     partitions: BTreeMap<i32, Arc<Traffic>>,
@@ -202,7 +202,7 @@ struct OfTopic {
     earlier: TrafficSample,
 }
 
-impl OfTopic {
+impl TopicCounters {
     fn sum(&self) -> TrafficSample {
         self.earlier + TrafficSample::of(self.partitions.values().map(AsRef::as_ref))
     }
@@ -211,7 +211,7 @@ impl OfTopic {
 impl TopicTraffic {
     /// Adds the counters of a replica that is new here.
     pub(crate) fn add(&self, name: &Arc<str>, topic_id: Uuid, index: i32, traffic: Arc<Traffic>) {
-        let new = || OfTopic {
+        let new = || TopicCounters {
             name: name.clone(),
             partitions: BTreeMap::new(),
             earlier: TrafficSample::default(),

@@ -21,7 +21,7 @@ use klamm_protocol::extensions::hold_deleted_topic_response::{
 use klamm_protocol::{Encode, Uuid, Writer};
 
 use crate::controller::config_rules::values;
-use crate::controller::{Deleted, Deletion};
+use crate::controller::{DeletedResource, Deletion};
 use crate::events::{Event, EventKind};
 use crate::replicas::{Dependents, Replicas};
 
@@ -33,16 +33,16 @@ const STRAY_REASON: &str = "the metadata has no such replica on this broker, and
 /// The groups' committed offsets, by topic id.
 pub(crate) type FormerOffsets = BTreeMap<Uuid, Vec<FormerOffset<'static>>>;
 
-/// What one image takes from this broker.
+/// The topics and replicas that one metadata image removes from this broker.
 #[derive(Default)]
-pub(super) struct Leaving {
+pub(super) struct PendingRemovals {
     topics: Vec<(DeletedTopic, HoldDeletedTopicResponse<'static>)>,
     removals: Vec<Removal>,
     /// The partitions that this broker has stopped serving. What is left of them after the removals has no proof.
     given_up: Vec<TopicPartition>,
 }
 
-impl Leaving {
+impl PendingRemovals {
     /// Takes the proofs of an image. It must come before the coordinators learn of the image, since they then delete
     /// the offsets. `is_catching_up` says that the records may be old, because the broker has just started.
     pub(super) fn of(
@@ -93,8 +93,8 @@ impl Leaving {
     /// already.
     fn add(&mut self, replicas: &Replicas, deletion: Deletion, deleted_ms: i64, now_ms: i64) {
         let (topic, settings) = match deletion.deleted {
-            Deleted::Topic { topic, settings } => (topic, settings),
-            Deleted::Replica { name, id } => {
+            DeletedResource::Topic { topic, settings } => (topic, settings),
+            DeletedResource::Replica { name, id } => {
                 return self.removals.push(Removal {
                     partition: TopicPartition::new(&*name, id.partition),
                     topic_id: id.topic_id,

@@ -42,7 +42,7 @@ pub(crate) fn audited(
         subjects,
         is_minor,
     };
-    let mut pending = Pending {
+    let mut pending = PendingChange {
         security,
         change,
         version: context.version,
@@ -63,7 +63,7 @@ pub(crate) fn audited(
 
 /// A change that is recorded when this is dropped. It may happen after its client has left, and leaving must
 /// not hide it.
-struct Pending {
+struct PendingChange {
     security: Arc<Security>,
     change: Change,
     version: i16,
@@ -71,7 +71,7 @@ struct Pending {
     errors: Option<Vec<ErrorCode>>,
 }
 
-impl Pending {
+impl PendingChange {
     fn answered(&mut self, response: &Response) {
         self.errors = Some(
             self.errors_of_topics(response)
@@ -110,7 +110,7 @@ impl Pending {
     }
 }
 
-impl Drop for Pending {
+impl Drop for PendingChange {
     fn drop(&mut self) {
         self.security
             .audit()

@@ -21,7 +21,7 @@ use crate::response::{HandlerResult, Outcome, RequestError, Responder};
 use crate::security::authorization::Resource;
 use crate::security::peer::Peer;
 
-/// What a handler knows about the request it handles.
+/// The context in which a handler processes one request.
 pub(crate) struct RequestContext<'c> {
     /// The broker.
     pub(crate) broker: &'c Arc<Broker>,

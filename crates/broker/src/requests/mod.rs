@@ -1,4 +1,4 @@
-//! What all requests have in common: their context, the rights that they need, quotas and refusals.
+//! Code shared by all requests: their context, required permissions, quotas and error responses.
 
 pub(crate) mod access;
 pub(crate) mod changes;

@@ -1,4 +1,4 @@
-//! What the client of one request may do, and what it is charged.
+//! The permissions and quota charges of a request's client.
 
 use std::sync::Arc;
 

@@ -168,7 +168,11 @@ impl ListenerSecurity {
         let outgoing = outgoing(listener, &own, &logins.mechanisms)?;
 
         // If nodes dial this listener, a handshake in memory shows whether it accepts a client with its own stores.
-        let dialled = tls.as_ref().filter(|_| outgoing.tls.is_some());
+        let dialled = if outgoing.tls.is_some() {
+            tls.as_ref()
+        } else {
+            None
+        };
         let own_refusal = dialled.and_then(|tls| tls.acceptor.check_accepts(&tls.settings).err());
         Ok(Self {
             protocol,

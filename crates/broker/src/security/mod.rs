@@ -42,7 +42,7 @@ use self::stored_credentials::StoredCredentials;
 use self::transport::Transport;
 use crate::node::Node;
 
-/// What a broker's connections and handlers ask about security.
+/// The security state that a broker's connections and handlers consult.
 pub(crate) struct Security {
     node: Arc<Node>,
     stored_credentials: StoredCredentials,

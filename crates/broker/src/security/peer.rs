@@ -19,17 +19,17 @@ use crate::security::authentication::Session;
 pub(crate) struct Peer {
     /// The connection's number, unique in this process.
     pub(crate) connection_id: u64,
-    /// Where the peer connects from.
+    /// The peer's remote address.
     pub(crate) address: SocketAddr,
     /// The name of the listener that accepted it.
     pub(crate) listener: Arc<str>,
-    /// What is served on that listener.
+    /// The role of that listener.
     pub(crate) role: ListenerRole,
     /// Whether a broker forwards the request for its client.
     pub(crate) is_enveloped: bool,
     /// Whether the connection is on the spare thread, which must not append.
     pub(crate) is_on_spare_thread: bool,
-    /// Who the client is.
+    /// The client's authentication session.
     pub(crate) session: Session,
     /// Until when a quota keeps the connection from being read.
     pub(crate) muted_until: Mutex<Option<Instant>>,
@@ -96,7 +96,7 @@ impl Peer {
     }
 }
 
-/// What a listener serves.
+/// Determines which APIs a listener serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ListenerRole {
     /// Clients and other brokers.

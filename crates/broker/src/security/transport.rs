@@ -27,7 +27,7 @@ use super::listener_security::{ListenerSecurity, ListenerSecurityError, Listener
 use crate::environment::{Stopped, TaskThread};
 use crate::events::{Event, EventKind};
 use crate::limits::STORE_CHECK_MS;
-use crate::peers::{Dialer, Outgoing};
+use crate::peers::{Dialer, OutgoingSecurity};
 
 const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
@@ -51,15 +51,15 @@ pub(crate) struct Transport {
 pub(crate) struct Reloadable {
     listener: ListenerUse,
     current: ArcSwap<ListenerSecurity>,
-    loaded: Mutex<Loaded>,
+    loaded: Mutex<ReloadState>,
     /// Why the last reload failed. Unlike `loaded`, it is never locked while the disk is read.
     trouble: Mutex<Option<String>>,
     /// Ends the fetching of signing keys when it is dropped.
     presence: watch::Sender<()>,
 }
 
-struct Loaded {
-    /// What the current security was made from.
+struct ReloadState {
+    /// The inputs from which the current security configuration was built.
     inputs: Inputs,
     /// Why the last attempt failed, so that each reason is logged once.
     failure: Option<SettingError>,
@@ -95,7 +95,7 @@ impl Transport {
                 listener.dials && listener.mechanism_setting == Some(setting)
             };
             let dialled = listeners.values().find(|found| is_dialled(&found.listener));
-            let outgoing = dialled.map(|listener| listener.clone() as Arc<dyn Outgoing>);
+            let outgoing = dialled.map(|listener| listener.clone() as Arc<dyn OutgoingSecurity>);
             Arc::new(Dialer::new(outgoing).with_setup_timeouts(config))
         };
         let to_brokers = dialer(BROKER_MECHANISM);
@@ -377,7 +377,7 @@ impl Reloadable {
         listener: ListenerUse,
         has_peers: bool,
     ) -> Result<Self, ListenerSecurityError> {
-        let loaded = Mutex::new(Loaded {
+        let loaded = Mutex::new(ReloadState {
             inputs: Inputs::read(layers, &listener),
             failure: None,
         });
@@ -492,7 +492,7 @@ impl Reloadable {
     }
 }
 
-impl Outgoing for Reloadable {
+impl OutgoingSecurity for Reloadable {
     fn outgoing(&self) -> LinkSecurity {
         self.current.load().outgoing.clone()
     }
@@ -502,10 +502,14 @@ impl Inputs {
     fn read(layers: &Layers, listener: &ListenerUse) -> Self {
         let common = listener.settings(layers, None);
         let digest = StoreDigest::read(&common);
-        let mechanisms = Mechanism::ALL
+        let mechanisms = if listener.protocol.has_sasl() {
+            &Mechanism::ALL[..]
+        } else {
+            &[]
+        };
+        let of_mechanisms = mechanisms
             .iter()
-            .filter(|_| listener.protocol.has_sasl());
-        let of_mechanisms = mechanisms.map(|mechanism| listener.sasl_settings(layers, *mechanism));
+            .map(|mechanism| listener.sasl_settings(layers, *mechanism));
         Self {
             settings: of_mechanisms
                 .chain([Ok(common), listener.own_settings(layers)])

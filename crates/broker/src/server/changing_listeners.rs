@@ -15,7 +15,7 @@ use klamm_config::{Layers, Listener, NodeConfig, stored_listeners};
 
 use super::StartError;
 use super::registration::Registration;
-use super::sockets::{self, Accepting, Socket};
+use super::sockets::{self, AcceptorHandle, Socket};
 use crate::broker::Broker;
 use crate::environment::TaskThread;
 use crate::events::{Event, EventKind};
@@ -43,7 +43,7 @@ struct ChangingListeners {
 struct Open {
     listener: Listener,
     address: SocketAddr,
-    accepting: Accepting,
+    accepting: AcceptorHandle,
 }
 
 /// Accepts clients on the listeners in force, and follows their changes from now on. `bound` has the sockets of the

@@ -21,7 +21,7 @@ use crate::broker::Broker;
 use crate::events::{Event, EventKind};
 use crate::peers::{PeerError, Reach, reach};
 
-/// What another broker says about this one.
+/// Another broker's view of this broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Witness {
     /// Its metadata has this broker as alive.

@@ -62,7 +62,7 @@ pub enum InitialControllers {
 pub struct InitialController {
     /// Its node id.
     pub node_id: i32,
-    /// Where it listens.
+    /// The address on which it listens.
     pub address: HostPort,
     /// The id that its metadata directory gets.
     pub directory_id: Uuid,
@@ -256,8 +256,9 @@ pub fn format_with_users(
     let format_one = |directory: &LogDirectory| -> Result<FormattedDirectory, FormatError> {
         let is_metadata = directory.path() == node.metadata_log_dir;
         let known = directory.id();
+        let assigned = if is_metadata { own_directory } else { None };
         let directory_id = known
-            .or(own_directory.filter(|_| is_metadata))
+            .or(assigned)
             .unwrap_or_else(|| random_uuid(environment));
 
         if directory.meta().is_none() {

@@ -33,7 +33,7 @@ use crate::server::StartError;
 use crate::server::storage::DirectoryError;
 
 /// The metadata directory of a node that starts.
-pub(super) struct Opening<'o> {
+pub(super) struct MetadataLogOpener<'o> {
     pub(super) environment: &'o Environment,
     pub(super) node: &'o NodeConfig,
     pub(super) dirs: &'o Arc<LogDirs>,
@@ -46,8 +46,8 @@ pub(super) struct Opening<'o> {
     pub(super) names_others: bool,
 }
 
-/// What the start has found in the open log.
-pub(super) struct Checked {
+/// The result of checking the metadata log at startup.
+pub(super) struct CheckedLog {
     /// The batches behind the latest snapshot.
     pub(super) batches: Vec<LogBatch>,
     pub(super) election: ElectionState,
@@ -55,7 +55,7 @@ pub(super) struct Checked {
     pub(super) is_election_unsaved: bool,
     pub(super) loss: Loss,
     pub(super) committed_offset: i64,
-    /// What was wrong, and what was done about it.
+    /// Describes the damage and how it was repaired.
     pub(super) repair: Option<String>,
 }
 
@@ -69,12 +69,12 @@ struct Election {
     is_ledger_stale: bool,
     /// The latest epoch of both, if both can be read.
     epoch_max: Option<i32>,
-    /// What is wrong with the file.
+    /// Describes the damage to the file.
     damage: Option<String>,
 }
 
-impl Opening<'_> {
-    pub(super) fn open(&self) -> Result<(MetadataLog, Checked), StartError> {
+impl MetadataLogOpener<'_> {
+    pub(super) fn open(&self) -> Result<(MetadataLog, CheckedLog), StartError> {
         let disk = &**self.dirs.disk();
         let dir = self.dir();
         let stored = self.own_ledger()?;
@@ -113,7 +113,11 @@ impl Opening<'_> {
         // neither voted nor counted towards a commit, so the quorum need not know of its loss.
         let is_all_gone = stored.is_none() && survey.is_blank() && lost_end.is_some();
         let loss = Loss {
-            end: lost_end.filter(|_| self.node.roles.controller),
+            end: if self.node.roles.controller {
+                lost_end
+            } else {
+                None
+            },
             is_vote_lost: self.node.roles.controller && (election.is_lost || is_all_gone),
         };
         let ledger = self.next_ledger(stored, &survey, &election, loss);
@@ -137,7 +141,7 @@ impl Opening<'_> {
             opened => opened?,
         };
 
-        let checked = Checked {
+        let checked = CheckedLog {
             batches,
             election: election.state,
             is_election_unsaved: election.is_unsaved,

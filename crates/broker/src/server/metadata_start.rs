@@ -23,7 +23,7 @@ use crate::controller::stored::LEDGER_FILE;
 use crate::controller::{DriverError, MetadataLog, MetadataLogError, bootstrap_ids};
 use crate::environment::Environment;
 use crate::server::StartError;
-use crate::server::metadata_repair::Checked;
+use crate::server::metadata_repair::CheckedLog;
 use crate::server::storage::DirectoryError;
 
 /// The levels of `kraft.version` that this node supports.
@@ -31,7 +31,7 @@ pub(crate) const KRAFT_VERSIONS: (i16, i16) = (0, 1);
 /// The offset of a voter set that comes from the settings or from the formatting snapshot.
 const NOT_IN_LOG: i64 = -1;
 
-/// What the folder holds, and the quorum that runs on it.
+/// The contents of the metadata directory, and the quorum that runs on it.
 pub(crate) struct Metadata {
     pub(crate) quorum: Quorum,
     pub(crate) outputs: Vec<Output>,
@@ -39,11 +39,11 @@ pub(crate) struct Metadata {
     pub(crate) image: MetadataImage,
     /// The batches behind it.
     pub(crate) batches: Vec<LogBatch>,
-    /// What a cluster without records begins with.
+    /// The initial records for a cluster that has none yet.
     pub(crate) bootstrap: Vec<MetadataRecord<'static>>,
     /// The offset before which an earlier run has seen the records committed.
     pub(crate) committed_offset: i64,
-    /// What was wrong with the folder, and what was done about it.
+    /// Describes the damage to the directory and how it was repaired.
     pub(crate) repair: Option<String>,
 }
 
@@ -117,9 +117,9 @@ pub(super) fn open(
     broker: &BrokerConfig,
     ports: &BTreeMap<String, u16>,
     directory_id: Uuid,
-    checked: Checked,
+    checked: CheckedLog,
 ) -> Result<Metadata, StartError> {
-    let Checked {
+    let CheckedLog {
         batches,
         election,
         is_election_unsaved,

@@ -94,7 +94,7 @@ pub enum StartError {
     /// One of the other errors, and what a person can do about it.
     #[error("{error}. {advice}")]
     Advised {
-        /// What is wrong.
+        /// The underlying error.
         error: Box<StartError>,
         /// The next step.
         advice: String,
@@ -179,7 +179,7 @@ pub async fn start_with_progress(
         environment.blocking(open).await??
     };
 
-    Starting {
+    StartupState {
         layers,
         node,
         config,
@@ -194,7 +194,7 @@ pub async fn start_with_progress(
 }
 
 /// Everything that is open when the tasks begin.
-struct Starting {
+struct StartupState {
     layers: Layers,
     node: NodeConfig,
     config: BrokerConfig,
@@ -205,7 +205,7 @@ struct Starting {
     opened: Storage,
 }
 
-impl Starting {
+impl StartupState {
     /// Builds the broker, starts its tasks, joins the cluster, and then accepts clients.
     async fn finish(
         self,

@@ -41,7 +41,7 @@ const DUPLICATE_RETRY_MS: u64 = 100;
 /// The time between heartbeats while the broker is fenced although it could serve.
 const FENCED_RETRY_MS: u64 = 100;
 
-/// What a node tells the controller about itself when it registers.
+/// The details that a node sends to the controller when it registers.
 pub(crate) struct Registration {
     pub(crate) node: NodeConfig,
     pub(crate) previous_broker_epoch: i64,
@@ -78,7 +78,7 @@ pub enum RegistrationError {
         broker_id: i32,
         /// The time-out.
         patience_ms: u64,
-        /// What went wrong last.
+        /// The most recent error.
         reason: String,
     },
 }
@@ -96,7 +96,7 @@ impl Registration {
     {
         self.catch_up(broker).await?;
         settle.await?;
-        while !heartbeat_until(broker, Wish::Serve, |response| !response.is_fenced).await {
+        while !heartbeat_until(broker, TargetState::Serve, |response| !response.is_fenced).await {
             self.catch_up(broker).await?;
         }
         Ok(())
@@ -107,7 +107,11 @@ impl Registration {
     async fn catch_up(&self, broker: &Arc<Broker>) -> Result<(), RegistrationError> {
         loop {
             self.register_incarnation(broker).await?;
-            if heartbeat_until(broker, Wish::StayFenced, |response| response.is_caught_up).await {
+            if heartbeat_until(broker, TargetState::StayFenced, |response| {
+                response.is_caught_up
+            })
+            .await
+            {
                 return Ok(());
             }
         }
@@ -151,8 +155,9 @@ impl Registration {
                     let obstacle = broker.controller().status().obstacle();
                     // The last request may have had no time for an answer, so the reason before it still holds.
                     let was_cut_short = left < Duration::from_millis(DUPLICATE_RETRY_MS);
+                    let earlier_reason = if was_cut_short { previous_reason } else { None };
                     obstacle
-                        .or(previous_reason.filter(|_| was_cut_short))
+                        .or(earlier_reason)
                         .unwrap_or_else(|| unavailable.to_string())
                 }
             };
@@ -228,7 +233,7 @@ impl Registration {
 
             self.name_listeners(&broker).await;
 
-            let Some(response) = heartbeat(&broker, Wish::Serve).await else {
+            let Some(response) = heartbeat(&broker, TargetState::Serve).await else {
                 continue;
             };
             answered.send_replace(());
@@ -432,9 +437,9 @@ impl Departures {
     }
 }
 
-/// What a heartbeat asks for.
+/// The state that a heartbeat requests for the broker.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Wish {
+enum TargetState {
     /// Not to lead yet.
     StayFenced,
     /// To lead.
@@ -472,7 +477,7 @@ pub(super) async fn replay_unfencing(broker: &Broker) {
 /// answer can then be as wanted.
 async fn heartbeat_until(
     broker: &Arc<Broker>,
-    wish: Wish,
+    wish: TargetState,
     is_as_wanted: impl Fn(&BrokerHeartbeatResponse) -> bool,
 ) -> bool {
     loop {
@@ -488,7 +493,7 @@ async fn heartbeat_until(
 
 /// Sends one heartbeat. Returns `None` if no controller answers. All leave from the quorum thread, so that none begins
 /// to ask to serve after one has asked to shut down.
-async fn heartbeat(broker: &Arc<Broker>, wish: Wish) -> Option<BrokerHeartbeatResponse> {
+async fn heartbeat(broker: &Arc<Broker>, wish: TargetState) -> Option<BrokerHeartbeatResponse> {
     let environment = broker.environment();
     let building = broker.clone();
     let build = move || heartbeat_request(&building, wish);
@@ -500,16 +505,16 @@ async fn heartbeat(broker: &Arc<Broker>, wish: Wish) -> Option<BrokerHeartbeatRe
 }
 
 /// The metadata offset is read before the logs, so that their reports are at least as recent as that image.
-fn heartbeat_request(broker: &Broker, wish: Wish) -> BrokerHeartbeatRequest {
+fn heartbeat_request(broker: &Broker, wish: TargetState) -> BrokerHeartbeatRequest {
     BrokerHeartbeatRequest {
         broker_id: broker.node_id(),
         broker_epoch: broker.epoch(),
         current_metadata_offset: broker.image().provenance.last_offset,
-        want_fence: wish == Wish::StayFenced,
-        want_shut_down: wish == Wish::ShutDown,
+        want_fence: wish == TargetState::StayFenced,
+        want_shut_down: wish == TargetState::ShutDown,
         offline_log_dirs: offline_directories::offline(broker.replicas()),
         // A broker that is still catching up may not know its stored `cordoned.log.dirs`. `None` changes nothing.
-        cordoned_log_dirs: (wish != Wish::StayFenced)
+        cordoned_log_dirs: (wish != TargetState::StayFenced)
             .then(|| offline_directories::cordoned(broker.replicas()))
             .flatten(),
         // Klamm's own fields describe damaged logs and those of leaderless partitions, for the controller's elections.
@@ -521,18 +526,20 @@ fn heartbeat_request(broker: &Broker, wish: Wish) -> BrokerHeartbeatRequest {
 
 async fn send_heartbeat(
     broker: &Broker,
-    wish: Wish,
+    wish: TargetState,
     request: BrokerHeartbeatRequest,
 ) -> Option<BrokerHeartbeatResponse> {
     // `leave` may have begun while the request was built.
-    if wish == Wish::Serve && broker.condition().hand_over().is_for_good() {
+    if wish == TargetState::Serve && broker.condition().hand_over().is_for_good() {
         return None;
     }
 
     let timeout = match wish {
-        Wish::ShutDown => Duration::from_millis(2 * election_timeout_ms(broker)),
+        TargetState::ShutDown => Duration::from_millis(2 * election_timeout_ms(broker)),
         // So that an answer that got lost does not cost the session.
-        Wish::StayFenced | Wish::Serve => broker.controller_timeout().min(session(broker) / 3),
+        TargetState::StayFenced | TargetState::Serve => {
+            broker.controller_timeout().min(session(broker) / 3)
+        }
     };
     let client = broker.controller_client();
     let answer = match client.ask_controller(request.clone(), timeout).await {
@@ -579,7 +586,7 @@ pub(crate) async fn leave(broker: &Arc<Broker>) {
         let partitions = broker.replicas().hosted().partitions().cloned().collect();
         // Followers that do not get all acknowledged records in time leave the ISR, so that they are not elected.
         leave_only_complete_followers(broker.replicas(), partitions).await;
-        while let Some(response) = heartbeat(broker, Wish::ShutDown).await {
+        while let Some(response) = heartbeat(broker, TargetState::ShutDown).await {
             if response.should_shut_down || response.error_code.is_error() {
                 return;
             }

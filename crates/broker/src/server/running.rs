@@ -54,7 +54,7 @@ impl Server {
         &self.addresses
     }
 
-    /// Where metrics are served, if they are.
+    /// Returns the address of the metrics endpoint, if it is enabled.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics_address
     }

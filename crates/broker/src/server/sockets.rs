@@ -177,7 +177,7 @@ impl Socket {
     }
 
     /// Accepts connections until the result is closed or dropped.
-    pub(super) fn accept_until_closed(self, broker: &Arc<Broker>) -> Accepting {
+    pub(super) fn accept_until_closed(self, broker: &Arc<Broker>) -> AcceptorHandle {
         let accepting = broker.clone();
         let (presence, removal) = watch::channel(());
         let (unbind, unbound) = oneshot::channel();
@@ -194,17 +194,17 @@ impl Socket {
                 }
                 let _ = unbind.send(());
             });
-        Accepting { presence, unbound }
+        AcceptorHandle { presence, unbound }
     }
 }
 
 /// A socket that accepts connections, and can be closed.
-pub(super) struct Accepting {
+pub(super) struct AcceptorHandle {
     presence: watch::Sender<()>,
     unbound: oneshot::Receiver<()>,
 }
 
-impl Accepting {
+impl AcceptorHandle {
     /// Tells the connections to end, and waits until the port is free.
     pub(super) async fn close(self) {
         drop(self.presence);

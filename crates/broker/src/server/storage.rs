@@ -27,7 +27,7 @@ use crate::controller::{MetadataLog, metadata_name};
 use crate::environment::{Environment, random_uuid};
 use crate::limits::{LOAD_THREADS_MAX, OPEN_FILES_MAX};
 use crate::replicas::partition::PartitionSettings;
-use crate::server::metadata_repair::Opening;
+use crate::server::metadata_repair::MetadataLogOpener;
 use crate::server::progress::StartProgress;
 use crate::server::{StartError, metadata_start};
 
@@ -49,7 +49,7 @@ pub enum DirectoryError {
     MetadataMissing {
         /// A directory that is formatted.
         path: PathBuf,
-        /// Where the metadata log should be.
+        /// The directory that should contain the metadata log.
         metadata_dir: PathBuf,
     },
     /// The metadata log is in a directory that is not the metadata directory.
@@ -77,7 +77,7 @@ pub enum DirectoryError {
     OnlyVoterDamaged {
         /// The file, and what is wrong with it.
         finding: String,
-        /// Where the usable records end.
+        /// The end offset of the usable records.
         end_offset: i64,
     },
     /// A new node of a cluster of several has to be told which cluster that is.
@@ -101,7 +101,7 @@ pub enum DirectoryError {
 /// The log directories, locked and formatted, and the metadata log, replayed.
 pub(crate) struct Storage {
     pub(crate) dirs: Arc<LogDirs>,
-    /// Where the metadata log has a directory of its own.
+    /// Set if the metadata log has a directory of its own.
     pub(crate) metadata_dirs: Option<Arc<LogDirs>>,
     pub(crate) metadata_dir: Arc<LogDirectory>,
     pub(crate) cluster_id: String,
@@ -161,7 +161,7 @@ pub(crate) fn open(
 
     // The metadata log is checked, repaired and opened first, since it has the settings of the other logs.
     let name = metadata_name();
-    let opening = Opening {
+    let opening = MetadataLogOpener {
         environment,
         node,
         dirs: of_metadata,
@@ -258,7 +258,7 @@ pub(crate) fn open_files_max(disk: &dyn Disk) -> usize {
     (disk.open_files_max() / 2).clamp(1, OPEN_FILES_MAX) as usize
 }
 
-/// What the directories are, before their logs are opened.
+/// The identity of the directories, determined before their logs are opened.
 struct Identity {
     cluster_id: String,
     has_partitions: bool,
@@ -283,7 +283,7 @@ fn identify(
     all.extend(others.filter(|dir| dir.is_online()).map(|dir| &**dir));
     let found = all
         .into_iter()
-        .map(|dir| Found::look(disk, dir))
+        .map(|dir| DirectoryContents::look(disk, dir))
         .collect::<Result<Vec<_>, _>>()?;
     check(disk, node, &found)?;
 
@@ -327,15 +327,15 @@ fn identify(
     })
 }
 
-/// What is in a directory, the metadata directory or another one.
-struct Found<'d> {
+/// The contents of a log directory or of the metadata directory.
+struct DirectoryContents<'d> {
     directory: &'d LogDirectory,
     /// The names of its partition folders, without those that wait for their removal.
     folders: Vec<String>,
     has_metadata_log: bool,
 }
 
-impl<'d> Found<'d> {
+impl<'d> DirectoryContents<'d> {
     fn look(disk: &dyn Disk, directory: &'d LogDirectory) -> Result<Self, StorageError> {
         let metadata = metadata_name().to_string();
         let mut found = Self {
@@ -372,11 +372,15 @@ fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<klamm_log::disk::Entry>, Stor
 
 /// Checks that nothing is lost and that nothing would be formatted that is in use. The first directory is the
 /// metadata directory.
-fn check(disk: &dyn Disk, node: &NodeConfig, found: &[Found<'_>]) -> Result<(), StartError> {
+fn check(
+    disk: &dyn Disk,
+    node: &NodeConfig,
+    found: &[DirectoryContents<'_>],
+) -> Result<(), StartError> {
     let metadata = &found[0];
     let metadata_dir = metadata.directory.path().to_owned();
 
-    for Found {
+    for DirectoryContents {
         directory, folders, ..
     } in found
     {
@@ -428,7 +432,7 @@ fn check(disk: &dyn Disk, node: &NodeConfig, found: &[Found<'_>]) -> Result<(), 
 }
 
 /// Whether the metadata log's folder has more than the snapshot that formatting wrote.
-fn has_records(disk: &dyn Disk, metadata: &Found<'_>) -> Result<bool, StorageError> {
+fn has_records(disk: &dyn Disk, metadata: &DirectoryContents<'_>) -> Result<bool, StorageError> {
     if !metadata.has_metadata_log {
         return Ok(false);
     }

@@ -76,11 +76,11 @@ struct Attempt {
     /// The records that it has not come to.
     rest: DeadLetter,
     /// The records before those whose letters were refused, in the order of their offsets.
-    unwritten: Vec<Unwritten>,
+    unwritten: Vec<FailedWrite>,
 }
 
 /// Records that are not in the dead-letter topic.
-struct Unwritten {
+struct FailedWrite {
     range: DeadLetter,
     error: BuryError,
 }
@@ -163,7 +163,7 @@ impl SharedPartition {
         let takes_letters = outcome.is_ok();
         if let Err(error) = outcome {
             let range = attempt.rest;
-            attempt.unwritten.push(Unwritten { range, error });
+            attempt.unwritten.push(FailedWrite { range, error });
         }
 
         // A group with invalid settings may be lossless, so its records are kept.
@@ -171,7 +171,7 @@ impl SharedPartition {
         // `dead_lettered` lets the group go on without a range. It gets the stretches between the records that are
         // kept.
         let mut done = range;
-        for Unwritten { range, error } in attempt.unwritten {
+        for FailedWrite { range, error } in attempt.unwritten {
             self.warn(shares, &range, &error, is_dropped);
             if is_dropped {
                 let count = range.last_offset - range.first_offset + 1;
@@ -334,7 +334,7 @@ impl SharedPartition {
                         last_offset,
                         ..attempt.rest
                     };
-                    attempt.unwritten.push(Unwritten { range, error });
+                    attempt.unwritten.push(FailedWrite { range, error });
                 }
             }
             attempt.rest.first_offset = last_offset + 1;

@@ -20,10 +20,10 @@ use super::shared_partition::{Phase, SharedPartition};
 use crate::environment::Stopped;
 use crate::replicas::partition::{FetchedPartition, Reader};
 use crate::replicas::traffic::Traffic;
-use crate::tier::RemoteWish;
+use crate::tier::RemoteFetchParams;
 
-/// What a member wants of a partition.
-pub(crate) struct Wish<'w> {
+/// A member's fetch parameters for one partition.
+pub(crate) struct ShareFetchParams<'w> {
     pub(crate) acquisition: Acquisition<'w>,
     pub(crate) bytes_max: usize,
     /// Whether a whole batch is given even if it is larger.
@@ -37,12 +37,12 @@ pub(crate) struct Wish<'w> {
 
 /// The log from the next offset to acquire on. It is read before the share partition is locked, since that may take
 /// a wait for the disk.
-pub(crate) struct Available {
+pub(crate) struct PrefetchedRecords {
     offset: i64,
     fetched: FetchedPartition,
 }
 
-impl Available {
+impl PrefetchedRecords {
     /// Returns how many bytes there are to acquire, up to `bytes_max`.
     pub(crate) fn bytes(&self, bytes_max: usize) -> usize {
         if self.fetched.is_remote {
@@ -53,26 +53,26 @@ impl Available {
     }
 
     /// Whether a read from `offset` for this wish would find the same.
-    fn serves(&self, offset: i64, wish: &Wish<'_>) -> bool {
+    fn serves(&self, offset: i64, wish: &ShareFetchParams<'_>) -> bool {
         let fits = wish.min_one_batch || self.fetched.record_bytes() <= wish.bytes_max;
         self.offset == offset && fits
     }
 }
 
-/// What a member gets of a partition.
+/// The result of a member's fetch from one partition.
 #[derive(Default)]
-pub(crate) struct Taken {
+pub(crate) struct ShareFetchResult {
     pub(crate) error_code: ErrorCode,
     pub(crate) slice: Option<FileSlice>,
     pub(crate) acquired: Vec<AcquiredRecords>,
     /// Whether the log start offset has passed the wanted offset. Members are answered at once, and
     /// ask again.
     pub(crate) is_out_of_range: bool,
-    /// Where the slice counts when it is sent.
+    /// The traffic counters to update when the slice is sent.
     pub(crate) traffic: Option<Arc<Traffic>>,
 }
 
-impl Taken {
+impl ShareFetchResult {
     pub(crate) fn failed(error_code: ErrorCode) -> Self {
         Self {
             error_code,
@@ -103,7 +103,7 @@ impl SharedPartition {
         &self,
         settings: &ShareSettings,
         bytes_max: usize,
-    ) -> Stopped<Option<Available>> {
+    ) -> Stopped<Option<PrefetchedRecords>> {
         let next = self.next_fetch_offset();
         let Some(offset) = next.filter(|offset| !self.is_at_end(*offset)) else {
             return Ok(None);
@@ -115,21 +115,21 @@ impl SharedPartition {
             .reader()
             .fetch_with_help(wanted, reader(settings));
         let fetched = reading.await?;
-        Ok(Some(Available { offset, fetched }))
+        Ok(Some(PrefetchedRecords { offset, fetched }))
     }
 
     /// Lets a member acquire what it may. Nothing while the state is being loaded.
     pub(crate) fn take(
         self: &Arc<Self>,
-        wish: &Wish<'_>,
-        mut available: Option<Available>,
+        wish: &ShareFetchParams<'_>,
+        mut available: Option<PrefetchedRecords>,
         settings: &ShareSettings,
         now_ms: i64,
-    ) -> Taken {
+    ) -> ShareFetchResult {
         let mut phase = self.phase.lock();
         let machine = match &mut *phase {
-            Phase::Loading => return Taken::default(),
-            Phase::Ended(error_code) => return Taken::failed(*error_code),
+            Phase::Loading => return ShareFetchResult::default(),
+            Phase::Ended(error_code) => return ShareFetchResult::failed(*error_code),
             Phase::Active(machine) => machine,
         };
 
@@ -141,10 +141,10 @@ impl SharedPartition {
 
         let taken = loop {
             let Some(offset) = machine.next_fetch_offset() else {
-                break Taken::default();
+                break ShareFetchResult::default();
             };
             if self.is_at_end(offset) {
-                break Taken::default();
+                break ShareFetchResult::default();
             }
 
             // The lock is held, so the read must not wait for the disk. One that would have to comes back `is_cold`.
@@ -153,7 +153,7 @@ impl SharedPartition {
                 // Another member or aborted records have moved the offset since `available` was read. The request is
                 // woken to read again without the lock.
                 wish.woken.notify_one();
-                break Taken::default();
+                break ShareFetchResult::default();
             }
             let taken = self.take_from(offset, fetched, machine, wish, settings, now_ms);
             // If everything that was read is aborted records and markers, there may be more after
@@ -202,8 +202,8 @@ impl SharedPartition {
     fn read(
         &self,
         fetch_offset: i64,
-        available: Option<Available>,
-        wish: &Wish<'_>,
+        available: Option<PrefetchedRecords>,
+        wish: &ShareFetchParams<'_>,
         settings: &ShareSettings,
     ) -> FetchedPartition {
         let reader = reader(settings);
@@ -223,7 +223,7 @@ impl SharedPartition {
             let wanted = self.wanted(fetch_offset, wish.request_bytes_max);
             let room = (!wish.min_one_batch).then_some(wish.bytes_max);
             let woken = Some(wish.woken);
-            RemoteWish {
+            RemoteFetchParams {
                 wanted,
                 reader,
                 room,
@@ -241,24 +241,24 @@ impl SharedPartition {
         fetch_offset: i64,
         fetched: FetchedPartition,
         machine: &mut SharePartition,
-        wish: &Wish<'_>,
+        wish: &ShareFetchParams<'_>,
         settings: &ShareSettings,
         now_ms: i64,
-    ) -> Taken {
+    ) -> ShareFetchResult {
         match fetched.error_code {
             ErrorCode::NONE => {}
             ErrorCode::OFFSET_OUT_OF_RANGE => {
                 self.follow_log_start(machine, wish.shares);
-                return Taken {
+                return ShareFetchResult {
                     is_out_of_range: true,
-                    ..Taken::default()
+                    ..ShareFetchResult::default()
                 };
             }
-            error_code => return Taken::failed(error_code),
+            error_code => return ShareFetchResult::failed(error_code),
         }
         // Nothing is readable yet, or the records have yet to come from tiered storage.
         let Some(mut slice) = fetched.slice else {
-            return Taken::default();
+            return ShareFetchResult::default();
         };
 
         // Only the heads of the batches that can be acquired are read. The redelivery of old records may have a last
@@ -282,7 +282,7 @@ impl SharedPartition {
                 let topic = self.partition.topic();
                 let index = self.partition.index();
                 tracing::error!("{topic}-{index} cannot be read for a share group: {error}");
-                return Taken::failed(ErrorCode::CORRUPT_MESSAGE);
+                return ShareFetchResult::failed(ErrorCode::CORRUPT_MESSAGE);
             }
         };
 
@@ -298,21 +298,21 @@ impl SharedPartition {
         };
         let acquired = machine.acquire(&wish.acquisition, read, now_ms);
         if acquired.is_empty() {
-            return Taken::default();
+            return ShareFetchResult::default();
         }
         // librdkafka never acknowledges a response that has only transaction markers, so the machine may finish them
         // itself. The write goes on without its receiver.
         if let Some(write) = machine.pass_markers(&acquired, &batches, now_ms) {
             drop(self.store(wish.shares, write));
-            return Taken::default();
+            return ShareFetchResult::default();
         }
 
         let slice = Some(narrow(slice, &batches, &acquired));
-        Taken {
+        ShareFetchResult {
             slice,
             acquired,
             traffic: fetched.traffic,
-            ..Taken::default()
+            ..ShareFetchResult::default()
         }
     }
 

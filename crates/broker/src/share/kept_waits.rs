@@ -12,10 +12,10 @@ use crate::limits::SHARE_KEPT_WAITS_MAX;
 
 #[derive(Default)]
 pub(super) struct KeptWaits {
-    by_partition: BTreeMap<ShareStateKey, Kept>,
+    by_partition: BTreeMap<ShareStateKey, KeptPartition>,
 }
 
-struct Kept {
+struct KeptPartition {
     /// Under another leader epoch or state epoch, the records may have been delivered since.
     leader_epoch: i32,
     state_epoch: i32,
@@ -30,7 +30,7 @@ impl KeptWaits {
             return;
         }
 
-        let kept = Kept {
+        let kept = KeptPartition {
             leader_epoch: machine.leader_epoch(),
             state_epoch: machine.state_epoch(),
             kept_at_ms: now_ms,
@@ -38,7 +38,7 @@ impl KeptWaits {
         };
         self.by_partition.insert(key.clone(), kept);
 
-        let mut count: usize = self.by_partition.values().map(Kept::weight).sum();
+        let mut count: usize = self.by_partition.values().map(KeptPartition::weight).sum();
         while count > SHARE_KEPT_WAITS_MAX {
             let oldest = self
                 .by_partition
@@ -71,7 +71,7 @@ impl KeptWaits {
     }
 }
 
-impl Kept {
+impl KeptPartition {
     fn fits(&self, machine: &SharePartition) -> bool {
         self.leader_epoch == machine.leader_epoch() && self.state_epoch == machine.state_epoch()
     }

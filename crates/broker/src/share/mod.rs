@@ -27,15 +27,15 @@ use klamm_replica::share::{SessionPartition, ShareSessionKey};
 use parking_lot::{Mutex, RwLock};
 
 pub(crate) use counts::Counts;
-pub(crate) use fetch::{Available, Taken, Wish};
+pub(crate) use fetch::{PrefetchedRecords, ShareFetchParams, ShareFetchResult};
 pub(crate) use inspection::Description;
 pub(crate) use settings::ShareSettings;
-pub(crate) use shared_partition::{SharedPartition, Stored};
+pub(crate) use shared_partition::{SharedPartition, StateWriteReceiver};
 
 use self::counts::GroupCounts;
 use self::kept_waits::KeptWaits;
 use self::sessions::Sessions;
-use self::shared_partition::{Leaving, Phase};
+use self::shared_partition::{Phase, SessionEnd};
 use self::timers::Alarm;
 use crate::coordinators::Coordinators;
 use crate::environment::TaskThread;
@@ -192,14 +192,14 @@ impl SharedPartitions {
         session: &ShareSessionKey,
         partitions: &[SessionPartition],
     ) {
-        self.end_session(session, partitions, Leaving::Closed);
+        self.end_session(session, partitions, SessionEnd::Closed);
     }
 
     fn end_session(
         self: &Arc<Self>,
         session: &ShareSessionKey,
         partitions: &[SessionPartition],
-        leaving: Leaving,
+        leaving: SessionEnd,
     ) {
         let held = partitions
             .iter()
@@ -270,7 +270,7 @@ impl SharedPartitions {
     pub(crate) fn disconnected(self: &Arc<Self>, connection_id: u64) {
         let ended = self.sessions.disconnected(connection_id);
         for (session, partitions) in &ended {
-            self.end_session(session, partitions, Leaving::Disconnected);
+            self.end_session(session, partitions, SessionEnd::Disconnected);
         }
     }
 

@@ -19,7 +19,7 @@ use super::shared_partition::SharedPartition;
 use crate::environment::{ExecutorStopped, Help};
 use crate::limits::{DEAD_LETTER_COPY_BYTES_MAX, DEAD_LETTER_RETRY_MS};
 use crate::replicas::partition::{Isolation, Reader};
-use crate::tier::RemoteWish;
+use crate::tier::RemoteFetchParams;
 
 /// How much of the log is read at a time.
 const READ_BYTES: usize = 1024 * 1024;
@@ -111,7 +111,7 @@ impl SharedPartition {
                 // `serve` starts a read from tiered storage, or takes its result, of any size. The answer stays
                 // `is_remote` while that read runs, and is `is_cold` if this thread would have had to wait for the
                 // disk.
-                let wish = RemoteWish {
+                let wish = RemoteFetchParams {
                     wanted,
                     reader,
                     room: None,

@@ -24,7 +24,7 @@ use super::settings::ShareSettings;
 use super::timers::Alarm;
 use crate::coordinators::share_state::ShareStateRequest;
 use crate::environment::{Help, TaskThread};
-use crate::replicas::partition::{OffsetWaiters, Partition, Reader, Waiting};
+use crate::replicas::partition::{OffsetWaiters, Partition, Reader, WaiterGuard};
 use crate::tier::TierError;
 
 /// A partition that is led here, as one share group sees it.
@@ -50,7 +50,7 @@ pub(crate) struct SharedPartition {
 
 /// How a member's session has ended.
 #[derive(Clone, Copy)]
-pub(super) enum Leaving {
+pub(super) enum SessionEnd {
     Closed,
     /// Its connection has ended first, as after a crash.
     Disconnected,
@@ -64,7 +64,7 @@ pub(super) enum Phase {
 }
 
 /// Tells whether state was stored.
-pub(crate) type Stored = oneshot::Receiver<Result<(), ErrorCode>>;
+pub(crate) type StateWriteReceiver = oneshot::Receiver<Result<(), ErrorCode>>;
 
 impl SharedPartition {
     pub(super) fn new(
@@ -136,7 +136,7 @@ impl SharedPartition {
     }
 
     /// Has `notify` notified when there may be records to acquire. Look again after this call.
-    pub(crate) fn wake(&self, reader: Reader, notify: &Arc<Notify>) -> Vec<Waiting> {
+    pub(crate) fn wake(&self, reader: Reader, notify: &Arc<Notify>) -> Vec<WaiterGuard> {
         let changed = self.changed.register(0, notify);
         let written = self
             .next_fetch_offset()
@@ -307,7 +307,7 @@ impl SharedPartition {
         shares: &Arc<SharedPartitions>,
         member_id: &str,
         batches: &[Acknowledgement<'_>],
-    ) -> Result<Option<Stored>, AcknowledgeError> {
+    ) -> Result<Option<StateWriteReceiver>, AcknowledgeError> {
         let now_ms = shares.node().environment().clock.monotonic_ms();
         let write = match &mut *self.phase.lock() {
             Phase::Active(machine) => {
@@ -330,13 +330,13 @@ impl SharedPartition {
         self: &Arc<Self>,
         shares: &Arc<SharedPartitions>,
         member_id: &str,
-        leaving: Leaving,
+        leaving: SessionEnd,
     ) {
         let write = match &mut *self.phase.lock() {
             Phase::Active(machine) => {
                 let write = match leaving {
-                    Leaving::Closed => machine.release(member_id),
-                    Leaving::Disconnected => machine.abandon(member_id, shares.now_ms()),
+                    SessionEnd::Closed => machine.release(member_id),
+                    SessionEnd::Disconnected => machine.abandon(member_id, shares.now_ms()),
                 };
                 self.check_invariants(machine);
                 write
@@ -390,7 +390,7 @@ impl SharedPartition {
         self: &Arc<Self>,
         shares: &Arc<SharedPartitions>,
         write: StateWrite,
-    ) -> Stored {
+    ) -> StateWriteReceiver {
         let (sender, receiver) = oneshot::channel();
         self.begin_task();
         let shared = self.clone();

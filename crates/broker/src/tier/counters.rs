@@ -47,7 +47,7 @@ impl Figures {
 #[derive(Default)]
 pub(super) struct Counters {
     counted: Figures,
-    /// Where each leader's copies end. The lag is computed when it is asked for, since it grows while a copy waits.
+    /// The end offset of each leader's uploads. The lag is computed on demand, since it grows while an upload waits.
     pub(super) copied_to: BTreeMap<TopicIdPartition, Option<i64>>,
     /// The name and the last error of each replica whose work has not succeeded since.
     troubles: BTreeMap<TopicIdPartition, String>,

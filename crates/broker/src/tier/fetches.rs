@@ -26,7 +26,7 @@ use crate::limits::{TIER_FETCH_BYTES_MAX, TIER_RETRY_MS, TIER_UNCLAIMED_MS_MAX};
 use crate::replicas::partition::{FetchedPartition, Isolation, Partition, Reader};
 
 /// The part of a request that concerns one partition.
-pub(crate) struct RemoteWish<'a> {
+pub(crate) struct RemoteFetchParams<'a> {
     /// Its `max_bytes` is the size of the read, and should be the same when the client asks again.
     pub(crate) wanted: Wanted,
     pub(crate) reader: Reader,
@@ -82,7 +82,7 @@ impl Fetches {
     }
 }
 
-impl RemoteWish<'_> {
+impl RemoteFetchParams<'_> {
     /// Completes the answer for a partition whose fetch offset is remote. The answer stays `is_remote` if the
     /// reader may see records that it does not get yet. The caller then counts the partition as waiting for the tier.
     pub(crate) fn serve(&self, partition: &Arc<Partition>, fetched: &mut FetchedPartition) {

@@ -34,7 +34,7 @@ use klamm_replica::tier::{Epochs, METADATA_TOPIC, RemoteSegment};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
-pub(crate) use fetches::RemoteWish;
+pub(crate) use fetches::RemoteFetchParams;
 pub(crate) use metadata_topic::new_metadata_topic;
 
 use crate::environment::{ExecutorStopped, Executors, TaskThread};

@@ -31,14 +31,14 @@ pub(crate) type Answers = HashMap<Question, Answer>;
 pub(crate) struct Validation {
     node: Arc<Node>,
     slot: SchemasSlot,
-    known: ArcSwap<imbl::HashMap<Question, Arc<Known>>>,
+    known: ArcSwap<imbl::HashMap<Question, Arc<CachedAnswer>>>,
     known_max: usize,
     gaps: Gaps,
     /// When the log last said that the registry is away.
     warned_ms: AtomicI64,
 }
 
-struct Known {
+struct CachedAnswer {
     check: Option<Check>,
     answered_ms: i64,
     asked_ms: AtomicI64,
@@ -96,7 +96,7 @@ impl Validation {
 
         match &answer {
             Answer::Registered(check) => {
-                let known = Known {
+                let known = CachedAnswer {
                     check: check.clone(),
                     answered_ms: asked_ms,
                     asked_ms: asked_ms.into(),
@@ -115,7 +115,7 @@ impl Validation {
         answer
     }
 
-    fn remember(&self, question: &Question, known: &Arc<Known>) {
+    fn remember(&self, question: &Question, known: &Arc<CachedAnswer>) {
         self.known.rcu(|all| {
             let mut all = all.update(question.clone(), known.clone());
             if all.len() > self.known_max {

@@ -17,35 +17,35 @@ use crate::limits::METADATA_SCAN_BYTES;
 
 /// Why the files are to be checked at once.
 #[derive(Clone, Copy)]
-pub(crate) enum Doubt {
+pub(crate) enum SuspectedDamage {
     /// The batches from this offset on could not be read for another node.
     Batches(i64),
     /// A snapshot could not be read.
     Snapshot,
 }
 
-/// What the files must have at least. Appends go on during a check.
-pub(in crate::controller) struct Expected {
+/// The minimum that the files must contain. It is a lower bound because appends continue during a check.
+pub(in crate::controller) struct ExpectedContents {
     pub(in crate::controller) end_offset: i64,
     pub(in crate::controller) log_bytes: u64,
     pub(in crate::controller) snapshot: Option<SnapshotId>,
-    pub(in crate::controller) doubt: Option<Doubt>,
+    pub(in crate::controller) doubt: Option<SuspectedDamage>,
 }
 
 impl MetadataLog {
     /// Has the driver check the files.
-    pub(crate) fn doubt(&self, doubt: Doubt) {
+    pub(crate) fn doubt(&self, doubt: SuspectedDamage) {
         *self.doubt.lock() = Some(doubt);
     }
 
-    pub(in crate::controller) fn take_doubt(&self) -> Option<Doubt> {
+    pub(in crate::controller) fn take_doubt(&self) -> Option<SuspectedDamage> {
         self.doubt.lock().take()
     }
 
     /// Reads all files, and returns the first damage.
     pub(in crate::controller) fn check(
         &self,
-        expected: Expected,
+        expected: ExpectedContents,
     ) -> Result<Option<Damage>, MetadataLogError> {
         // The survey reads all snapshots and segments. Its `tail` is about bad bytes behind the last usable batch,
         // and its `damage` about all others.
@@ -73,7 +73,7 @@ impl MetadataLog {
         if let Some(error) = self.scrub()? {
             return damaged(error.to_string());
         }
-        if let Some(Doubt::Batches(offset)) = expected.doubt {
+        if let Some(SuspectedDamage::Batches(offset)) = expected.doubt {
             // The read that has failed is repeated. It is no damage if the log has dropped that offset since.
             match self.read(offset, READ_BYTES) {
                 Err(MetadataLogError::Read(ReadError::OffsetOutOfRange { .. })) | Ok(_) => {}

@@ -28,7 +28,7 @@ pub enum MetadataLogError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The operating system's error.
         source: io::Error,
     },
     /// A batch is damaged.
@@ -38,7 +38,7 @@ pub enum MetadataLogError {
         dir: PathBuf,
         /// Everything before it is intact.
         offset: i64,
-        /// What is wrong with the batch.
+        /// The reason why the batch is invalid.
         source: BatchError,
     },
     /// Between two batches some are missing, which no controller leaves out.
@@ -78,9 +78,9 @@ pub enum MetadataLogError {
     Unreadable {
         /// The folder.
         dir: PathBuf,
-        /// Where reading stops.
+        /// The offset at which reading stopped.
         offset: i64,
-        /// Where the log ends.
+        /// The log end offset.
         end: i64,
     },
     /// A snapshot is damaged.
@@ -88,7 +88,7 @@ pub enum MetadataLogError {
     Snapshot {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason why the snapshot is invalid.
         source: SnapshotError,
     },
     /// The election state is damaged.
@@ -96,7 +96,7 @@ pub enum MetadataLogError {
     ElectionState {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason why the election state is invalid.
         source: ElectionStateError,
     },
 }

@@ -7,7 +7,9 @@ use klamm_metadata::snapshot::{Snapshot, SnapshotId};
 use klamm_quorum::OffsetAndEpoch;
 use klamm_records::batches;
 
-use super::{Doubt, KAFKA_BOOTSTRAP_FILE, MetadataLog, MetadataLogError, UNFINISHED_SUFFIX};
+use super::{
+    KAFKA_BOOTSTRAP_FILE, MetadataLog, MetadataLogError, SuspectedDamage, UNFINISHED_SUFFIX,
+};
 use crate::controller::stored::Survey;
 use crate::limits::SNAPSHOT_BYTES_MAX;
 
@@ -167,7 +169,7 @@ impl MetadataLog {
 
         let mut bytes = vec![0; SNAPSHOT_HEADER_BYTES];
         let Ok(read) = disk::read_up_to_at(&*file, &mut bytes, 0) else {
-            self.doubt(Doubt::Snapshot);
+            self.doubt(SuspectedDamage::Snapshot);
             return Ok(None);
         };
         let header = batches(&bytes[..read]).next().and_then(Result::ok);

@@ -43,16 +43,16 @@ pub(crate) struct Ledger {
     pub(crate) is_vote_lost: bool,
 }
 
-/// What the ledger is to say once the log is flushed.
+/// The state to write to the ledger once the log is flushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Reached {
+pub(crate) struct LedgerUpdate {
     /// `None` while the log lacks records that the ledger knows of.
     end: Option<OffsetAndEpoch>,
     voter_count: usize,
     is_vote_lost: bool,
 }
 
-impl Reached {
+impl LedgerUpdate {
     pub(crate) fn by(quorum: &Quorum) -> Self {
         let loss = quorum.loss();
         let voter_count = if quorum.is_voter() {
@@ -178,7 +178,7 @@ impl LedgerFile {
     /// Notes that the log is flushed as far as it had `reached`.
     pub(crate) fn note_flush(
         &mut self,
-        reached: Reached,
+        reached: LedgerUpdate,
         committed_offset: i64,
     ) -> Result<(), MetadataLogError> {
         let Some(end) = reached.end else {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use klamm_log::StorageError;
 
-pub(crate) use ledger::{LEDGER_FILE, Ledger, LedgerFile, Reached, is_same_election};
+pub(crate) use ledger::{LEDGER_FILE, Ledger, LedgerFile, LedgerUpdate, is_same_election};
 pub(crate) use replacement::{Contents, keep_aside};
 pub(crate) use survey::{Damage, Survey};
 

@@ -56,7 +56,7 @@ pub(crate) fn keep_aside(
     Ok(Some(folder))
 }
 
-/// What a folder is to have.
+/// The new contents of a metadata directory.
 pub(crate) struct Contents {
     pub(crate) snapshot: Option<(SnapshotId, Vec<u8>)>,
     pub(crate) batches: Vec<u8>,

@@ -13,7 +13,7 @@ use crate::limits::METADATA_SCAN_BYTES;
 pub(super) enum Piece<'b> {
     /// A batch with the right CRC. That does not cover its offset and its epoch.
     Batch(Batch<'b>),
-    /// What is wrong with the bytes up to the next intact batch.
+    /// Describes the damage up to the next intact batch.
     Damage(String),
 }
 

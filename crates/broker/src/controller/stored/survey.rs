@@ -21,7 +21,7 @@ use super::is_evidence;
 use super::scan::{Piece, scan};
 use crate::controller::MetadataLogError;
 
-/// What is wrong with a file.
+/// The damage found in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Damage {
     pub(crate) path: PathBuf,
@@ -50,17 +50,17 @@ pub(crate) struct Survey {
     pub(crate) snapshot: Option<(SnapshotId, PathBuf)>,
     /// The batches that continue the snapshot.
     pub(crate) batches: Vec<u8>,
-    /// Where those batches begin.
+    /// The start offset of those batches.
     pub(crate) start_offset: i64,
-    /// Where those batches end, or else the snapshot.
+    /// The end of those batches, or of the snapshot if there are none.
     pub(crate) end: OffsetAndEpoch,
-    /// Where the epochs begin, also among the batches that the snapshot replaces.
+    /// The start of each epoch, including epochs of batches that the snapshot replaces.
     epochs: Vec<EpochStart>,
     /// Whether the cluster's first records are in the usable part, so that the snapshot of the formatting is not needed.
     pub(crate) has_metadata: bool,
     /// The first damage that no torn write explains.
     pub(crate) damage: Option<Damage>,
-    /// What is wrong behind the last usable batch. After a crash it may be a torn write.
+    /// The damage after the last usable batch. After a crash it may be a torn write.
     pub(crate) tail: Option<Damage>,
     /// The names of the files show that the log has reached this offset.
     pub(crate) named_offset: i64,
@@ -281,7 +281,7 @@ fn is_footer(batch: &Batch<'_>) -> bool {
 struct Walk {
     survey: Survey,
     epoch_max: i32,
-    /// Where the next batch must begin. `None` behind damage.
+    /// The offset at which the next batch must begin. `None` after damage.
     next_offset: Option<i64>,
     /// The epoch of the batch before. `None` behind damage.
     epoch: Option<i32>,

@@ -23,9 +23,9 @@ use crate::coordinators::machine::{Answers, Machine, Step};
 use crate::environment::{Environment, TaskThread};
 use crate::events::Events;
 use crate::limits::TIMER_WRITE_EXTRA_BYTES_MAX;
-use crate::replicas::partition::{Appended, Partition};
+use crate::replicas::partition::{AppendInfo, Partition};
 
-pub(crate) struct Hosted<M: Machine> {
+pub(crate) struct HostedShard<M: Machine> {
     partition: Arc<Partition>,
     /// The leader epoch in which this broker began to coordinate. A commit counts only if it has
     /// led without a break since.
@@ -63,7 +63,7 @@ struct HostedState<M: Machine> {
     image: Arc<MetadataImage>,
 }
 
-impl<M: Machine> Hosted<M> {
+impl<M: Machine> HostedShard<M> {
     /// Returns a coordinator that refuses requests with `COORDINATOR_LOAD_IN_PROGRESS`. The log is replayed into
     /// another machine, which `loaded` puts in the place of this one.
     pub(super) fn new(
@@ -339,7 +339,7 @@ impl<M: Machine> Hosted<M> {
         write: &M::Write<'_>,
         extra_bytes: usize,
         now_ms: i64,
-    ) -> Result<Appended, ErrorCode> {
+    ) -> Result<AppendInfo, ErrorCode> {
         let batch = M::batch(write, self.compression, now_ms).map_err(|error| {
             tracing::error!(
                 "a coordinator's records do not fit into {}: {error}",
@@ -365,7 +365,7 @@ impl<M: Machine> Hosted<M> {
 
     /// Tells the machine when records that were appended are committed. The machine itself limits how long a
     /// request waits for that.
-    fn watch_commits(self: &Arc<Self>, state: &mut HostedState<M>, appended: &Appended) {
+    fn watch_commits(self: &Arc<Self>, state: &mut HostedState<M>, appended: &AppendInfo) {
         // The task that waits for the earlier records goes on to these.
         if let Some(uncommitted) = &mut state.uncommitted {
             uncommitted.end = appended.end_offset;
@@ -506,9 +506,9 @@ mod tests {
     }
 
     /// Returns a group coordinator that has loaded an empty log.
-    fn loaded(environment: Environment) -> Arc<Hosted<Shard>> {
+    fn loaded(environment: Environment) -> Arc<HostedShard<Shard>> {
         let now = moment(&environment);
-        let hosted = Arc::new(Hosted::<Shard>::new(
+        let hosted = Arc::new(HostedShard::<Shard>::new(
             led_partition(Shard::TOPIC),
             GroupSettings::default(),
             Compression::None,
@@ -524,7 +524,7 @@ mod tests {
     }
 
     /// Returns a loaded group coordinator, and the pending answer to an abort marker that it wrote at offset 0.
-    fn aborting() -> (Arc<Hosted<Shard>>, oneshot::Receiver<Response>) {
+    fn aborting() -> (Arc<HostedShard<Shard>>, oneshot::Receiver<Response>) {
         let hosted = loaded(environment());
         let now = moment(&hosted.environment);
         let marker = EndMarker {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use klamm_metadata::MetadataDelta;
 use klamm_records::{AnyBatch, DecompressLimits, EndTxnMarker, NO_PRODUCER_ID, any_batches};
 
-use super::hosted::Hosted;
+use super::hosted::HostedShard;
 use super::moment;
 use crate::coordinators::machine::Machine;
 use crate::environment::{Environment, TaskThread};
@@ -30,7 +30,7 @@ enum LoadError {
 }
 
 /// Starts the replay.
-pub(super) fn start<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>>) {
+pub(super) fn start<M: Machine>(environment: &Environment, hosted: Arc<HostedShard<M>>) {
     let executors = environment.executors.clone();
     let environment = environment.clone();
     executors.run_blocking(Box::new(move || {
@@ -62,7 +62,7 @@ pub(super) fn start<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>
 }
 
 /// Starts the replay again once the log is whole, unless this broker has lost the lead by then.
-fn start_again<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>>) {
+fn start_again<M: Machine>(environment: &Environment, hosted: Arc<HostedShard<M>>) {
     let starting = environment.clone();
     environment.spawn(TaskThread::Control, move || async move {
         loop {
@@ -81,7 +81,7 @@ fn start_again<M: Machine>(environment: &Environment, hosted: Arc<Hosted<M>>) {
 /// Waits until what was replayed is committed. If the lead is lost meanwhile, the machine is dropped.
 fn finish<M: Machine>(
     environment: &Environment,
-    hosted: Arc<Hosted<M>>,
+    hosted: Arc<HostedShard<M>>,
     mut machine: M,
     end_offset: i64,
 ) {

@@ -23,7 +23,7 @@ use super::machine::{Machine, Step};
 use crate::environment::Environment;
 use crate::events::Events;
 use crate::replicas::partition::Partition;
-use hosted::Hosted;
+use hosted::HostedShard;
 
 /// All machines of one kind that are here.
 pub(crate) struct Coordinator<M: Machine> {
@@ -36,7 +36,7 @@ pub(crate) struct Coordinator<M: Machine> {
     /// The topic's own number of partitions, as it was when it was first seen: keys must not move when
     /// partitions are added.
     partitions: OnceLock<i32>,
-    machines: RwLock<BTreeMap<i32, Arc<Hosted<M>>>>,
+    machines: RwLock<BTreeMap<i32, Arc<HostedShard<M>>>>,
     /// Notified when a machine's next deadline has moved ahead.
     rescheduled: Arc<Notify>,
     /// The cluster's metadata, for machines that are yet to come.
@@ -127,7 +127,7 @@ impl<M: Machine> Coordinator<M> {
 
     fn hand_to<'a>(
         &self,
-        machine: Option<Arc<Hosted<M>>>,
+        machine: Option<Arc<HostedShard<M>>>,
         now: Moment,
         input: impl FnOnce(&mut M, RequestId) -> Step<'a, M>,
     ) -> Reply<M::Response> {
@@ -198,7 +198,7 @@ impl<M: Machine> Coordinator<M> {
     /// This broker leads a partition of the topic now: replays it, and then coordinates.
     pub(crate) fn load(&self, partition: Arc<Partition>) {
         let index = partition.index();
-        let machine = Hosted::new(
+        let machine = HostedShard::new(
             partition,
             self.settings.clone(),
             self.compression,
@@ -248,16 +248,19 @@ impl<M: Machine> Coordinator<M> {
     }
 
     /// Returns the machine of a partition, if it may answer clients.
-    fn serving(&self, index: i32) -> Option<Arc<Hosted<M>>> {
-        self.machine(index)
-            .filter(|_| !self.is_cut_off.load(Ordering::Acquire))
+    fn serving(&self, index: i32) -> Option<Arc<HostedShard<M>>> {
+        let machine = self.machine(index)?;
+        if self.is_cut_off.load(Ordering::Acquire) {
+            return None;
+        }
+        Some(machine)
     }
 
-    fn machine(&self, index: i32) -> Option<Arc<Hosted<M>>> {
+    fn machine(&self, index: i32) -> Option<Arc<HostedShard<M>>> {
         self.machines.read().get(&index).cloned()
     }
 
-    fn all(&self) -> Vec<Arc<Hosted<M>>> {
+    fn all(&self) -> Vec<Arc<HostedShard<M>>> {
         self.machines.read().values().cloned().collect()
     }
 }

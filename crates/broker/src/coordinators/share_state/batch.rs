@@ -19,7 +19,7 @@ pub(crate) struct StateEntry {
     pub(super) request: ShareStateRequest,
 }
 
-type Sent = Result<Outcomes<StateEntry>, PeerError>;
+type SendResult = Result<Outcomes<StateEntry>, PeerError>;
 
 impl Entry for StateEntry {
     /// The request type and the group id.
@@ -38,7 +38,7 @@ impl Entry for StateEntry {
         }
     }
 
-    async fn send(entries: Vec<Self>, recipient: Recipient<'_>) -> Sent {
+    async fn send(entries: Vec<Self>, recipient: Recipient<'_>) -> SendResult {
         match entries[0].request {
             ShareStateRequest::Initialize { .. } => initialize(&entries, recipient).await,
             ShareStateRequest::Read { .. } => read(&entries, recipient).await,
@@ -49,7 +49,7 @@ impl Entry for StateEntry {
     }
 }
 
-async fn initialize(entries: &[StateEntry], recipient: Recipient<'_>) -> Sent {
+async fn initialize(entries: &[StateEntry], recipient: Recipient<'_>) -> SendResult {
     use klamm_protocol::messages::initialize_share_group_state_request::{
         InitializeShareGroupStateRequest, InitializeStateData, PartitionData,
     };
@@ -84,7 +84,7 @@ async fn initialize(entries: &[StateEntry], recipient: Recipient<'_>) -> Sent {
     Ok(outcomes)
 }
 
-async fn read(entries: &[StateEntry], recipient: Recipient<'_>) -> Sent {
+async fn read(entries: &[StateEntry], recipient: Recipient<'_>) -> SendResult {
     use klamm_protocol::messages::read_share_group_state_request::{
         PartitionData, ReadShareGroupStateRequest, ReadStateData,
     };
@@ -119,7 +119,7 @@ async fn read(entries: &[StateEntry], recipient: Recipient<'_>) -> Sent {
     Ok(outcomes)
 }
 
-async fn write(entries: &[StateEntry], recipient: Recipient<'_>) -> Sent {
+async fn write(entries: &[StateEntry], recipient: Recipient<'_>) -> SendResult {
     use klamm_protocol::messages::write_share_group_state_request::{
         PartitionData, WriteShareGroupStateRequest, WriteStateData,
     };
@@ -154,7 +154,7 @@ async fn write(entries: &[StateEntry], recipient: Recipient<'_>) -> Sent {
     Ok(outcomes)
 }
 
-async fn delete(entries: &[StateEntry], recipient: Recipient<'_>) -> Sent {
+async fn delete(entries: &[StateEntry], recipient: Recipient<'_>) -> SendResult {
     use klamm_protocol::messages::delete_share_group_state_request::{
         DeleteShareGroupStateRequest, DeleteStateData, PartitionData,
     };
@@ -179,7 +179,7 @@ async fn delete(entries: &[StateEntry], recipient: Recipient<'_>) -> Sent {
     Ok(outcomes)
 }
 
-async fn read_summary(entries: &[StateEntry], recipient: Recipient<'_>) -> Sent {
+async fn read_summary(entries: &[StateEntry], recipient: Recipient<'_>) -> SendResult {
     use klamm_protocol::messages::read_share_group_state_summary_request::{
         PartitionData, ReadShareGroupStateSummaryRequest, ReadStateSummaryData,
     };

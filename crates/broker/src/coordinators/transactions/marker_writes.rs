@@ -17,9 +17,9 @@ use crate::coordinators::driver::moment;
 use crate::coordinators::{Coordinators, groups};
 use crate::internal_topics::CONSUMER_OFFSETS;
 use crate::peers::join_without_stragglers;
-use crate::replicas::partition::{AppendError, Appended, Partition};
+use crate::replicas::partition::{AppendError, AppendInfo, Partition};
 
-/// What happens to markers that commit much later than another one of their request.
+/// The policy for markers that commit much later than another marker of the same request.
 #[derive(Clone, Copy)]
 pub(crate) enum Stragglers {
     Await,
@@ -99,9 +99,9 @@ pub(crate) async fn write_here(
     results
 }
 
-/// What the answer about a marker waits for.
+/// The condition that a marker's response waits for.
 enum Wait {
-    Commit(Arc<Partition>, Appended),
+    Commit(Arc<Partition>, AppendInfo),
     Group(groups::Reply),
 }
 

@@ -91,8 +91,8 @@ pub(crate) async fn wait(reply: Reply) -> Option<TransactionResponse> {
     }
 }
 
-/// What is known of one transaction's markers while they are on their way.
-struct Sent {
+/// The progress of one transaction's markers while they are in flight.
+struct InFlightMarkers {
     outcome: WrittenMarkers,
     /// Brokers that have not answered.
     awaited: usize,
@@ -138,7 +138,7 @@ async fn send(coordinators: &Arc<Coordinators>, partition: i32, markers: Vec<Tra
 }
 
 /// Transactions to whose markers all leaders have answered.
-fn take_complete(sent: &mut BTreeMap<(i64, i16), Sent>) -> Vec<WrittenMarkers> {
+fn take_complete(sent: &mut BTreeMap<(i64, i16), InFlightMarkers>) -> Vec<WrittenMarkers> {
     let complete = sent.extract_if(.., |_, sent| sent.awaited == 0);
     complete.map(|(_, sent)| sent.outcome).collect()
 }
@@ -187,7 +187,7 @@ struct Destination {
 #[derive(Default)]
 struct Shipments {
     markers: BTreeMap<Destination, Vec<WritableTxnMarker<'static>>>,
-    sent: BTreeMap<(i64, i16), Sent>,
+    sent: BTreeMap<(i64, i16), InFlightMarkers>,
 }
 
 impl Shipments {
@@ -241,9 +241,10 @@ impl Shipments {
                 coordinator_epoch,
                 written,
             };
-            shipments
-                .sent
-                .insert((producer_id, producer_epoch), Sent { outcome, awaited });
+            shipments.sent.insert(
+                (producer_id, producer_epoch),
+                InFlightMarkers { outcome, awaited },
+            );
         }
         shipments
     }

@@ -25,7 +25,7 @@ use crate::replicas::Replicas;
 use crate::replicas::partition::{Partition, TopicFeature};
 use crate::replicas::replication::key_of;
 
-/// What both lanes share.
+/// The state that both lanes share.
 struct Cleaner {
     replicas: Arc<Replicas>,
     throttles: Mutex<Throttles>,

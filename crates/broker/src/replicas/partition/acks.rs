@@ -33,7 +33,7 @@ impl Acks {
 
 /// The position of an appended batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Appended {
+pub(crate) struct AppendInfo {
     /// The offset of its first record.
     pub(crate) base_offset: i64,
     /// The offset after its last record.
@@ -46,7 +46,7 @@ pub(crate) struct Appended {
     pub(super) condition: AckCondition,
 }
 
-/// What the response to an append waits for.
+/// The condition that the response to an append waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum AckCondition {
     None,
@@ -56,7 +56,7 @@ pub(super) enum AckCondition {
     Commit,
 }
 
-impl Appended {
+impl AppendInfo {
     /// Whether the append may be acknowledged without a wait.
     pub(crate) fn is_settled(&self) -> bool {
         self.condition == AckCondition::None
@@ -78,7 +78,7 @@ impl AckWaiter<'_> {
     /// flush has failed. The records may be in the log nevertheless.
     pub(crate) async fn settled(
         self,
-        appended: &Appended,
+        appended: &AppendInfo,
         deadline: Instant,
     ) -> Result<(), ErrorCode> {
         let partition = self.partition;
@@ -102,7 +102,7 @@ impl AckWaiter<'_> {
     ///
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER` or `KAFKA_STORAGE_ERROR`.
-    pub(super) async fn committed(self, appended: &Appended) -> Result<(), ErrorCode> {
+    pub(super) async fn committed(self, appended: &AppendInfo) -> Result<(), ErrorCode> {
         self.committed_up_to(appended.end_offset, appended.leader_epoch)
             .await?;
 
@@ -148,7 +148,7 @@ impl AckWaiter<'_> {
         }
     }
 
-    async fn flushed(self, appended: &Appended) -> Result<(), ErrorCode> {
+    async fn flushed(self, appended: &AppendInfo) -> Result<(), ErrorCode> {
         let partition = self.partition;
         let waiters = partition.waiters.flush();
         let woken = Arc::new(Notify::new());

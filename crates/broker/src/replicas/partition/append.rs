@@ -11,7 +11,7 @@ use klamm_records::{AcceptedBatch, EndTxnMarker};
 
 use super::acks::AckCondition;
 use super::flush::own_offset;
-use super::{Acks, Appended, DueFlushes, Leadership, Partition};
+use super::{Acks, AppendInfo, DueFlushes, Leadership, Partition};
 use crate::environment::Help;
 
 /// Why a batch was not appended.
@@ -75,7 +75,7 @@ impl AppendError {
     }
 }
 
-/// What the log checks of a batch that belongs to a transaction.
+/// The checks that the log applies to a transactional batch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct TransactionRules {
     /// Whether the producer's epoch rises with each transaction, so that a marker has to be newer than the
@@ -125,7 +125,7 @@ impl Appender<'_> {
         rules: TransactionRules,
         now_ms: i64,
         due_flushes: &mut DueFlushes,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         let partition = self.partition;
         // The relay learns from old records that it may be throttling their producer.
         let header = batch.header();
@@ -147,7 +147,7 @@ impl Appender<'_> {
         batch: AcceptedBatch<'_>,
         rules: TransactionRules,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         let how = |epoch| rules.apply(LeaderAppend::coordinator(epoch, now_ms));
         self.append_as(batch, Acks::All, &mut DueFlushes::default(), how)
     }
@@ -159,7 +159,7 @@ impl Appender<'_> {
         marker: EndTxnMarker,
         raises_epoch: bool,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         let rules = TransactionRules {
             raises_epoch,
             verification: None,
@@ -188,7 +188,7 @@ impl Appender<'_> {
         acks: Acks,
         due_flushes: &mut DueFlushes,
         how: impl FnOnce(i32) -> LeaderAppend,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         let leadership = self.check_writable(&batch, acks)?;
         let (log, appended) = self.append_to_log(&batch, how(leadership.leader_epoch))?;
         let end_offset = appended.last_offset + 1;
@@ -208,7 +208,7 @@ impl Appender<'_> {
             Acks::All if high_watermark < end_offset => AckCondition::Commit,
             _ => AckCondition::None,
         };
-        Ok(Appended {
+        Ok(AppendInfo {
             base_offset: appended.base_offset,
             end_offset,
             log_append_time_ms: appended.log_append_time_ms,

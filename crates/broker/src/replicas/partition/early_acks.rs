@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicI64, AtomicU32};
 use klamm_protocol::ErrorCode;
 use klamm_replica::IsrProposal;
 
-use super::{Appended, Partition};
+use super::{AppendInfo, Partition};
 use crate::condition::hand_over::HandOver;
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ pub(crate) struct EarlyAcks<'a> {
 
 impl EarlyAcks<'_> {
     /// Returns whether an append may be acknowledged early. It may, except during a handover.
-    pub(crate) fn try_grant(&self, appended: &Appended, hand_over: &HandOver) -> bool {
+    pub(crate) fn try_grant(&self, appended: &AppendInfo, hand_over: &HandOver) -> bool {
         if self.partition.leadership().is_alone {
             return true;
         }
@@ -63,7 +63,7 @@ impl EarlyAcks<'_> {
     /// `NOT_LEADER_OR_FOLLOWER` or `KAFKA_STORAGE_ERROR`.
     pub(crate) async fn outlast_hand_over(
         self,
-        appended: &Appended,
+        appended: &AppendInfo,
         hand_over: &HandOver,
     ) -> Result<(), ErrorCode> {
         let partition = self.partition;

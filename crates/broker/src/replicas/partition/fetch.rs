@@ -13,7 +13,7 @@ use klamm_protocol::messages::fetch_response::{
 use klamm_replica::{FollowerFetch, IsrProposal, Wanted};
 use tokio::sync::Notify;
 
-use super::{FetchedPartition, LogFile, Partition, Reader, Waiting};
+use super::{FetchedPartition, LogFile, Partition, Reader, WaiterGuard};
 use crate::environment::{Help, Stopped};
 
 /// Reads for consumers and followers, and registers their long polls.
@@ -215,7 +215,12 @@ impl FetchReader<'_> {
     }
 
     /// Registers `notify` for the moment when a reader at `offset` has something to read.
-    pub(crate) fn wake_beyond(&self, offset: i64, reader: Reader, notify: &Arc<Notify>) -> Waiting {
+    pub(crate) fn wake_beyond(
+        &self,
+        offset: i64,
+        reader: Reader,
+        notify: &Arc<Notify>,
+    ) -> WaiterGuard {
         let waiters = self.partition.waiters.of_reader(reader);
         waiters.register(offset + 1, notify)
     }
@@ -231,7 +236,7 @@ impl FetchReader<'_> {
         reader: Reader,
         wanted: &Wanted,
         waker: Waker,
-    ) -> Option<Waiting> {
+    ) -> Option<WaiterGuard> {
         let partition = self.partition;
         if let Reader::Follower { replica_id, .. } = reader {
             return partition

@@ -20,7 +20,7 @@ use crate::replicas::traffic::Traffic;
 pub(crate) enum Isolation {
     /// All below the high watermark.
     ReadUncommitted,
-    /// Those of decided transactions.
+    /// Only records before the last stable offset.
     ReadCommitted,
 }
 

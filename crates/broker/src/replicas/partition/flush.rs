@@ -144,9 +144,11 @@ impl Flusher<'_> {
     /// Returns the journal into which the next flush would probably go.
     pub(crate) fn suitable_journal(&self) -> Option<Arc<Journal>> {
         let log = self.partition.log();
-        log.journal()
-            .filter(|_| log.journal_writer().suits_journal())
-            .cloned()
+        let journal = log.journal()?;
+        if !log.journal_writer().suits_journal() {
+            return None;
+        }
+        Some(Arc::clone(journal))
     }
 
     /// Flushes the whole log on a helper thread. The waiters for the high watermark are woken

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::flush::own_offset;
 use super::role::RoleGuard;
-use super::{Partition, Waiting};
+use super::{Partition, WaiterGuard};
 
 /// Passes events to the leader machine, and applies its decisions.
 #[derive(Clone, Copy)]
@@ -177,7 +177,7 @@ impl LeaderDriver<'_> {
         replica_id: i32,
         wanted: &Wanted,
         waker: Waker,
-    ) -> Option<Waiting> {
+    ) -> Option<WaiterGuard> {
         let partition = self.partition;
         // Every change takes this lock before it wakes the waiters.
         let role = partition.role.lock();

@@ -50,7 +50,7 @@ use klamm_log::{Log, LogDirs, TopicPartition};
 use klamm_metadata::TopicIdPartition;
 use klamm_protocol::Uuid;
 
-pub(crate) use acks::{Acks, Appended};
+pub(crate) use acks::{Acks, AppendInfo};
 pub(crate) use append::{AppendError, TransactionRules};
 pub(crate) use batch_reader::LogReadError;
 pub(crate) use fetched::{FetchedPartition, Isolation, LogFile, Reader};
@@ -60,7 +60,7 @@ pub(crate) use follower::{FetchedRecords, FollowError};
 pub(crate) use hosted::{HostedTopic, HostedTopics, TopicFeature};
 pub(crate) use leadership::Leadership;
 pub(crate) use mirror::MirrorEnd;
-pub(crate) use offset_waiters::{OffsetWaiters, Waiting};
+pub(crate) use offset_waiters::{OffsetWaiters, WaiterGuard};
 pub(crate) use repairs::GapPolicy;
 pub(crate) use settings::PartitionSettings;
 

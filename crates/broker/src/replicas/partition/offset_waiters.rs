@@ -29,7 +29,7 @@ enum Waiter {
 }
 
 /// A place among the waiters, given up when dropped.
-pub(crate) struct Waiting {
+pub(crate) struct WaiterGuard {
     waiters: Arc<OffsetWaiters>,
     key: (i64, u64),
 }
@@ -48,21 +48,21 @@ impl Default for OffsetWaiters {
 impl OffsetWaiters {
     /// Has `notify` notified once the offset is at least `offset`. Look at the offset again after this call:
     /// it may have been reached before.
-    pub(crate) fn register(self: &Arc<Self>, offset: i64, notify: &Arc<Notify>) -> Waiting {
+    pub(crate) fn register(self: &Arc<Self>, offset: i64, notify: &Arc<Notify>) -> WaiterGuard {
         self.add(offset, Waiter::Request(notify.clone()))
     }
 
     /// The same for a fetch session, which has to know which of its partitions woke it.
-    pub(crate) fn register_waker(self: &Arc<Self>, offset: i64, waker: Waker) -> Waiting {
+    pub(crate) fn register_waker(self: &Arc<Self>, offset: i64, waker: Waker) -> WaiterGuard {
         self.add(offset, Waiter::Session(waker))
     }
 
-    fn add(self: &Arc<Self>, offset: i64, waiter: Waiter) -> Waiting {
+    fn add(self: &Arc<Self>, offset: i64, waiter: Waiter) -> WaiterGuard {
         let key = (offset, self.next_id.fetch_add(1, Ordering::Relaxed));
         let mut by_offset = self.by_offset.lock();
         by_offset.insert(key, waiter);
         self.note_least(&by_offset);
-        Waiting {
+        WaiterGuard {
             waiters: self.clone(),
             key,
         }
@@ -116,7 +116,7 @@ impl OffsetWaiters {
     }
 }
 
-impl Drop for Waiting {
+impl Drop for WaiterGuard {
     fn drop(&mut self) {
         let mut by_offset = self.waiters.by_offset.lock();
         if by_offset.remove(&self.key).is_some() {

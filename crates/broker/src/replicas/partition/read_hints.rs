@@ -6,10 +6,10 @@ use klamm_log::{ReadHint, Slice};
 
 /// Must be cleared whenever the log's files change, as in a truncation or a repair.
 #[derive(Default)]
-pub(super) struct ReadHints(Mutex<Recent>);
+pub(super) struct ReadHints(Mutex<HintRing>);
 
 #[derive(Default)]
-struct Recent {
+struct HintRing {
     hints: [Option<RecentRead>; READ_HINTS],
     /// The slot that the next hint overwrites.
     oldest: usize,
@@ -38,7 +38,7 @@ impl ReadHints {
     pub(super) fn put(&self, slice: &Slice) {
         let Some(hint) = slice.next else { return };
         let mut recent = self.0.lock();
-        let Recent { hints, oldest } = &mut *recent;
+        let HintRing { hints, oldest } = &mut *recent;
         if !hints
             .iter()
             .flatten()
@@ -53,6 +53,6 @@ impl ReadHints {
     }
 
     pub(super) fn clear(&self) {
-        *self.0.lock() = Recent::default();
+        *self.0.lock() = HintRing::default();
     }
 }

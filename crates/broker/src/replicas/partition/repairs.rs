@@ -1,4 +1,4 @@
-//! What a replica knows about its damage beyond the log's own list, and how it follows its leader
+//! A replica's repair state beyond the log's own list of damage, and how it follows its leader
 //! meanwhile.
 //!
 //! A *hole*, or *gap*, is a range of offsets that damage has removed from the middle of the log.
@@ -13,7 +13,7 @@ use klamm_protocol::messages::fetch_response::KlammLoss;
 
 use super::Partition;
 
-/// What a follower does about a hole in its log.
+/// Determines how a follower handles a hole in its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GapPolicy {
     /// It has just started, and is in no ISR. It fetches from the hole, and so stays out until the
@@ -187,9 +187,11 @@ impl RepairTracker<'_> {
 
     /// Returns the start of the hole from which this follower fetches instead of its log end.
     pub(super) fn gap_to_fetch_from(&self, log: &Log) -> Option<i64> {
-        log.damage()
-            .first_missing_offset()
-            .filter(|_| self.gap_policy() != GapPolicy::Keep)
+        let offset = log.damage().first_missing_offset()?;
+        if self.gap_policy() == GapPolicy::Keep {
+            return None;
+        }
+        Some(offset)
     }
 
     /// Resets the policy once all holes are closed. The replica may join the ISR now, so the next

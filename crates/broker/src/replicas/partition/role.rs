@@ -14,7 +14,7 @@ use klamm_replica::Leader;
 use super::Leadership;
 
 pub(super) struct Role {
-    /// What appends and fetches read without a lock. Only a [`RoleGuard`] changes it.
+    /// Appends and fetches read this without a lock. Only a [`RoleGuard`] changes it.
     leadership: ArcSwap<Leadership>,
     /// `None` unless this broker leads.
     machine: Mutex<Option<Leader>, rank::PartitionRole>,

@@ -21,7 +21,7 @@ use crate::replicas::throttles::ThrottledReplicas;
 pub(crate) struct PartitionSettings {
     pub(crate) topic: Arc<TopicConfig>,
     pub(crate) log: Arc<LogConfig>,
-    /// What a produced batch must satisfy; the time and what the request allows are filled in for each.
+    /// The rules for produced batches. The time and the request's own allowances are filled in for each batch.
     pub(crate) produce: ProduceRules,
     /// How long a follower may lack something before it is out of sync.
     pub(crate) replica_lag_time_max_ms: i64,

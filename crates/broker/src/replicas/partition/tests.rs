@@ -146,7 +146,7 @@ pub(crate) fn append(log: &Log, values: i64) {
         .unwrap();
 }
 
-fn produce(partition: &Arc<Partition>, due_flushes: &mut DueFlushes) -> Appended {
+fn produce(partition: &Arc<Partition>, due_flushes: &mut DueFlushes) -> AppendInfo {
     partition
         .appender()
         .append(
@@ -293,7 +293,7 @@ fn a_copy_is_flushed_while_it_is_filled() {
     assert_eq!(is_flushing, [false, true]);
 }
 
-/// What a loss of power took from the middle comes from the leader, with all behind it.
+/// Records that a power loss removed from the middle are fetched from the leader, with all later ones.
 #[test]
 fn a_follower_goes_on_where_records_are_missing() {
     let partition = partition("t");

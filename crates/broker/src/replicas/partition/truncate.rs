@@ -13,7 +13,7 @@ use klamm_replica::{EpochEnd, Position};
 use super::role::RoleGuard;
 use super::{FollowError, GapPolicy, Partition};
 
-/// What becomes of the committed records that a truncation removes.
+/// Determines what happens to the committed records that a truncation removes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum TruncatedRecords {
     /// The leader does not have them, so a restart must not report them as missing.

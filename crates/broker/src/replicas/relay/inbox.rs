@@ -170,9 +170,10 @@ impl Inbox {
     fn download(&self, pointer: &RelayPointer<'_>, store: &dyn RemoteStore) -> Download {
         let key = pointer.key.to_string();
         let checksum = pointer.checksum;
-        let start = u64::try_from(pointer.position)
-            .ok()
-            .filter(|_| key.starts_with(&self.relay.root()));
+        let start = match u64::try_from(pointer.position) {
+            Ok(start) if key.starts_with(&self.relay.root()) => Some(start),
+            _ => None,
+        };
         let Some((start, length)) = start.zip(u64::try_from(pointer.length).ok()) else {
             return Box::pin(async move { Err(format!("the pointer to {key} is not valid")) });
         };

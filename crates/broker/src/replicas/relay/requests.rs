@@ -47,20 +47,20 @@ pub(crate) struct Requests {
     made: [AtomicU64; StoreRequest::ALL.len()],
     failed: [AtomicU64; StoreRequest::ALL.len()],
     /// By the leader whose records go directly; this broker for those that it cannot store.
-    troubles: Mutex<BTreeMap<i32, Trouble>>,
+    troubles: Mutex<BTreeMap<i32, FailureStreak>>,
     /// A sentence, from a removal that has failed until one succeeds.
     removal_trouble: Mutex<Option<String>>,
 }
 
 /// Failures with only short pauses between them.
-struct Trouble {
+struct FailureStreak {
     since_ms: i64,
     latest_ms: i64,
     /// `None` until they have gone on for long enough to be reported.
     text: Option<String>,
 }
 
-impl Trouble {
+impl FailureStreak {
     fn is_over(&self, now_ms: i64) -> bool {
         now_ms - self.latest_ms > 3 * RELAY_TROUBLE_MS
     }
@@ -147,7 +147,7 @@ impl Requests {
         let now_ms = self.node.environment().clock.monotonic_ms();
         let mut troubles = self.troubles.lock();
         troubles.retain(|_, trouble| !trouble.is_over(now_ms));
-        let trouble = troubles.entry(leader_id).or_insert(Trouble {
+        let trouble = troubles.entry(leader_id).or_insert(FailureStreak {
             since_ms: now_ms,
             latest_ms: now_ms,
             text: None,

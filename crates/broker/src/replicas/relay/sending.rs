@@ -41,12 +41,12 @@ struct Sender {
 
 /// An object's bytes, which count until the store's client lets go of them. A folder that hangs keeps them for longer
 /// than their request lasts.
-struct Counted {
+struct TrackedBytes {
     bytes: Vec<u8>,
     storing_bytes: Arc<AtomicUsize>,
 }
 
-impl Counted {
+impl TrackedBytes {
     fn new(bytes: Vec<u8>, storing_bytes: Arc<AtomicUsize>) -> Self {
         storing_bytes.fetch_add(bytes.len(), Relaxed);
         Self {
@@ -56,13 +56,13 @@ impl Counted {
     }
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for TrackedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Drop for Counted {
+impl Drop for TrackedBytes {
     fn drop(&mut self) {
         self.storing_bytes.fetch_sub(self.bytes.len(), Relaxed);
     }
@@ -330,7 +330,7 @@ impl Sender {
         beat: Option<i64>,
     ) {
         let relay = &self.relay;
-        let bytes = Bytes::from_owner(Counted::new(bytes, self.storing_bytes.clone()));
+        let bytes = Bytes::from_owner(TrackedBytes::new(bytes, self.storing_bytes.clone()));
         let stored = match relay.next_key(&self.replicas) {
             Some(key) => {
                 relay.requests.count(StoreRequest::Put, 1);

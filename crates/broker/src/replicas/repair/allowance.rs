@@ -100,7 +100,9 @@ impl<'a> RepairThrottle<'a> {
 
     /// Counts transferred bytes.
     pub(crate) fn record(&self, bytes: usize) {
-        if let Some(bound) = self.bound.filter(|_| bytes > 0) {
+        if let Some(bound) = self.bound
+            && bytes > 0
+        {
             let at_ms = self.now_ms();
             bound.record(bytes, at_ms);
             *self.last.0.lock() = Transfer {
@@ -147,14 +149,13 @@ pub(crate) async fn spare_bytes_for(
 
 /// Estimates the size of a log's leading hole from the size of its other records.
 fn removed_bytes(log: &Log) -> u64 {
-    // Most old offsets of a compacted log have no records.
-    let Some(hole) = log
-        .repair()
-        .leading_hole()
-        .filter(|_| !log.config().compact)
-    else {
+    let Some(hole) = log.repair().leading_hole() else {
         return 0;
     };
+    // Most old offsets of a compacted log have no records.
+    if log.config().compact {
+        return 0;
+    }
 
     let kept_offsets = (log.log_end_offset() - hole.offsets.end).max(1) as u64;
     let removed_offsets = (hole.offsets.end - hole.offsets.start).max(0) as u64;

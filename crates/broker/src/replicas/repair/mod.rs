@@ -59,7 +59,7 @@ pub(crate) struct Repairs {
     pub(crate) scrubs: Scrubs,
 }
 
-/// What has happened since the broker started.
+/// The repair counters since the broker started.
 #[derive(Default)]
 pub(crate) struct RepairCounts {
     /// Ranges of offsets that were found missing or damaged.
@@ -313,7 +313,7 @@ fn note_error(replicas: &Replicas, log: &Arc<Log>, error: &StorageError) {
 }
 
 /// The broker's helper threads have ended.
-struct Stopping;
+struct ShutdownError;
 
 /// One attempt at one partition.
 struct Repair<'a> {
@@ -325,7 +325,7 @@ struct Repair<'a> {
     is_throttled: bool,
 }
 
-/// What a partition's repair keeps from one attempt to the next.
+/// The state that a partition's repair keeps between attempts.
 #[derive(Default)]
 struct Progress {
     /// The texts of the events so far. An attempt reports only what is new.
@@ -341,7 +341,7 @@ struct Progress {
 
 impl Repair<'_> {
     /// Repairs as much as the disk and the other replicas allow now.
-    async fn go_on(&mut self) -> Result<(), Stopping> {
+    async fn go_on(&mut self) -> Result<(), ShutdownError> {
         let dirs = Arc::clone(self.replicas.log_dirs());
         let name = TopicPartition::new(&**self.partition.topic(), self.partition.index());
         self.on_log(move |_, _| dirs.suspects().restore_folder(&name))
@@ -383,7 +383,7 @@ impl Repair<'_> {
 
     /// Fills the start of a hole from another replica, or gives it up if none has it. Returns whether the hole has
     /// become smaller.
-    async fn fill(&mut self, hole: &Hole) -> Result<bool, Stopping> {
+    async fn fill(&mut self, hole: &Hole) -> Result<bool, ShutdownError> {
         match sources::fetch(self, hole).await? {
             Outcome::Repaired { offsets, source } => {
                 let source = format!("broker {source}");
@@ -499,7 +499,7 @@ impl Repair<'_> {
     async fn on_log<T: Send + 'static>(
         &mut self,
         act: impl FnOnce(&Log, i64) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<Option<T>, Stopping> {
+    ) -> Result<Option<T>, ShutdownError> {
         let environment = self.replicas.node().environment();
         let log = Arc::clone(&self.partition.log());
         let now_ms = environment.clock.now_ms();
@@ -507,7 +507,7 @@ impl Repair<'_> {
         let outcome = environment.blocking(move || act(&acting, now_ms)).await;
         self.partition.check_log();
 
-        match outcome.map_err(|_| Stopping)? {
+        match outcome.map_err(|_| ShutdownError)? {
             Ok(done) => Ok(Some(done)),
             Err(error) => {
                 note_error(self.replicas, &log, &error);

@@ -12,7 +12,7 @@ use klamm_log::{Filled, Hole, Offer};
 use klamm_protocol::ErrorCode;
 use klamm_protocol::extensions::{FetchRangeRequest, FetchRangeResponse};
 
-use super::{Repair, RepairThrottle, Stopping, spare_bytes_for};
+use super::{Repair, RepairThrottle, ShutdownError, spare_bytes_for};
 use crate::environment::TaskThread;
 use crate::limits::REPAIR_FETCH_MS_MAX;
 use crate::peers::PeerError;
@@ -20,7 +20,7 @@ use crate::replicas::Replicas;
 use crate::replicas::partition::{GapPolicy, Partition};
 use crate::replicas::replication::key_of;
 
-/// What has become of the start of a hole.
+/// The outcome of an attempt to repair the start of a hole.
 pub(super) enum Outcome {
     Repaired {
         offsets: Range<i64>,
@@ -47,7 +47,7 @@ pub(super) enum NoOffer {
 }
 
 /// Fills the start of a hole from the first replica that has it.
-pub(super) async fn fetch(repair: &mut Repair<'_>, hole: &Hole) -> Result<Outcome, Stopping> {
+pub(super) async fn fetch(repair: &mut Repair<'_>, hole: &Hole) -> Result<Outcome, ShutdownError> {
     let partition = repair.partition;
     let leadership = partition.leadership();
     let Some(sources) = other_replicas(repair.replicas, partition) else {

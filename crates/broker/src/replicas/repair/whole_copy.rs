@@ -14,7 +14,7 @@ use klamm_replica::Position;
 use parking_lot::Mutex;
 
 use super::sources::{self, NoOffer};
-use super::{Repair, RepairThrottle, Stopping, allowance, tell, tell_of_repair};
+use super::{Repair, RepairThrottle, ShutdownError, allowance, tell, tell_of_repair};
 use crate::limits::{REPAIR_SOURCE_FAILURES_MAX, REPAIR_TURN_MS};
 use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
@@ -85,7 +85,7 @@ impl OvertakenFollowers {
 }
 
 /// Begins or continues a copy if the log needs one. Returns whether its holes must wait for that.
-pub(super) async fn run(repair: &mut Repair<'_>) -> Result<bool, Stopping> {
+pub(super) async fn run(repair: &mut Repair<'_>) -> Result<bool, ShutdownError> {
     let partition = repair.partition;
     let overtaken = &repair.replicas.repairs.overtaken;
     let leadership = partition.leadership();
@@ -121,7 +121,7 @@ pub(super) async fn run(repair: &mut Repair<'_>) -> Result<bool, Stopping> {
 }
 
 /// Begins a copy from `source`. Returns false if that is not possible.
-async fn begin(repair: &mut Repair<'_>, source: i32) -> Result<bool, Stopping> {
+async fn begin(repair: &mut Repair<'_>, source: i32) -> Result<bool, ShutdownError> {
     let replicas = repair.replicas;
     let partition = repair.partition;
     let leadership = partition.leadership();
@@ -168,7 +168,7 @@ async fn begin(repair: &mut Repair<'_>, source: i32) -> Result<bool, Stopping> {
 }
 
 /// Continues a copy for the rest of this turn. An unfinished one is left in the repair's progress.
-async fn advance(repair: &mut Repair<'_>, mut copy: WholeCopy) -> Result<(), Stopping> {
+async fn advance(repair: &mut Repair<'_>, mut copy: WholeCopy) -> Result<(), ShutdownError> {
     let replicas = repair.replicas;
     let partition = repair.partition;
     let throttle = RepairThrottle::incoming(replicas, partition);
@@ -185,12 +185,12 @@ async fn advance(repair: &mut Repair<'_>, mut copy: WholeCopy) -> Result<(), Sto
         if spare_bytes == 0 {
             return copy.fail(repair, NO_SPACE).await;
         }
-        let Some(allowed_bytes) = throttle
-            .allowed_bytes()
-            .filter(|_| repair.now_ms() < turn_end_ms)
-        else {
+        let Some(allowed_bytes) = throttle.allowed_bytes() else {
             break;
         };
+        if repair.now_ms() >= turn_end_ms {
+            break;
+        }
         let bytes_max = allowed_bytes.min(spare_bytes);
 
         let offer =
@@ -221,7 +221,7 @@ async fn advance(repair: &mut Repair<'_>, mut copy: WholeCopy) -> Result<(), Sto
     Ok(())
 }
 
-async fn finish(repair: &mut Repair<'_>, copy: WholeCopy) -> Result<(), Stopping> {
+async fn finish(repair: &mut Repair<'_>, copy: WholeCopy) -> Result<(), ShutdownError> {
     let replicas = repair.replicas;
     let partition = repair.partition;
     let (caught_up, copy) = on_disk(replicas, move |_, now_ms| {
@@ -276,12 +276,16 @@ impl WholeCopy {
         partition.is_retired() || partition.leadership().leader_epoch != self.leader_epoch
     }
 
-    async fn fail(self, repair: &mut Repair<'_>, reason: impl Display) -> Result<(), Stopping> {
+    async fn fail(
+        self,
+        repair: &mut Repair<'_>,
+        reason: impl Display,
+    ) -> Result<(), ShutdownError> {
         note_failure(repair, self.source, self.leader_epoch, reason);
         self.discard(repair.replicas).await
     }
 
-    pub(super) async fn discard(self, replicas: &Replicas) -> Result<(), Stopping> {
+    pub(super) async fn discard(self, replicas: &Replicas) -> Result<(), ShutdownError> {
         on_disk(replicas, move |dirs, _| self.replacement.discard(dirs)).await
     }
 }
@@ -297,12 +301,12 @@ fn note_failure(repair: &mut Repair<'_>, source: i32, leader_epoch: i32, reason:
 async fn on_disk<T: Send + 'static>(
     replicas: &Replicas,
     act: impl FnOnce(&LogDirs, i64) -> T + Send + 'static,
-) -> Result<T, Stopping> {
+) -> Result<T, ShutdownError> {
     let environment = replicas.node().environment();
     let dirs = Arc::clone(replicas.log_dirs());
     let now_ms = environment.clock.now_ms();
     environment
         .blocking(move || act(&dirs, now_ms))
         .await
-        .map_err(|_| Stopping)
+        .map_err(|_| ShutdownError)
 }

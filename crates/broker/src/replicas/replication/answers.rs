@@ -35,10 +35,10 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
 /// The partitions of a fetcher. The hasher is fixed, so that a simulated run repeats exactly.
-pub(super) type FollowedByKey = HashMap<FetchKey, Followed, FixedState>;
+pub(super) type FollowedByKey = HashMap<FetchKey, FollowedPartition, FixedState>;
 
 /// A partition that is followed.
-pub(super) struct Followed {
+pub(super) struct FollowedPartition {
     pub(super) partition: Arc<Partition>,
     /// Whether it had all that is committed when the leader last answered.
     pub(super) is_caught_up: bool,
@@ -46,7 +46,7 @@ pub(super) struct Followed {
     pub(super) failures: u32,
 }
 
-impl Followed {
+impl FollowedPartition {
     /// Whether its bytes count against the follower's throttle.
     fn is_throttled(&self, replicas: &Replicas) -> bool {
         replicas.throttles().follower.is_set()
@@ -500,7 +500,7 @@ fn duty_below_purge(partition: &Partition, data: &PartitionData<'_>) -> Option<D
 }
 
 /// Updates the follower's lag, and counts the bytes.
-fn note_progress(replicas: &Replicas, followed: &mut Followed, data: &PartitionData<'_>) {
+fn note_progress(replicas: &Replicas, followed: &mut FollowedPartition, data: &PartitionData<'_>) {
     let lag = data
         .high_watermark
         .saturating_sub(followed.partition.log().log_end_offset());
@@ -529,7 +529,7 @@ fn back_off(
     replicas: &Replicas,
     fetcher: &mut Fetcher,
     key: FetchKey,
-    followed: &mut Followed,
+    followed: &mut FollowedPartition,
     error_code: ErrorCode,
 ) {
     let topic = followed.partition.topic();
@@ -578,7 +578,11 @@ pub(super) async fn carry_out(
         };
         let range = match (
             duty,
-            connection.as_deref_mut().filter(|_| connected.is_ok()),
+            if connected.is_ok() {
+                connection.as_deref_mut()
+            } else {
+                None
+            },
         ) {
             // The next fetch gets the same error, and so brings the duty back.
             (Duty::ComeIntoRange, None) => continue,
@@ -767,7 +771,7 @@ mod tests {
         }));
 
         let key = key_of(&partition);
-        let known = Followed {
+        let known = FollowedPartition {
             partition: partition.clone(),
             is_caught_up: true,
             failures: 0,

@@ -34,7 +34,7 @@ use klamm_replica::relay::NO_BEAT;
 use klamm_replica::{Fetcher, FetcherRequest, Position};
 use tokio::time::Instant;
 
-use super::answers::{self, Followed, FollowedByKey, PartitionDuty};
+use super::answers::{self, FollowedByKey, FollowedPartition, PartitionDuty};
 use super::fetchers::{Change, Lane, Slot, key_of};
 use super::pipelining::InFlight;
 use crate::environment::TaskThread;
@@ -60,7 +60,7 @@ pub(super) struct Task {
 }
 
 /// How an exchange with the leader ended.
-pub(super) enum Exchanged {
+pub(super) enum ExchangeOutcome {
     /// With an answer, which was taken.
     Answered,
     /// It was given up, because there is something else to follow.
@@ -155,7 +155,11 @@ fn move_to(thread: TaskThread, task: Task) {
 async fn run(mut task: Task, thread: TaskThread) {
     let replicas = task.replicas.clone();
     let slot = task.slot.clone();
-    let relay = replicas.relay().filter(|_| slot.lane == Lane::Relayed);
+    let relay = if slot.lane == Lane::Relayed {
+        replicas.relay()
+    } else {
+        None
+    };
 
     loop {
         if let Some(in_flight) = task.in_flight.take() {
@@ -265,10 +269,10 @@ impl Task {
     }
 
     /// Closes the connection unless the leader has answered, and backs off after an error.
-    async fn end_exchange(&mut self, exchanged: Result<Exchanged, FetcherError>) {
+    async fn end_exchange(&mut self, exchanged: Result<ExchangeOutcome, FetcherError>) {
         self.check_invariants();
         match exchanged {
-            Ok(Exchanged::Answered) => {
+            Ok(ExchangeOutcome::Answered) => {
                 self.failures = 0;
                 // The leader no longer counts as lost.
                 self.replicas
@@ -276,7 +280,7 @@ impl Task {
                     .lost_leaders()
                     .find(self.slot.leader_id);
             }
-            Ok(Exchanged::Interrupted) => self.hang_up(),
+            Ok(ExchangeOutcome::Interrupted) => self.hang_up(),
             Err(error) => {
                 let leader_id = self.slot.leader_id;
                 // Answers to clients that would name a lost leader wait for the election of its successor.
@@ -310,7 +314,7 @@ impl Task {
                     let Some(position) = partition.follower().position() else {
                         continue;
                     };
-                    let followed = Followed {
+                    let followed = FollowedPartition {
                         partition,
                         // A replica that has just joined the ISR must not wait for the throttle.
                         is_caught_up: matches!(self.slot.lane, Lane::InSync(_)),
@@ -391,7 +395,7 @@ impl Task {
         request: &FetcherRequest,
         finished_beat: i64,
         now_ms: i64,
-    ) -> Result<Exchanged, FetcherError> {
+    ) -> Result<ExchangeOutcome, FetcherError> {
         let timeout = socket_timeout(&self.replicas);
         let is_new = self.connection.is_none();
         let mut connection = match self.connection.take() {
@@ -399,7 +403,7 @@ impl Task {
             None => tokio::select! {
                 biased;
                 connection = dial(&self.replicas, &self.slot) => connection?,
-                () = self.slot.something_to_follow() => return Ok(Exchanged::Interrupted),
+                () = self.slot.something_to_follow() => return Ok(ExchangeOutcome::Interrupted),
             },
         };
 
@@ -430,7 +434,7 @@ impl Task {
         let answer = tokio::select! {
             biased;
             answer = connection.call_frame(&request, timeout) => answer?,
-            () = self.slot.something_to_follow_after(left_min) => return Ok(Exchanged::Interrupted),
+            () = self.slot.something_to_follow_after(left_min) => return Ok(ExchangeOutcome::Interrupted),
         };
 
         let round_trip = sent_at.elapsed();
@@ -472,7 +476,7 @@ impl Task {
         } else {
             Some(connection)
         };
-        Ok(Exchanged::Answered)
+        Ok(ExchangeOutcome::Answered)
     }
 
     /// Whether a new session would cost little.

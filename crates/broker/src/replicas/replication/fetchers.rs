@@ -52,7 +52,7 @@ struct Assignments {
     assigned: BTreeMap<FetchKey, SlotId>,
 }
 
-/// What a fetcher's task is told.
+/// The instructions for a fetcher's task.
 pub(super) struct Slot {
     pub(super) leader_id: i32,
     pub(super) lane: Lane,

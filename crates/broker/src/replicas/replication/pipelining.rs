@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::answers::{self, PartitionDuty};
 use super::budget::Share;
-use super::fetcher::{Exchanged, FetcherError, Task, socket_timeout};
+use super::fetcher::{ExchangeOutcome, FetcherError, Task, socket_timeout};
 use super::fetchers::Lane;
 use crate::environment::TaskThread;
 use crate::limits::{
@@ -132,7 +132,11 @@ impl InFlight {
     /// Returns the oldest fetch, if its answer may be taken before the earlier ones are acknowledged.
     fn next_of_batch(&self) -> Option<SentFetch> {
         let has_room = self.untold_bytes < self.window_bytes / ACKNOWLEDGEMENTS_PER_WINDOW;
-        self.fetches.front().copied().filter(|_| has_room)
+        if has_room {
+            self.fetches.front().copied()
+        } else {
+            None
+        }
     }
 }
 
@@ -142,9 +146,9 @@ impl Task {
         &mut self,
         mut in_flight: InFlight,
         thread: TaskThread,
-    ) -> Result<Exchanged, FetcherError> {
+    ) -> Result<ExchangeOutcome, FetcherError> {
         let Some(mut connection) = self.connection.take() else {
-            return Ok(Exchanged::Interrupted);
+            return Ok(ExchangeOutcome::Interrupted);
         };
         let timeout = socket_timeout(&self.replicas);
         connection.log_in_if_due(timeout).await?;
@@ -157,7 +161,7 @@ impl Task {
             let has_added = self.take_changes();
             // The session has ended, by an unusable answer or because its last partition has left.
             if !self.fetcher.is_pipelined() {
-                return Ok(Exchanged::Interrupted);
+                return Ok(ExchangeOutcome::Interrupted);
             }
             // The leader answers the oldest fetch at once when it hears of a new partition. If it stays silent, the
             // connection may be dead, and a small session costs little to begin again on a new one.
@@ -188,7 +192,11 @@ impl Task {
                 .next_due_ms(now_ms)
                 .map(|due_ms| Instant::now() + Duration::from_millis((due_ms - now_ms) as u64));
             // The last fetch of a drain has to reach the leader before the session expires.
-            let login_at = connection.login_due_at().filter(|_| drain == Drain::NotDue);
+            let login_at = if drain == Drain::NotDue {
+                connection.login_due_at()
+            } else {
+                None
+            };
             let wake_at = [due_at, login_at, in_flight.give_up_at]
                 .into_iter()
                 .flatten()
@@ -202,7 +210,7 @@ impl Task {
                 () = self.slot.woken.notified() => continue,
                 () = sleep_until_some(wake_at) => {
                     if wake_at == in_flight.give_up_at {
-                        return Ok(Exchanged::Interrupted);
+                        return Ok(ExchangeOutcome::Interrupted);
                     }
                     continue;
                 }
@@ -237,7 +245,7 @@ impl Task {
         if drain == Drain::NotDue {
             self.rest(now_ms).await;
         }
-        Ok(Exchanged::Answered)
+        Ok(ExchangeOutcome::Answered)
     }
 
     /// Queues the fetches that the window has room for, or the last one of a drain. Returns how far the drain is then.

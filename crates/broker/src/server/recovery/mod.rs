@@ -29,7 +29,7 @@ use crate::limits::{RECOVERY_BATCH_RECORDS, RECOVERY_EPOCH_STEP, RECOVERY_PRODUC
 use crate::server::metadata_start::local_voter;
 use crate::server::storage::open_files_max;
 
-/// What a recovery does, or has done.
+/// The plan or the result of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovery {
@@ -53,7 +53,7 @@ pub struct Recovery {
     pub voters: Vec<i32>,
     /// The nodes that lose their votes.
     pub removed_voters: Vec<i32>,
-    /// Where the node's former files are kept, once the recovery is carried out.
+    /// The location of the node's former files, once the recovery has been carried out.
     pub kept: Option<PathBuf>,
 }
 

@@ -35,12 +35,12 @@ pub(super) struct Contact {
     /// Whether such an answer came from a broker that should send requests to this one.
     has_owing_answer: Arc<AtomicBool>,
     knocked_ms: i64,
-    hearing: Hearing,
+    hearing: ContactHistory,
 }
 
 /// The verdicts over time.
 #[derive(Debug, Default)]
-struct Hearing {
+struct ContactHistory {
     /// When anything last came from another broker.
     contact_ms: i64,
     /// When a request last did, or none was to be expected.
@@ -56,7 +56,7 @@ struct Hearing {
 
 /// The inputs of one tick.
 #[derive(Debug, Clone, Copy, Default)]
-struct Heard {
+struct ContactSignals {
     fetch: bool,
     knock: bool,
     answer: bool,
@@ -77,7 +77,7 @@ impl Contact {
             has_answer: Arc::default(),
             has_owing_answer: Arc::default(),
             knocked_ms: 0,
-            hearing: Hearing::default(),
+            hearing: ContactHistory::default(),
         }
     }
 
@@ -125,7 +125,7 @@ impl Contact {
         let unknocked_ms = 3 * timeout_ms.max(config.replica_fetch_wait_max_ms.into());
         self.hearing.tick(
             now_ms,
-            Heard {
+            ContactSignals {
                 fetch,
                 knock,
                 answer,
@@ -248,9 +248,9 @@ fn neighbours<'b>(
     found
 }
 
-impl Hearing {
+impl ContactHistory {
     /// Updates the verdicts. `unknocked_ms` is the longest silence if no neighbour has ever knocked.
-    fn tick(&mut self, now_ms: i64, heard: Heard, timeout_ms: i64, unknocked_ms: i64) {
+    fn tick(&mut self, now_ms: i64, heard: ContactSignals, timeout_ms: i64, unknocked_ms: i64) {
         let is_reached = heard.fetch || heard.knock;
         self.has_knocker |= heard.knock;
         if is_reached || heard.answer {
@@ -301,16 +301,16 @@ mod tests {
     use super::*;
 
     /// Returns when the broker counts as unreachable, if it has these inputs at each 600 ms after a first knock.
-    fn verdict_ms(has_knocker: bool, inputs: impl Fn(i64) -> Heard) -> Option<i64> {
-        let mut hearing = Hearing {
+    fn verdict_ms(has_knocker: bool, inputs: impl Fn(i64) -> ContactSignals) -> Option<i64> {
+        let mut hearing = ContactHistory {
             has_knocker,
-            ..Hearing::default()
+            ..ContactHistory::default()
         };
         (100..30_000).step_by(100).find(|&now_ms| {
             let heard = if now_ms % 600 == 0 {
                 inputs(now_ms)
             } else {
-                Heard::default()
+                ContactSignals::default()
             };
             hearing.tick(now_ms, heard, 3000, 9000);
             hearing.unreachable_since_ms.is_some()
@@ -319,13 +319,13 @@ mod tests {
 
     #[test]
     fn only_answers_without_requests_make_a_broker_unreachable() {
-        let answer = Heard {
+        let answer = ContactSignals {
             answer: true,
             owing_answer: true,
-            ..Heard::default()
+            ..ContactSignals::default()
         };
         assert_eq!(
-            verdict_ms(true, |_| Heard {
+            verdict_ms(true, |_| ContactSignals {
                 owing_answer: false,
                 ..answer
             }),
@@ -337,29 +337,29 @@ mod tests {
             [Some(3000), Some(9000)]
         );
         assert_eq!(
-            verdict_ms(true, |_| Heard::default()),
+            verdict_ms(true, |_| ContactSignals::default()),
             None,
             "the others may be down"
         );
         assert_eq!(
-            verdict_ms(true, |_| Heard {
+            verdict_ms(true, |_| ContactSignals {
                 knock: true,
                 ..answer
             }),
             None
         );
         assert_eq!(
-            verdict_ms(true, |_| Heard {
+            verdict_ms(true, |_| ContactSignals {
                 is_excused: true,
                 ..answer
             }),
             None
         );
-        let resumed = |now_ms| Heard {
+        let resumed = |now_ms| ContactSignals {
             answer: now_ms >= 12_000,
             owing_answer: now_ms >= 12_000,
             knock: now_ms >= 13_000,
-            ..Heard::default()
+            ..ContactSignals::default()
         };
         assert_eq!(
             verdict_ms(true, resumed),

@@ -18,7 +18,7 @@ use super::tell;
 use crate::broker::Broker;
 use crate::condition::device::Device;
 use crate::condition::room::Room;
-use crate::condition::speed::{Speed, Waiting};
+use crate::condition::speed::{PendingProbe, Speed};
 use crate::condition::{DiskReport, DiskState, reserve};
 use crate::limits::{DISK_PROBE_MS, REFUSED_APPEND_MS, ROOM_DOUBT_MS};
 
@@ -26,10 +26,10 @@ const PROBE_FILE: &str = ".klamm-probe";
 const NEW_PROBE_FILE: &str = ".klamm-probe-new";
 
 /// The node's log directories, and that of its metadata log.
-pub(super) struct Disks(Vec<Watched>);
+pub(super) struct Disks(Vec<WatchedDisk>);
 
 /// One directory, its probe and the verdicts about its disk.
-struct Watched {
+struct WatchedDisk {
     probe: Arc<Probe>,
     running: Option<oneshot::Receiver<Option<Space>>>,
     began_ms: i64,
@@ -77,15 +77,13 @@ impl Disks {
             .first()
             .map_or(metadata_dir, |directory| Arc::clone(directory));
 
-        let mut all = vec![Watched {
+        let mut all = vec![WatchedDisk {
             has_replicas: !same.is_empty(),
-            ..Watched::new(first, /* has_metadata */ true)
+            ..WatchedDisk::new(first, /* has_metadata */ true)
         }];
-        all.extend(
-            others
-                .into_iter()
-                .map(|directory| Watched::new(directory.clone(), /* has_metadata */ false)),
-        );
+        all.extend(others.into_iter().map(|directory| {
+            WatchedDisk::new(directory.clone(), /* has_metadata */ false)
+        }));
         Self(all)
     }
 
@@ -114,7 +112,7 @@ impl Disks {
         if has_news {
             broker
                 .condition()
-                .set_disks(self.0.iter().map(Watched::report).collect());
+                .set_disks(self.0.iter().map(WatchedDisk::report).collect());
         }
     }
 
@@ -156,7 +154,7 @@ impl Disks {
     }
 }
 
-impl Watched {
+impl WatchedDisk {
     fn new(directory: Arc<LogDirectory>, has_metadata: bool) -> Self {
         let probe = Arc::new(Probe {
             directory,
@@ -273,7 +271,7 @@ impl Watched {
                 if timeout_ms > 0 {
                     self.speed.waiting(
                         now_ms,
-                        Waiting {
+                        PendingProbe {
                             began_ms,
                             is_writing,
                             work,
