@@ -37,7 +37,9 @@ impl ClusterView {
         let old = std::mem::replace(&mut self.image, image);
         self.last_overrides.take();
 
-        let has_new_topics = !delta.created_topics.is_empty();
+        // A shard that has just been loaded cannot tell which topics are newer than its groups' lookups.
+        let is_first = self.changes == 0;
+        let has_new_topics = is_first || !delta.created_topics.is_empty();
         if has_new_topics {
             self.new_topics_offset = self.offset();
         }
@@ -51,9 +53,7 @@ impl ClusterView {
             self.hashes.clear();
         }
 
-        let is_first = self.changes == 0;
-        if is_first
-            || has_moved
+        if has_moved
             || has_new_topics
             || !delta.deleted_topics.is_empty()
             || self.has_other_replicas(&old, &delta.changed_partitions)

@@ -747,6 +747,32 @@ fn a_classic_member_gets_the_partitions_of_the_last_consumer_without_a_downgrade
     assert_eq!(partition_count(&world), 3);
 }
 
+#[test]
+fn a_regular_expression_finds_a_topic_that_was_created_just_before_a_reload() {
+    let mut world = World::new();
+    world.run(Op::Resubscribe {
+        member: 0,
+        topics: 3,
+    });
+    let record = TopicRecord {
+        name: "tc".into(),
+        topic_id: Uuid::from_u128(world.next_id()),
+    };
+    let topic_id = record.topic_id;
+    world.topics.push((topic_id, 0));
+    world.driver.change_cluster(&[record.into()]);
+    world.grow(TOPICS.len());
+    world.run(Op::Restart {
+        loses_uncommitted: false,
+    });
+
+    for _ in 0..15 {
+        world.run(Op::Advance { ms: 1_000 });
+        world.run(Op::Beat { member: 0 });
+    }
+    assert!(world.members[0].owned.contains_key(&topic_id));
+}
+
 /// The broker does not know a classic member's permissions when it starts the job.
 #[test]
 fn a_classic_member_starts_no_regular_expression_lookup() {
