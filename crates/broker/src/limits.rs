@@ -77,6 +77,9 @@ impl Default for Bounds {
 /// A connection handles requests of so many bytes before it lets its worker serve the others.
 pub(crate) const CONNECTION_TURN_BYTES: usize = 256 << 10;
 
+/// For how long a worker serves one follower's queued fetches before its other connections get a turn.
+pub(crate) const FOLLOWER_TURN_MS: u64 = 2;
+
 /// Free receive buffers kept by each worker. Beyond the bound a buffer is freed when its connection has no
 /// use for it. It holds a request with full batches for a dozen partitions, whose buffer would else grow again each time.
 pub(crate) const FREE_BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;

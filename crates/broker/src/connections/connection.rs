@@ -32,7 +32,9 @@ use crate::connections::send_buffer::SendBuffer;
 use crate::controller::dead_brokers;
 use crate::environment::TaskThread;
 use crate::handlers::dispatch;
-use crate::limits::{AUTHENTICATION_MS_MAX, CONNECTION_TURN_BYTES, SHUTDOWN_GRACE_MS};
+use crate::limits::{
+    AUTHENTICATION_MS_MAX, CONNECTION_TURN_BYTES, FOLLOWER_TURN_MS, SHUTDOWN_GRACE_MS,
+};
 use crate::response::{LaterResponse, Outcome, RequestError, Response};
 use crate::security::peer::{ListenerRole, Peer};
 use crate::worker_threads::worker_pool;
@@ -314,8 +316,7 @@ impl Connection {
             }
 
             if self.is_turn_over() {
-                // This wakes the task again, but only after the worker has looked at its other sockets.
-                let _ = pin!(tokio::task::yield_now()).poll(cx);
+                wake_after_other_sockets(cx);
                 return Ok(());
             }
             if handled_all && self.poll_read(cx)?.is_pending() {
@@ -493,6 +494,8 @@ impl Connection {
         // A follower's pipelined fetches are served in turn, so none can go on while an earlier one waits. A request
         // that holds the connection still has to be polled.
         let is_served_in_turn = !self.is_held && self.peer.fetch_queue.get().is_some();
+        let turn_end =
+            is_served_in_turn.then(|| Instant::now() + Duration::from_millis(FOLLOWER_TURN_MS));
 
         for at in 0..self.unanswered.len() {
             let is_holding = self.is_held && at + 1 == self.unanswered.len();
@@ -521,6 +524,13 @@ impl Connection {
 
             self.ready_bytes += response.bytes.len();
             *answer = Answer::Ready(response);
+
+            // A full queue of fetches for thousands of partitions would hold the worker for seconds.
+            if turn_end.is_some_and(|end| Instant::now() >= end) {
+                self.turn_bytes = CONNECTION_TURN_BYTES;
+                wake_after_other_sockets(cx);
+                break;
+            }
         }
 
         let is_ready = |answer: &mut Answer| matches!(answer, Answer::Ready(_));
@@ -628,4 +638,9 @@ impl Connection {
             }
         }
     }
+}
+
+/// Wakes the task again, but only after the worker has looked at its other sockets.
+fn wake_after_other_sockets(cx: &mut Context<'_>) {
+    let _ = pin!(tokio::task::yield_now()).poll(cx);
 }
