@@ -21,7 +21,7 @@ pub(crate) fn peer_client(config: &Config) -> Result<reqwest::ClientBuilder, Err
     {
         return Ok(klamm_http::client_builder());
     }
-    let connector = TlsConnector::new(&security(config, "listeners"))
+    let connector = TlsConnector::reloading(&security(config, "listeners"))
         .context("Cannot call other workers over HTTPS")?;
     Ok(klamm_http::client_builder_with(&connector))
 }

@@ -95,7 +95,7 @@ impl Provider {
 
         let http = match &settings.trust {
             Some(trust) => klamm_http::client_builder_with(
-                &TlsConnector::new(trust).map_err(|error| wrong(&error.to_string()))?,
+                &TlsConnector::reloading(trust).map_err(|error| wrong(&error.to_string()))?,
             ),
             None => klamm_http::client_builder(),
         };

@@ -36,7 +36,7 @@ impl Server {
         // An `http:` URL may redirect to `https:`, and then needs the `ssl.` options too.
         let has_tls = url.scheme() == "https" || !module.options_under("ssl.").is_empty();
         let tls = if has_tls {
-            let connector = TlsConnector::new(&module.options.into_iter().collect());
+            let connector = TlsConnector::reloading(&module.options.into_iter().collect());
             Some(connector.map_err(|error| SettingError::new(crate::JAAS, error))?)
         } else {
             None

@@ -19,6 +19,7 @@ use crate::{SecuritySettings, SettingError, Stream};
 pub struct TlsAcceptor {
     config: Arc<ServerConfig>,
     names: CertificateNames,
+    first_to_expire: CertificateNames,
     trust: Option<Arc<Trust>>,
     pub(super) settings: Arc<SecuritySettings>,
     /// The digest of the files just before they were read.
@@ -75,6 +76,7 @@ impl TlsAcceptor {
         Ok(Self {
             config: Arc::new(config),
             names: identity.names,
+            first_to_expire: identity.first_to_expire,
             trust,
             settings: Arc::new(settings.clone()),
             digest,
@@ -95,6 +97,11 @@ impl TlsAcceptor {
     /// Returns the names in the server's own certificate.
     pub fn names(&self) -> &CertificateNames {
         &self.names
+    }
+
+    /// Returns the names in the certificate that expires first: the server's own, or an authority in its key store.
+    pub fn first_to_expire(&self) -> &CertificateNames {
+        &self.first_to_expire
     }
 
     /// Returns the configuration, for servers of other protocols.

@@ -7,6 +7,7 @@ use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 
+use super::reloading::ReloadingStores;
 use super::store::Identity;
 use super::trust::Trust;
 use super::verifiers::ServerVerifier;
@@ -17,7 +18,8 @@ use crate::{SecuritySettings, SettingError, Stream};
 #[derive(Clone)]
 pub struct TlsConnector {
     config: Arc<ClientConfig>,
-    trust: Arc<Trust>,
+    /// `None` if the connector reloads its stores by itself.
+    trust: Option<Arc<Trust>>,
 }
 
 impl TlsConnector {
@@ -26,11 +28,8 @@ impl TlsConnector {
     /// # Errors
     /// When a setting or a store cannot be used.
     pub fn new(settings: &SecuritySettings) -> Result<Self, SettingError> {
-        let trust = Arc::new(Trust::load(settings)?);
-        let verifier = ServerVerifier {
-            trust: trust.clone(),
-            checks_name: checks_name(settings)?,
-        };
+        let verifier = ServerVerifier::load(settings)?;
+        let trust = Some(verifier.trust.clone());
 
         let builder = suites::choose(settings, ClientConfig::builder_with_provider)?;
         let builder = builder
@@ -48,12 +47,34 @@ impl TlsConnector {
         })
     }
 
+    /// Like [`Self::new`], but each handshake uses the current content of the files, and so reads them. This is for
+    /// clients that are built once and run for a long time.
+    ///
+    /// # Errors
+    /// When a setting or a store cannot be used.
+    pub fn reloading(settings: &SecuritySettings) -> Result<Self, SettingError> {
+        let stores = Arc::new(ReloadingStores::load(settings)?);
+        let mut config = suites::choose(settings, ClientConfig::builder_with_provider)?
+            .dangerous()
+            .with_custom_certificate_verifier(stores.clone())
+            .with_client_cert_resolver(stores);
+        config.resumption = Resumption::disabled();
+
+        Ok(Self {
+            config: Arc::new(config),
+            trust: None,
+        })
+    }
+
     /// Reads the revocation lists again, for this connector and its clones. Waits for the disk.
     ///
     /// # Errors
     /// When the lists or the trust store cannot be used. The lists from before then stay.
     pub fn reload_revocations(&self, settings: &SecuritySettings) -> Result<(), SettingError> {
-        self.trust.reload_revocations(settings)
+        match &self.trust {
+            Some(trust) => trust.reload_revocations(settings),
+            None => Ok(()),
+        }
     }
 
     /// Returns the configuration, for clients of other protocols.
@@ -73,22 +94,5 @@ impl TlsConnector {
         TlsStream::handshake(stream, session.into())
             .await
             .map(Stream::Tls)
-    }
-}
-
-fn checks_name(settings: &SecuritySettings) -> Result<bool, SettingError> {
-    const NAME: &str = "ssl.endpoint.identification.algorithm";
-    match settings
-        .get_even_empty(NAME)
-        .unwrap_or("https")
-        .to_ascii_lowercase()
-        .as_str()
-    {
-        "https" => Ok(true),
-        "" | "none" => Ok(false),
-        _ => Err(SettingError::new(
-            NAME,
-            "write https, or nothing to skip the check of the host name",
-        )),
     }
 }

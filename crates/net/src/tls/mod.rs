@@ -31,6 +31,7 @@ mod process;
 mod provider;
 #[cfg(feature = "pkcs12")]
 mod rare;
+mod reloading;
 mod renewal;
 mod store;
 mod suites;

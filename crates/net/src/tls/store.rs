@@ -66,6 +66,8 @@ pub(super) enum StoreError {
 pub(super) struct Identity {
     pub(super) resolver: Arc<SingleCertAndKey>,
     pub(super) names: CertificateNames,
+    /// The certificate that expires first, of its own and those that it depends on.
+    pub(super) first_to_expire: CertificateNames,
     pub(super) certificates: Vec<CertificateDer<'static>>,
 }
 
@@ -166,15 +168,33 @@ impl Identity {
             StoreError::Malformed("X.509")
         })?;
 
+        let readable: Vec<_> = parsed.iter().flatten().collect();
+        let first_to_expire = CertificateNames::of(first_to_expire(own, &readable));
+
         // TLS wants the key's own certificate first, and a store may have it anywhere.
         certificates[..=at].rotate_right(1);
         let resolver = Arc::new(CertifiedKey::new(certificates.clone(), key).into());
         Ok(Self {
             resolver,
             names: CertificateNames::of(own),
+            first_to_expire,
             certificates,
         })
     }
+}
+
+/// Follows the issuers of `own` through a store, and returns the certificate on that path that expires first.
+fn first_to_expire<'c>(own: &'c Certificate, store: &[&'c Certificate]) -> &'c Certificate {
+    // A store may hold an authority's old certificate next to its renewed one.
+    let issuer_of = |issued: &&'c Certificate| {
+        let is_self_signed = issued.issuer == issued.subject;
+        let issuers = store.iter().filter(|other| other.subject == issued.issuer);
+        let newest = issuers.max_by_key(|issuer| issuer.expires_s);
+        newest.copied().filter(|_| !is_self_signed)
+    };
+    // Authorities that have signed each other would make the path endless.
+    let path = std::iter::successors(Some(own), issuer_of).take(store.len());
+    path.min_by_key(|found| found.expires_s).unwrap_or(own)
 }
 
 /// Reads the trust store. Without one, the machine's root certificates are trusted.

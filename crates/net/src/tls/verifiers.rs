@@ -13,6 +13,7 @@ use super::provider::SIGNATURES;
 use super::trust::Trust;
 use super::x509::certificate::Certificate;
 use super::x509::signature;
+use crate::{SecuritySettings, SettingError};
 
 type Der<'d> = CertificateDer<'d>;
 type Verdict = Result<HandshakeSignatureValid, Error>;
@@ -78,7 +79,34 @@ macro_rules! handshake_signature_methods {
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
     pub(super) trust: Arc<Trust>,
-    pub(super) checks_name: bool,
+    checks_name: bool,
+}
+
+impl ServerVerifier {
+    /// Reads the trust store. Waits for the disk.
+    pub(super) fn load(settings: &SecuritySettings) -> Result<Self, SettingError> {
+        Ok(Self {
+            trust: Arc::new(Trust::load(settings)?),
+            checks_name: checks_name(settings)?,
+        })
+    }
+}
+
+fn checks_name(settings: &SecuritySettings) -> Result<bool, SettingError> {
+    const NAME: &str = "ssl.endpoint.identification.algorithm";
+    match settings
+        .get_even_empty(NAME)
+        .unwrap_or("https")
+        .to_ascii_lowercase()
+        .as_str()
+    {
+        "https" => Ok(true),
+        "" | "none" => Ok(false),
+        _ => Err(SettingError::new(
+            NAME,
+            "write https, or nothing to skip the check of the host name",
+        )),
+    }
 }
 
 impl ServerCertVerifier for ServerVerifier {

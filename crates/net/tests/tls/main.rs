@@ -4,6 +4,7 @@ mod formats;
 mod hostile;
 mod java;
 mod provider;
+mod reloading;
 mod revocation;
 mod transfer;
 mod trust;

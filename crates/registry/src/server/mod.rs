@@ -235,7 +235,7 @@ fn forwarding_tls(config: &Config) -> Result<Option<TlsConnector>, SettingError>
         .iter()
         .any(|(scheme, _)| *scheme == "https");
     has_https
-        .then(|| TlsConnector::new(&config.tls))
+        .then(|| TlsConnector::reloading(&config.tls))
         .transpose()
 }
 

@@ -43,7 +43,7 @@ impl Client {
             }
         }
 
-        let tls = tls.as_ref().map(TlsConnector::new).transpose();
+        let tls = tls.as_ref().map(TlsConnector::reloading).transpose();
         let tls =
             tls.map_err(|error| invalid(&format!("schema.registry.{}", error.name), error.reason))?;
         let client = Self::with_tls(urls, tls.as_ref())

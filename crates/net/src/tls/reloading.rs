@@ -1,0 +1,130 @@
+//! A client's stores over time, for clients whose TLS configuration is built only once, such as those of HTTP.
+//!
+//! The files are compared during each handshake. If a changed file cannot be used, the earlier stores stay in force.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use rustls::client::ResolvesClientCert;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::sign::CertifiedKey;
+use rustls::{DigitallySignedStruct, Error, SignatureScheme};
+
+use super::StoreDigest;
+use super::store::Identity;
+use super::verifiers::ServerVerifier;
+use crate::{SecuritySettings, SettingError};
+
+/// Verifies servers, and identifies the client, with the current content of the stores.
+pub(super) struct ReloadingStores {
+    settings: SecuritySettings,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// The digest of the files that were last tried.
+    tried: StoreDigest,
+    current: Arc<Stores>,
+}
+
+struct Stores {
+    verifier: ServerVerifier,
+    identity: Option<Identity>,
+}
+
+impl Stores {
+    fn load(settings: &SecuritySettings) -> Result<Arc<Self>, SettingError> {
+        Ok(Arc::new(Self {
+            verifier: ServerVerifier::load(settings)?,
+            identity: Identity::load(settings)?,
+        }))
+    }
+}
+
+impl ReloadingStores {
+    pub(super) fn load(settings: &SecuritySettings) -> Result<Self, SettingError> {
+        // The digest comes first, so that a file which is replaced during the loading counts as changed.
+        let tried = StoreDigest::read(settings);
+        let current = Stores::load(settings)?;
+        Ok(Self {
+            settings: settings.clone(),
+            state: Mutex::new(State { tried, current }),
+        })
+    }
+
+    fn reloaded(&self) -> Arc<Stores> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let digest = StoreDigest::read(&self.settings);
+        if digest != state.tried {
+            state.tried = digest;
+            match Stores::load(&self.settings) {
+                Ok(stores) => state.current = stores,
+                Err(error) => tracing::warn!("{error}; keeping the certificates from before"),
+            }
+        }
+        state.current.clone()
+    }
+
+    fn current(&self) -> Arc<Stores> {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.current.clone()
+    }
+}
+
+impl ServerCertVerifier for ReloadingStores {
+    fn verify_server_cert(
+        &self,
+        der: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let verifier = &self.reloaded().verifier;
+        verifier.verify_server_cert(der, intermediates, name, ocsp_response, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let verifier = &self.current().verifier;
+        verifier.verify_tls12_signature(message, der, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        der: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let verifier = &self.current().verifier;
+        verifier.verify_tls13_signature(message, der, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.current().verifier.supported_verify_schemes()
+    }
+}
+
+impl ResolvesClientCert for ReloadingStores {
+    // A server asks for the client's certificate before the client verifies the server's, so this reloads too.
+    fn resolve(&self, issuers: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let stores = self.reloaded();
+        stores.identity.as_ref()?.resolver.resolve(issuers, schemes)
+    }
+
+    fn has_certs(&self) -> bool {
+        self.current().identity.is_some()
+    }
+}
+
+/// The settings hold passwords.
+impl fmt::Debug for ReloadingStores {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ReloadingStores").finish_non_exhaustive()
+    }
+}
