@@ -1,10 +1,25 @@
 //! A worker's metrics in Prometheus's text format, named after Kafka Connect's JMX groups and attributes.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use klamm_http::exposition::Kind;
 
 use super::Herder;
 use crate::Samples;
+use crate::job::Job;
 use crate::metrics::Counters;
+use crate::store::statuses::JobState;
+
+/// The states that have a task count, by their word in the metric's name. `None` counts all tasks.
+const COUNTED_STATES: [(&str, Option<JobState>); 6] = [
+    ("total", None),
+    ("running", Some(JobState::Running)),
+    ("paused", Some(JobState::Paused)),
+    ("failed", Some(JobState::Failed)),
+    ("unassigned", Some(JobState::Unassigned)),
+    ("restarting", Some(JobState::Restarting)),
+];
 
 impl Herder {
     /// Adds a worker's metrics. `labels` tell it from other workers of the process.
@@ -63,6 +78,8 @@ impl Herder {
                 .sample(labels, &value);
         }
 
+        self.collect_task_counts(&tasks, labels, samples);
+
         // The families of counters and of statuses are declared even if no job adds a sample to them.
         Counters::declare(samples);
         for (name, jobs) in [
@@ -93,6 +110,32 @@ impl Herder {
                     labels.push(("status", state));
                     samples.gauge(name, HELP, &labels, 1.0);
                 }
+            }
+        }
+    }
+
+    /// Counts each connector's tasks on this worker, by state. Strimzi's alert on failed tasks reads these.
+    fn collect_task_counts(
+        &self,
+        tasks: &[(Job, Arc<Counters>)],
+        labels: &[(&str, &str)],
+        samples: &mut Samples,
+    ) {
+        let mut by_connector = BTreeMap::<&str, Vec<JobState>>::new();
+        for (job, _) in tasks {
+            let state = self.statuses.state().jobs.get(job).map(|it| it.state);
+            let states = by_connector.entry(&job.connector).or_default();
+            states.push(state.unwrap_or(JobState::Unassigned));
+        }
+
+        for (name, wanted) in COUNTED_STATES {
+            let name = format!("kafka_connect_worker_connector_{name}_task_count");
+            let help = "The connector's tasks on this worker that are in this state.";
+            for (connector, states) in &by_connector {
+                let is_counted = |state: &&JobState| wanted.is_none_or(|it| it == **state);
+                let count = states.iter().filter(is_counted).count();
+                let labels = [labels, &[("connector", connector)]].concat();
+                samples.gauge(&name, help, &labels, count as f64);
             }
         }
     }
