@@ -82,6 +82,29 @@ tests:
       - {eval_time: 30m, expr: ALERTS, exp_samples: []}
       - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammOpenFilesNearLimit", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
 
+  - interval: 1m
+    input_series:
+      - {series: 'klamm_connections_used', values: 10x30 95x90}
+      - {series: 'klamm_connections_max', values: 100x120}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammConnectionsNearLimit", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'klamm_peer_login_failures', values: 0x30 2x90}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammNodeLoginFails", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'klamm_log_lines_dropped_total{log="audit"}', values: 0x30 0+9x90}
+      - {series: 'klamm_log_lines_dropped_total{log="other"}', values: 0+9x120}
+    promql_expr_test:
+      - {eval_time: 30m, expr: ALERTS, exp_samples: []}
+      - {eval_time: 90m, expr: 'count(ALERTS{alertname="KlammAuditRecordsDropped", alertstate="firing"})', exp_samples: [{labels: '{}', value: 1}]}
+
   # The test's clock begins at 0, and this certificate expires after 14 days and one hour.
   - interval: 1m
     input_series:

@@ -129,6 +129,29 @@ groups:
           summary: "Node {{ $labels.instance }} uses more than 90 % of its file descriptors"
           description: Raise its limit, or look for clients that leak connections.
 
+      - alert: KlammConnectionsNearLimit
+        expr: klamm_connections_used / klamm_connections_max > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} uses more than 90 % of its client connections"
+          description: New clients wait at the limit. Look for clients that leak connections, or raise it.
+
+      - alert: KlammNodeLoginFails
+        expr: klamm_peer_login_failures > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Other nodes reject new logins of {{ $labels.instance }}"
+          description: Restart no node. Run klamm doctor.
+
+      - alert: KlammAuditRecordsDropped
+        expr: increase(klamm_log_lines_dropped_total{log="audit"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} has dropped audit records"
+          description: Check the program that reads its standard error.
+
       - alert: KlammCertificateExpires
         expr: klamm_certificate_expiry_seconds - time() < 14 * 86400
         for: 5m

@@ -5,8 +5,10 @@ use std::net::IpAddr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use klamm_config::BrokerConfig;
 use tokio::sync::Notify;
 
+use crate::environment::Environment;
 use crate::limits::{OWN_DESCRIPTORS_MAX, OWN_DESCRIPTORS_SHARE};
 
 /// Counts connections, and holds up or refuses those over the limits.
@@ -28,9 +30,18 @@ pub(crate) struct ConnectionCount {
 #[error("this address already has {0} connections (max.connections.per.ip)")]
 pub(crate) struct TooManyConnections(usize);
 
+/// Returns `max.connections`. Unless it is set, clients get the descriptors that the logs and the node leave.
+pub(crate) fn connections_max(environment: &Environment, config: &BrokerConfig) -> usize {
+    let configured = config.max_connections;
+    if configured != i32::MAX || !environment.executors.sockets_take_descriptors() {
+        return configured.max(0) as usize;
+    }
+    descriptors_of_clients(environment.disk.open_files_max())
+}
+
 /// Returns how many of a process's descriptors clients may take. The logs have one half, and the node needs some
 /// of the other for its threads and for other nodes.
-pub(crate) fn descriptors_of_clients(open_files_max: u64) -> usize {
+fn descriptors_of_clients(open_files_max: u64) -> usize {
     let own = (open_files_max / OWN_DESCRIPTORS_SHARE).min(OWN_DESCRIPTORS_MAX);
     usize::try_from(open_files_max / 2 - own)
         .unwrap_or(usize::MAX)
@@ -41,6 +52,11 @@ impl ConnectionCount {
     /// How many connections are open.
     pub(crate) fn open(&self) -> usize {
         self.open.load(Ordering::Relaxed)
+    }
+
+    /// How many open connections count against `max.connections`.
+    pub(crate) fn limited(&self) -> usize {
+        self.limited.load(Ordering::Relaxed)
     }
 
     /// How many connections there have been.

@@ -77,6 +77,9 @@ impl Default for Bounds {
 /// A connection handles requests of so many bytes before it lets its worker serve the others.
 pub(crate) const CONNECTION_TURN_BYTES: usize = 256 << 10;
 
+/// With healthy disks, a thread is stuck once it has made no progress for this many broker sessions.
+pub(crate) const STUCK_SESSIONS: i64 = 2;
+
 /// For how long a worker serves one follower's queued fetches before its other connections get a turn.
 pub(crate) const FOLLOWER_TURN_MS: u64 = 2;
 

@@ -69,6 +69,7 @@ impl Node {
         layers: Layers,
         config: BrokerConfig,
     ) -> Self {
+        let condition = Condition::new(environment.executors.workers());
         Self {
             incarnation_id: random_uuid(&environment),
             environment,
@@ -94,7 +95,7 @@ impl Node {
             is_cut_off: AtomicBool::new(false),
             cut_off_at_ms: AtomicI64::new(0),
             hang_ups: watch::Sender::new(()),
-            condition: Condition::default(),
+            condition,
             events: Arc::default(),
             open_connections: OpenConnections::default(),
             balancer: Mutex::default(),

@@ -13,6 +13,7 @@ use crate::balancer_status::BalancerStatus;
 use crate::broker::Broker;
 use crate::events::{Event, EventKind};
 use crate::faults::is_of_broker;
+use crate::metrics;
 use crate::replicas::partition::Partition;
 use crate::replicas::traffic::Route;
 
@@ -47,6 +48,13 @@ impl Observer {
     /// Returns the metadata that the node answers from; `None` if the node is gone.
     pub fn image(&self) -> Option<Arc<MetadataImage>> {
         Some(Arc::clone(&self.0.upgrade()?.image()))
+    }
+
+    /// Whether a worker hangs although the disks respond, so that a supervisor should end the process.
+    pub fn needs_restart(&self) -> bool {
+        self.0
+            .upgrade()
+            .is_some_and(|broker| metrics::needs_restart(broker.metrics()))
     }
 
     /// Returns the settings in force; `None` if the node is gone or stops.

@@ -47,6 +47,7 @@ pub fn main(build: &Build) -> ExitCode {
     if let Some(commit) = build.commit {
         klamm_broker::set_commit(commit);
     }
+    let _log = logging::DrainGuard;
     // A node's notices go to the terminal, and not to its log.
     klamm_node::notices::show_with(note);
     spare_users_the_invariants();

@@ -23,8 +23,9 @@ fn hangups() -> io::Result<Signal> {
     signal(SignalKind::hangup())
 }
 
-/// Waits as [`asked_to_stop`] does, for a server, which SIGHUP does not end.
+/// Waits as [`asked_to_stop`] does, for a server, which neither SIGHUP nor a blocked standard error may stop.
 pub(crate) async fn server_asked_to_stop() -> io::Result<()> {
+    crate::logging::use_queue();
     let _hangups = hangups()?;
     asked_to_stop().await
 }

@@ -105,6 +105,8 @@ pub struct NodeConfig {
     pub voters: Vec<Voter>,
     /// Where to find the controllers when the metadata log holds their set.
     pub bootstrap_servers: Vec<HostPort>,
+    /// `klamm.cluster.id`: the only cluster in which the node may start.
+    pub expected_cluster_id: Option<String>,
     /// Folders for data, as absolute paths; never empty.
     pub log_dirs: Vec<PathBuf>,
     /// Folder of the metadata log.
@@ -125,6 +127,7 @@ snapshot! {
         controller_quorum_bootstrap_servers: Vec<String> = "controller.quorum.bootstrap.servers",
         controller_quorum_voters: Vec<String> = "controller.quorum.voters",
         inter_broker_listener_name: Option<String> = "inter.broker.listener.name",
+        klamm_cluster_id: String = "klamm.cluster.id",
         klamm_metrics_listener: String = "klamm.metrics.listener",
         klamm_worker_threads: i32 = "klamm.worker.threads",
         listener_security_protocol_map: String = "listener.security.protocol.map",
@@ -195,6 +198,7 @@ impl NodeConfig {
             controller_protocol: protocols.of_controllers(&raw),
             voters: parsed(&raw.controller_quorum_voters),
             bootstrap_servers: parsed(&raw.controller_quorum_bootstrap_servers),
+            expected_cluster_id: Some(raw.klamm_cluster_id.clone()).filter(|id| !id.is_empty()),
             log_dirs,
             metadata_log_dir,
             metrics_listener: metrics_listener(&raw.klamm_metrics_listener)?,

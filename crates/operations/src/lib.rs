@@ -25,6 +25,7 @@ pub mod features;
 pub mod hanging;
 pub mod health;
 pub mod lag;
+pub mod logins;
 pub mod migration;
 pub mod mirrors;
 pub mod moves;

@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::Operation;
+use crate::logins::Logins;
 
 /// A node that hangs must not hold up the answers of the others.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
@@ -163,6 +164,24 @@ pub struct Condition {
     /// The partitions for which its tiered storage fails, and the error of one of them.
     #[serde(default)]
     pub tier_trouble: Option<String>,
+    /// Whether it would create a new cluster if it started on empty log directories.
+    #[serde(default)]
+    pub formats_itself: bool,
+    /// The audit records that it has dropped since startup, because its standard error was not being read.
+    #[serde(default)]
+    pub dropped_audit_records: u64,
+    /// The other log lines that it has dropped for that reason.
+    #[serde(default)]
+    pub dropped_log_lines: u64,
+    /// Its open connections that count against `connections_max`.
+    #[serde(default)]
+    pub connections_used: u64,
+    /// The limit at which new clients have to wait; 0 if the node does not report it.
+    #[serde(default)]
+    pub connections_max: u64,
+    /// Its logins to other nodes.
+    #[serde(default)]
+    pub logins: Logins,
 }
 
 /// A client that takes producer ids from a broker.
@@ -223,7 +242,7 @@ impl Disk {
     }
 }
 
-/// The certificate that a listener shows.
+/// The certificate that expires first in a listener's chain.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Certificate {

@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::balance::drain::needed_by_quorum;
 use crate::health::{self, Picture};
+use crate::logins::BrokerLogins;
 use crate::names::names;
 use crate::{Error, Operation};
 
@@ -31,7 +32,9 @@ pub struct Harm {
     pub offline: Vec<TopicPartition>,
     /// The other partitions that would refuse writes with `acks=all`.
     pub unwritable: Vec<TopicPartition>,
-    /// Whether a part of it ends once the other replicas and voters have caught up.
+    /// Why nodes cannot open new connections to each other, which they must after a restart.
+    pub logins: Option<String>,
+    /// Whether a part of it ends once the other replicas and voters have caught up, and logins succeed.
     pub is_temporary: bool,
 }
 
@@ -69,7 +72,9 @@ impl Harm {
                 )
             };
             let mut harm = judge(Others::AsTheyAre);
-            harm.is_temporary = !knows_all || harm.exceeds(&judge(Others::CaughtUp));
+            harm.logins = BrokerLogins::read(admin).await?.failure();
+            harm.is_temporary =
+                !knows_all || harm.logins.is_some() || harm.exceeds(&judge(Others::CaughtUp));
             Ok(harm)
         })
     }
@@ -161,6 +166,7 @@ impl Harm {
     /// Returns each reason why the node must not stop. The list is empty if it may.
     pub fn reasons(&self) -> Vec<String> {
         let mut reasons = Vec::from_iter(self.quorum.clone());
+        reasons.extend(self.logins.clone());
         if !self.offline.is_empty() {
             reasons.push(format!(
                 "it has the only in-sync replica of {}",

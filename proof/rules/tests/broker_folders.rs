@@ -6,6 +6,7 @@ use super::imports::{named_at_root, sources};
 const ORDER: &[&str] = &[
     "limits",
     "log_level",
+    "dropped_lines",
     "version",
     "environment",
     "worker_load",

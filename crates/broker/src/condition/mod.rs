@@ -65,6 +65,15 @@ pub(crate) struct DiskReport {
     pub(crate) growth: (i64, i64),
 }
 
+/// A worker has stopped serving its connections, and no slow disk explains that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WorkerHang {
+    /// The disks respond, so a restart helps.
+    WithHealthyDisks,
+    /// The node is alone, or `klamm.disk.timeout.ms` is 0. The cause may be a disk after all.
+    WithUnmeasuredDisks,
+}
+
 /// The watch's verdicts on this node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Verdicts {
@@ -74,8 +83,10 @@ pub(crate) struct Verdicts {
     pub(crate) metadata_disk: Health,
     /// This broker reaches the others, but they do not reach it.
     pub(crate) is_unreachable: bool,
-    /// A worker hangs in a disk operation, and with it all of its connections.
+    /// A worker hangs, and with it all of its connections.
     pub(crate) is_worker_stuck: bool,
+    /// Set if that is not known to be in a disk operation.
+    pub(crate) worker_hang: Option<WorkerHang>,
     /// The control thread or the quorum thread hangs in a disk operation.
     pub(crate) is_control_stuck: bool,
 }
@@ -87,6 +98,14 @@ impl Verdicts {
 
     pub(crate) fn is_stuck(&self) -> bool {
         self.is_worker_stuck || self.is_control_stuck
+    }
+
+    /// Returns a sentence about the stuck thread, if there is one.
+    pub(crate) fn stuck_thread(&self) -> Option<&'static str> {
+        match self.worker_hang {
+            Some(_) => Some(HUNG),
+            None => self.is_stuck().then_some(STUCK),
+        }
     }
 
     /// Whether the node replays metadata late.
@@ -128,9 +147,56 @@ pub(crate) struct Condition {
     stalled_at_ms: AtomicI64,
     /// The paths at which the creation of a partition fails for lack of room or descriptors.
     refused_partitions: Mutex<Vec<PathBuf>>,
+    /// For each worker, whether it has served a connection since the watch last looked.
+    worker_activity: Box<[AtomicBool]>,
+    /// Whether the node would create a new cluster if it started on empty directories.
+    formats_itself: AtomicBool,
+    /// Why the latest fresh logins to other nodes were rejected.
+    login_failures: Mutex<Vec<String>>,
 }
 
 impl Condition {
+    pub(crate) fn new(worker_count: usize) -> Self {
+        Self {
+            worker_activity: (0..worker_count).map(|_| AtomicBool::default()).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Notes that a worker is serving a connection.
+    pub(crate) fn note_worker_activity(&self, worker: usize) {
+        let flag = &self.worker_activity[worker % self.worker_activity.len()];
+        // A store alone would move the cache line between the workers at each request.
+        if !flag.load(Relaxed) {
+            flag.store(true, Relaxed);
+        }
+    }
+
+    /// Returns whether a worker has served a connection since the last call.
+    pub(crate) fn take_worker_activity(&self, worker: usize) -> bool {
+        self.worker_activity[worker].swap(false, Relaxed)
+    }
+
+    pub(crate) fn worker_hang(&self) -> Option<WorkerHang> {
+        self.verdicts.borrow().worker_hang
+    }
+
+    pub(crate) fn formats_itself(&self) -> bool {
+        self.formats_itself.load(Relaxed)
+    }
+
+    pub(crate) fn set_formats_itself(&self, formats_itself: bool) {
+        self.formats_itself.store(formats_itself, Relaxed);
+    }
+
+    pub(crate) fn login_failures(&self) -> Vec<String> {
+        self.login_failures.lock().clone()
+    }
+
+    pub(crate) fn set_login_failures(&self, failures: Vec<String>) {
+        *self.login_failures.lock() = failures;
+    }
+
     pub(crate) fn verdicts(&self) -> watch::Receiver<Verdicts> {
         self.verdicts.subscribe()
     }
@@ -161,16 +227,11 @@ impl Condition {
 
         let verdicts = self.verdicts.borrow().clone();
         let others = [
-            (verdicts.is_stuck(), STUCK),
-            (verdicts.is_unreachable, UNREACHABLE),
+            verdicts.stuck_thread(),
+            verdicts.is_unreachable.then_some(UNREACHABLE),
         ];
         disks
-            .chain(
-                others
-                    .into_iter()
-                    .filter(|(applies, _)| *applies)
-                    .map(|(_, text)| text.to_owned()),
-            )
+            .chain(others.into_iter().flatten().map(str::to_owned))
             .collect()
     }
 
@@ -266,6 +327,7 @@ impl Condition {
     }
 }
 
-pub(crate) const STUCK: &str = "a thread of this node hangs in a disk operation";
+pub(crate) const HUNG: &str = "a worker thread of this node has stopped serving its connections";
+const STUCK: &str = "a thread of this node hangs in a disk operation";
 pub(crate) const UNREACHABLE: &str =
     "this broker reaches the other brokers, but they do not reach it";

@@ -276,6 +276,9 @@ impl Connection {
 
     /// Does all that can be done now. Ready when the connection has ended, or can move to another worker.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<TaskThread, CloseReason>> {
+        if let TaskThread::Worker(worker) = self.seat.thread {
+            self.broker.condition().note_worker_activity(worker);
+        }
         self.try_poll(cx)?;
         if let Some(memory) = &mut self.memory {
             memory.watch(cx, &self.peer, self.last_read)?;

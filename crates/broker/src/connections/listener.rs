@@ -11,7 +11,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::connection_count::{TooManyConnections, descriptors_of_clients};
+use crate::connection_count::{TooManyConnections, connections_max};
 use crate::connections::reset::Resetter;
 use crate::connections::seat::{Client, Seat};
 use crate::connections::{connection, handshake};
@@ -119,7 +119,7 @@ pub(crate) async fn accept_all(
                     // This waits for a free place under the node's `max.connections`, and takes it.
                     broker
                         .connections()
-                        .place(|| connections_max(&broker))
+                        .place(|| connections_max(broker.environment(), &broker.config()))
                         .await;
                 }
                 let admitted = admit(&broker, accepted.peer, is_limited);
@@ -139,16 +139,6 @@ pub(crate) async fn accept_all(
             }
         }
     }
-}
-
-/// Returns `max.connections`. Unless it is set, clients get the descriptors that the logs and the node leave.
-fn connections_max(broker: &Broker) -> usize {
-    let environment = broker.environment();
-    let configured = broker.config().max_connections;
-    if configured != i32::MAX || !environment.executors.sockets_take_descriptors() {
-        return configured.max(0) as usize;
-    }
-    descriptors_of_clients(environment.disk.open_files_max())
 }
 
 /// Starts the task that serves an admitted connection. `number` counts the listener's connections, and spreads them

@@ -21,9 +21,7 @@ use super::offload::{self, Job};
 use super::publication::Answer;
 use super::replay::record_count;
 use crate::events::{Event, EventKind};
-
-/// A node whose step or replay has run for this many broker sessions is stuck.
-const STUCK_SESSIONS: i64 = 2;
+use crate::limits::STUCK_SESSIONS;
 
 /// The state of this node's controller.
 #[derive(Default)]

@@ -3,8 +3,10 @@
 use std::sync::atomic::{AtomicI16, Ordering};
 
 use klamm_controller::AwaitedLogs;
+use klamm_net::peer::PeerAddress;
 use klamm_quorum::role::Role;
 use klamm_quorum::{Leadership, Quorum};
+use klamm_text::endpoint::HostPort;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -40,8 +42,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) leader_id: i32,
     /// How many vote.
     pub(crate) voter_count: usize,
-    /// The hosts at which it would dial the other voters.
-    pub(crate) voter_hosts: Vec<String>,
+    /// The addresses at which it would dial the other voters.
+    pub(crate) other_voters: Vec<PeerAddress>,
     /// Its log end offset.
     pub(crate) end_offset: i64,
     /// Everything before it is committed, as far as it knows.
@@ -184,8 +186,9 @@ fn replica(quorum: &Quorum, outbound: &Outbound) -> ReplicaStatus {
         epoch: quorum.epoch(),
         leader_id: quorum.leader_id().unwrap_or(-1),
         voter_count: voters.len(),
-        voter_hosts: others
-            .filter_map(|id| Some(outbound.address(id, voters)?.host))
+        other_voters: others
+            .filter_map(|id| outbound.address(id, voters))
+            .map(|HostPort { host, port }| PeerAddress { host, port })
             .collect(),
         end_offset: quorum.log().end_offset,
         high_watermark: quorum.high_watermark(),

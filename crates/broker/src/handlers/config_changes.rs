@@ -14,6 +14,7 @@ use klamm_protocol::ErrorCode;
 use klamm_security::acl::Operation as Permitted;
 
 use crate::broker::Broker;
+use crate::handlers::dead_letter_access;
 use crate::handlers::describe_configs::dynamic_values;
 use crate::log_level;
 use crate::requests::{RequestContext, access};
@@ -88,6 +89,31 @@ pub(crate) fn part<R>(resources: Vec<R>, verdicts: Vec<Verdict>) -> (Vec<R>, Vec
     (left, answered)
 }
 
+/// Checks that the client may make these changes. Both the broker and the controller call it.
+pub(crate) fn authorize(
+    context: &RequestContext<'_>,
+    asked: &ResourceChanges<'_>,
+) -> Result<(), Refusal> {
+    let name = asked.resource_name;
+    access::check_config(context, Permitted::AlterConfigs, asked.resource_type, name)
+        .map_err(|error_code| (error_code, access::reason(error_code).to_owned()))?;
+    if ConfigResourceType::from_code(asked.resource_type) != ConfigResourceType::Group {
+        return Ok(());
+    }
+
+    let check = |setting: &str, value: Option<&str>| {
+        dead_letter_access::check(context, name, setting, value.unwrap_or_default())
+    };
+    match &asked.wanted {
+        RequestedChanges::Single(changes) => changes
+            .iter()
+            .try_for_each(|(setting, _, value)| check(setting, *value)),
+        RequestedChanges::Whole(settings) => settings
+            .iter()
+            .try_for_each(|(setting, value)| check(setting, *value)),
+    }
+}
+
 /// Returns a verdict for each resource. Sets the level of the log, unless the request only
 /// validates.
 pub(crate) fn judge(
@@ -110,11 +136,8 @@ pub(crate) fn judge(
             return Verdict::Done(Err((ErrorCode::INVALID_REQUEST, message)));
         }
 
-        let kind = asked.resource_type;
-        let name = asked.resource_name;
-        if let Err(error_code) = access::check_config(context, Permitted::AlterConfigs, kind, name)
-        {
-            return Verdict::Done(Err((error_code, access::reason(error_code).to_owned())));
+        if let Err(refusal) = authorize(context, asked) {
+            return Verdict::Done(Err(refusal));
         }
 
         let broker = context.broker;

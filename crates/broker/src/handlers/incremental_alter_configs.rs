@@ -6,11 +6,10 @@ use klamm_protocol::messages::incremental_alter_configs_response::{
     AlterConfigsResourceResponse, IncrementalAlterConfigsResponse,
 };
 use klamm_protocol::{ErrorCode, Reader};
-use klamm_security::acl::Operation;
 
 use crate::handlers::config_changes::{self, Answer, Order, RequestedChanges, ResourceChanges};
 use crate::handlers::forwarding;
-use crate::requests::{RequestContext, access};
+use crate::requests::RequestContext;
 use crate::response::HandlerResult;
 
 pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> HandlerResult {
@@ -18,16 +17,11 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
 
     let mut refused = Vec::new();
     for resource in std::mem::take(&mut request.resources) {
-        let resource_type = resource.resource_type;
-        let name = &*resource.resource_name;
-        match access::check_config(context, Operation::AlterConfigs, resource_type, name) {
+        match config_changes::authorize(context, &asked(&resource)) {
             Ok(()) => request.resources.push(resource),
-            Err(error_code) => refused.push(AlterConfigsResourceResponse {
-                error_code,
-                error_message: Some(access::reason(error_code).into()),
-                resource_type,
-                resource_name: name.to_owned().into(),
-            }),
+            Err((error_code, message)) => {
+                refused.push(answer(resource, (error_code, Some(message.into()))));
+            }
         }
     }
 

@@ -26,6 +26,7 @@ pub(crate) mod controller_registration;
 pub(crate) mod create_acls;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
+mod dead_letter_access;
 pub(crate) mod delegation_tokens;
 pub(crate) mod delete_acls;
 pub(crate) mod delete_groups;

@@ -66,7 +66,7 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
         family.sample(&[("quota", quota)], throttled_ms as f64 / 1000.0);
     }
 
-    let help = "When a listener's certificate expires, in seconds since 1970.";
+    let help = "When the first certificate of a listener's chain expires, in seconds since 1970.";
     let mut family = page.family("klamm_certificate_expiry_seconds", Kind::Gauge, help);
     for (listener, names) in metrics.security.transport().certificates() {
         family.sample(&[("listener", &listener)], names.expires_ms / 1000);

@@ -4,6 +4,7 @@
 use klamm_protocol::extensions::facts;
 use serde_json::{Value, json};
 
+use crate::dropped_lines::DroppedLines;
 use crate::limits::CONDITION_ENTRIES_MAX;
 use crate::metrics::Metrics;
 use crate::replicas::traffic::TrafficSample;
@@ -127,6 +128,7 @@ fn condition(metrics: &Metrics) -> Value {
     let certificates = metrics.security.transport().certificates().into_iter().map(|(listener, names)| {
         json!({ "listener": listener, "subject": names.subject, "expires_ms": names.expires_ms })
     });
+    let dropped = DroppedLines::total();
     json!({
         "at_ms": node.environment().clock.now_ms(),
         "troubles": troubles,
@@ -140,6 +142,12 @@ fn condition(metrics: &Metrics) -> Value {
         "losses": Value::from_iter(metrics.replicas().log_dirs().losses().into_iter().take(CONDITION_ENTRIES_MAX)),
         "uncleanable": uncleanable(metrics),
         "held_compactions": held_compactions(metrics),
+        "formats_itself": node.condition().formats_itself(),
+        "dropped_audit_records": dropped.audit,
+        "dropped_log_lines": dropped.other,
+        "connections_used": metrics.connections.limited(),
+        "connections_max": metrics.connections_max(),
+        "logins": super::logins::fact(metrics),
     })
 }
 

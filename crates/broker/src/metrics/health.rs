@@ -4,6 +4,7 @@ use klamm_log::LogDirectory;
 use klamm_metadata::MetadataImage;
 use klamm_metadata::cluster::BrokerRegistration;
 
+use crate::condition::{HUNG, WorkerHang};
 use crate::metrics::Metrics;
 
 /// Returns a line for each log directory that is offline.
@@ -20,6 +21,13 @@ fn offline(directory: &LogDirectory) -> Option<String> {
         "log directory {} is offline: {error}",
         directory.path().display()
     ))
+}
+
+/// Whether the node hangs in a way that only a restart ends. Overload, disk stalls and other nodes never cause that.
+pub(crate) fn needs_restart(metrics: &Metrics) -> bool {
+    let node = metrics.node();
+    node.condition().worker_hang() == Some(WorkerHang::WithHealthyDisks)
+        && node.config().klamm_step_down_enable
 }
 
 /// Returns why clients are better served elsewhere now; nothing if the broker is ready.
@@ -48,7 +56,9 @@ pub(crate) fn readiness_problems(metrics: &Metrics) -> Vec<String> {
         .is_closed()
         .then_some("the broker is sick"));
 
-    [place.or(cut_off).map(str::to_owned), loading]
+    let hang = metrics.node().condition().worker_hang().map(|_| HUNG);
+
+    [hang.or(place).or(cut_off).map(str::to_owned), loading]
         .into_iter()
         .flatten()
         .collect()

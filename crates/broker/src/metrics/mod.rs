@@ -24,6 +24,7 @@ mod health;
 mod http;
 mod lag;
 mod latency;
+mod logins;
 mod otlp;
 mod partitions;
 mod process;
@@ -46,7 +47,7 @@ use klamm_protocol::{ApiKey, ErrorCode};
 pub(crate) use clients::Pusher;
 pub(crate) use exposition::shortened;
 pub(crate) use facts::{FACTS, Fact};
-pub(crate) use health::readiness_problems;
+pub(crate) use health::{needs_restart, readiness_problems};
 pub use otlp::{Sampling, Telemetry};
 pub(crate) use server::serve;
 
@@ -82,6 +83,11 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
+    fn connections_max(&self) -> usize {
+        let node = self.node();
+        crate::connection_count::connections_max(node.environment(), &node.config())
+    }
+
     /// Returns counters for each of the node's threads, so that they do not get in each other's way.
     pub(crate) fn new(
         coordinators: Arc<Coordinators>,

@@ -12,6 +12,7 @@ use super::process::ProcessSample;
 use super::quorum;
 use super::shares::ShareSamples;
 use super::traffic;
+use crate::dropped_lines::DroppedLines;
 use crate::environment::Stopped;
 use crate::limits::METRICS_TOPICS_MAX;
 use crate::metrics::Metrics;
@@ -110,6 +111,12 @@ fn write_process(page: &mut Page, metrics: &Metrics) {
         started_seconds,
     );
     ProcessSample::take().write(page);
+
+    let help = "Log lines that were dropped because standard error was not being read.";
+    let mut family = page.family("klamm_log_lines_dropped_total", Kind::Counter, help);
+    let dropped = DroppedLines::total();
+    family.sample(&[("log", "audit")], dropped.audit);
+    family.sample(&[("log", "other")], dropped.other);
 }
 
 fn write_broker(page: &mut Page, metrics: &Metrics) {
@@ -127,6 +134,13 @@ fn write_broker(page: &mut Page, metrics: &Metrics) {
         help,
         connections.open(),
     );
+    let help = "Open connections that count against the limit.";
+    page.gauge("klamm_connections_used", help, connections.limited());
+    let help = "The limit at which new clients have to wait.";
+    page.gauge("klamm_connections_max", help, metrics.connections_max());
+    let help = "Other nodes that rejected this node's latest fresh login.";
+    let login_failures = metrics.node().condition().login_failures().len();
+    page.gauge("klamm_peer_login_failures", help, login_failures);
     let help = "Connections accepted.";
     page.counter(
         "kafka_server_socket_server_metrics_connection_creation_total",

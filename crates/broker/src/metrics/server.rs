@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use super::exposition::{CONTENT_TYPE, Page};
 use super::http::{self, Reply};
 use super::{health, scrape};
+use crate::condition::HUNG;
 use crate::environment::TaskThread;
 use crate::limits::{ACCEPT_RETRY_MS, METRICS_SCRAPES_MAX};
 use crate::metrics::Metrics;
@@ -97,6 +98,7 @@ async fn reply(metrics: Arc<Metrics>, path: String) -> Reply {
             },
             Err(stopped) => verdict(&[stopped.to_string()]),
         },
+        "/health" if health::needs_restart(&metrics) => verdict(&[HUNG.to_owned()]),
         "/health" => {
             let directories = metrics.replicas().log_dirs().directories().len();
             liveness(&health::offline_directories(&metrics), directories)

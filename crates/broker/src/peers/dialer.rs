@@ -68,6 +68,14 @@ impl Dialer {
         }
     }
 
+    /// Whether connections use TLS or SASL.
+    pub(crate) fn authenticates(&self) -> bool {
+        self.listener.as_ref().is_some_and(|listener| {
+            let security = listener.outgoing();
+            security.tls.is_some() || security.sasl.is_some()
+        })
+    }
+
     /// Opens a connection. `client_id` is how this node names itself.
     pub(crate) async fn dial(
         &self,

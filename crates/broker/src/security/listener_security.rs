@@ -9,7 +9,7 @@ use klamm_security::Principal;
 use klamm_security::sasl::Mechanism;
 use klamm_security::ssl_principal::{MappingError, PrincipalRules};
 
-use super::logins::Logins;
+use super::logins::{Logins, ScramUser};
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const KEY_STORE: &str = "ssl.keystore.location";
@@ -34,6 +34,8 @@ pub(crate) struct ListenerSecurity {
     pub(super) outgoing: LinkSecurity,
     /// The principal that other nodes see when this one connects; `None` if its settings do not tell.
     pub(super) own_principal: Option<Principal>,
+    /// The SCRAM credential with which this node logs in to others, if it uses one.
+    pub(super) own_scram_user: Option<ScramUser>,
     /// Why nodes with this listener's stores could not connect to each other.
     own_refusal: Option<SettingError>,
 }
@@ -180,6 +182,7 @@ impl ListenerSecurity {
             logins,
             outgoing,
             own_principal,
+            own_scram_user: ScramUser::of(&own).filter(|_| protocol.has_sasl()),
             own_refusal,
         })
     }

@@ -22,6 +22,26 @@ const ENABLED: &str = "sasl.enabled.mechanisms";
 const GROUPS_CLAIM: &str = "klamm.sasl.oauthbearer.groups.claim.name";
 const HANDLER: &str = "sasl.server.callback.handler.class";
 
+/// Identifies a SCRAM credential.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ScramUser {
+    pub(crate) name: String,
+    pub(crate) mechanism: &'static str,
+}
+
+impl ScramUser {
+    /// Returns the credential that a node with these settings logs in with, if it uses SCRAM.
+    pub(super) fn of(own: &SecuritySettings) -> Option<Self> {
+        let mechanism @ Mechanism::Scram(_) = own.get("sasl.mechanism")?.parse().ok()? else {
+            return None;
+        };
+        Some(Self {
+            name: login_module(own).ok()?.option("username")?.to_owned(),
+            mechanism: mechanism.name(),
+        })
+    }
+}
+
 /// The default has no mechanism.
 #[derive(Default)]
 pub(crate) struct Logins {

@@ -149,6 +149,13 @@ impl Security {
             .is_some_and(|security| security.own_principal.as_ref() == Some(principal))
     }
 
+    /// Returns the principal that other brokers see when this one connects, unless it is exempt from ACLs.
+    pub(crate) fn restricted_broker_principal(&self) -> Option<Principal> {
+        let listener = self.listener(self.node().inter_broker_listener())?;
+        let principal = listener.own_principal.clone()?;
+        (!self.authorizer()?.is_super_user(&principal)).then_some(principal)
+    }
+
     /// Makes authorizer and quotas follow the metadata. Only the task that applies images calls it.
     pub(crate) fn follow(&self, image: &Arc<MetadataImage>) {
         let before = self.followed.swap(image.clone());

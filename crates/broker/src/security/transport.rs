@@ -5,7 +5,7 @@
 //! refused change is tried again and again, since time alone can make a certificate valid. Open connections are
 //! not touched.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -24,6 +24,7 @@ use tokio::sync::{Notify, watch};
 
 use super::Security;
 use super::listener_security::{ListenerSecurity, ListenerSecurityError, ListenerUse};
+use super::logins::ScramUser;
 use crate::environment::{Stopped, TaskThread};
 use crate::events::{Event, EventKind};
 use crate::limits::STORE_CHECK_MS;
@@ -137,11 +138,19 @@ impl Transport {
         settings.map_err(|error| listener.error(error).to_string())
     }
 
-    /// Returns the TLS listeners, each with the certificate that it shows.
+    /// Returns the SCRAM credentials with which this node logs in to others.
+    pub(crate) fn own_scram_users(&self) -> BTreeSet<ScramUser> {
+        let dialled = self.secured().filter(|found| found.listener.dials);
+        dialled
+            .filter_map(|found| found.current.load().own_scram_user.clone())
+            .collect()
+    }
+
+    /// Returns the TLS listeners, each with the certificate of its chain that expires first.
     pub(crate) fn certificates(&self) -> Vec<(String, CertificateNames)> {
         let names = |secured: &Reloadable| {
             let current = secured.current.load();
-            Some(current.tls.as_ref()?.acceptor.names().clone())
+            Some(current.tls.as_ref()?.acceptor.first_to_expire().clone())
         };
         self.secured()
             .filter_map(|secured| Some((secured.listener.name.clone(), names(&secured)?)))

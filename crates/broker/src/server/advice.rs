@@ -67,7 +67,11 @@ fn for_directory(disk: &dyn Disk, node: &NodeConfig, error: &DirectoryError) -> 
             "Name the other controllers in controller.quorum.bootstrap.servers. If none is left, run `klamm quorum recover`"
                 .to_owned()
         }
-        DirectoryError::Unformatted { .. } | DirectoryError::OnlyVoterDamaged { .. } => return None,
+        DirectoryError::Unformatted { .. } => {
+            "Check that its volume is mounted. If the node or its disk is new, run `klamm format` with the cluster's id".to_owned()
+        }
+        DirectoryError::OtherCluster { .. } => "Mount the right volume, or correct klamm.cluster.id".to_owned(),
+        DirectoryError::OnlyVoterDamaged { .. } => return None,
     })
 }
 

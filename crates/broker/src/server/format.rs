@@ -113,6 +113,9 @@ pub enum FormatError {
     /// The cluster has no id.
     #[error("the cluster id is empty")]
     ClusterId,
+    /// The settings specify another cluster.
+    #[error("the cluster id differs from klamm.cluster.id, which is {0}")]
+    UnexpectedCluster(String),
     /// The settings name the voters, and so do the options.
     #[error(
         "controller.quorum.voters is set: remove it, and set controller.quorum.bootstrap.servers, to have the voters in the metadata log"
@@ -220,6 +223,11 @@ pub fn format_with_users(
 ) -> Result<Vec<FormattedDirectory>, FormatError> {
     if options.cluster_id.trim().is_empty() {
         return Err(FormatError::ClusterId);
+    }
+    if let Some(expected) = &node.expected_cluster_id
+        && *expected != options.cluster_id
+    {
+        return Err(FormatError::UnexpectedCluster(expected.clone()));
     }
     let version = metadata_version(options)?;
     let quorum_level = kraft_version(node, options)?;

@@ -238,32 +238,53 @@ pub(crate) fn stands_alone(node: &NodeConfig, ports: &BTreeMap<String, u16>) -> 
     node.roles.broker && node.roles.controller && !names_others(node, ports)
 }
 
+/// Whose address a bootstrap server is, as far as the settings tell.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ServerOwner {
+    ThisNode,
+    /// It has the port of a listener without a host.
+    Ambiguous,
+    AnotherNode,
+}
+
 /// Counts the bootstrap servers that are not this node, and those that may be. A listener without a host may
 /// be any one server with its port, and never several.
 fn other_servers(node: &NodeConfig, ports: &BTreeMap<String, u16>) -> (usize, usize) {
+    let servers = node.bootstrap_servers.iter();
+    let foreign = servers.filter(|server| owner(server, node, ports) == ServerOwner::AnotherNode);
+    (foreign.count(), ambiguous_servers(node, ports).len())
+}
+
+/// Returns the hosts of the bootstrap servers that may or may not be this node.
+pub(super) fn ambiguous_servers<'n>(
+    node: &'n NodeConfig,
+    ports: &BTreeMap<String, u16>,
+) -> Vec<&'n str> {
+    node.bootstrap_servers
+        .iter()
+        .filter(|server| owner(server, node, ports) == ServerOwner::Ambiguous)
+        .map(|server| server.host.as_str())
+        .collect()
+}
+
+fn owner(server: &HostPort, node: &NodeConfig, ports: &BTreeMap<String, u16>) -> ServerOwner {
+    let HostPort { host, port } = server;
+    let listeners = node
+        .controller_listeners
+        .iter()
+        .chain(&node.advertised_controller_listeners);
+    let listeners =
+        listeners.filter(|listener| listener.port == *port || port_of(listener, ports) == *port);
+    let hosts: Vec<_> = listeners.map(|listener| listener.host.as_deref()).collect();
+
     let is_loopback = |host: &str| matches!(host, "localhost" | "127.0.0.1" | "::1");
-    let mut foreign = 0;
-    let mut doubtful = 0;
-
-    for HostPort { host, port } in &node.bootstrap_servers {
-        let listeners = node
-            .controller_listeners
-            .iter()
-            .chain(&node.advertised_controller_listeners);
-        let listeners = listeners
-            .filter(|listener| listener.port == *port || port_of(listener, ports) == *port);
-        let hosts: Vec<_> = listeners.map(|listener| listener.host.as_deref()).collect();
-
-        let is_same = |own: &Option<&str>| {
-            *own == Some(host) || is_loopback(host) && own.is_none_or(is_loopback)
-        };
-        match (hosts.iter().any(is_same), hosts.contains(&None)) {
-            (true, _) => {}
-            (false, true) => doubtful += 1,
-            (false, false) => foreign += 1,
-        }
+    let is_same =
+        |own: &Option<&str>| *own == Some(host) || is_loopback(host) && own.is_none_or(is_loopback);
+    match (hosts.iter().any(is_same), hosts.contains(&None)) {
+        (true, _) => ServerOwner::ThisNode,
+        (false, true) => ServerOwner::Ambiguous,
+        (false, false) => ServerOwner::AnotherNode,
     }
-    (foreign, doubtful)
 }
 
 fn quorum_config(

@@ -49,6 +49,7 @@ pub(crate) mod progress;
 pub(crate) mod recovery;
 pub(crate) mod registration;
 mod running;
+pub(crate) mod self_formatting;
 mod sockets;
 pub(crate) mod storage;
 mod watch;
@@ -164,17 +165,28 @@ pub async fn start_with_progress(
     let sockets = sockets::open(&environment, &node, &config).await?;
     let metrics_socket = sockets::open_metrics(&environment, &node, &config).await?;
 
+    let ports = sockets::ports(&sockets);
+    let obstacle =
+        self_formatting::find_obstacle(&*environment.network, &node, &config, &ports).await;
+    let formats_itself = obstacle.is_none();
+
     // Loading the logs waits for the disk, so a helper thread does it. An error gets advice for the operator.
     let opened = {
         let opening = environment.clone();
         let node = node.clone();
         let layers = layers.clone();
         let config = config.clone();
-        let ports = sockets::ports(&sockets);
         let progress = progress.clone();
         let open = move || {
-            storage::open(&opening, &node, (&layers, &config), &ports, &progress)
-                .map_err(|error| advice::add(&*opening.disk, &node, error))
+            storage::open(
+                &opening,
+                &node,
+                (&layers, &config),
+                &ports,
+                obstacle,
+                &progress,
+            )
+            .map_err(|error| advice::add(&*opening.disk, &node, error))
         };
         environment.blocking(open).await??
     };
@@ -188,6 +200,7 @@ pub async fn start_with_progress(
         sockets,
         metrics_socket,
         opened,
+        formats_itself,
     }
     .finish(tier, &progress)
     .await
@@ -203,6 +216,8 @@ struct StartupState {
     sockets: Vec<Socket>,
     metrics_socket: Option<Box<dyn klamm_net::Listener>>,
     opened: Storage,
+    /// Whether the node would create a new cluster on empty directories.
+    formats_itself: bool,
 }
 
 impl StartupState {
@@ -221,6 +236,7 @@ impl StartupState {
             sockets,
             metrics_socket,
             opened,
+            formats_itself,
         } = self;
         let shared = Arc::new(Node::new(
             environment.clone(),
@@ -229,6 +245,7 @@ impl StartupState {
             layers.clone(),
             config,
         ));
+        shared.condition().set_formats_itself(formats_itself);
         // Nodes log in to each other before any metadata is published, so the first SCRAM credentials come from disk.
         let metadata_start::Metadata {
             image,

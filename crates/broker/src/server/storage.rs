@@ -29,6 +29,7 @@ use crate::limits::{LOAD_THREADS_MAX, OPEN_FILES_MAX};
 use crate::replicas::partition::PartitionSettings;
 use crate::server::metadata_repair::MetadataLogOpener;
 use crate::server::progress::StartProgress;
+use crate::server::self_formatting::FormatObstacle;
 use crate::server::{StartError, metadata_start};
 
 /// Why this node may not start on its log directories.
@@ -80,11 +81,23 @@ pub enum DirectoryError {
         /// The end offset of the usable records.
         end_offset: i64,
     },
-    /// A new node of a cluster of several has to be told which cluster that is.
-    #[error("log directory {} is not formatted: a node of a cluster of several is formatted with the cluster's id first (klamm format)", path.display())]
+    /// The directories are empty, and this node may not create a new cluster.
+    #[error("log directory {} is not formatted, and this node does not format it because {obstacle}", path.display())]
     Unformatted {
         /// The metadata directory.
         path: PathBuf,
+        /// The sign that the node belongs to an existing cluster.
+        obstacle: FormatObstacle,
+    },
+    /// The directories belong to a cluster other than the one in the settings.
+    #[error("log directory {} belongs to cluster {found}, but klamm.cluster.id is {expected}", path.display())]
+    OtherCluster {
+        /// The metadata directory.
+        path: PathBuf,
+        /// The cluster in its `meta.properties`.
+        found: String,
+        /// The cluster of the settings.
+        expected: String,
     },
     /// The metadata log does not have this node as a voter.
     #[error("{}: node {node_id} with directory id {directory_id} is not a voter of the metadata quorum", path.display())]
@@ -110,12 +123,13 @@ pub(crate) struct Storage {
 }
 
 /// Opens the directories and everything in them. `ports` has the ports that the listeners really have, by
-/// name.
+/// name. Empty directories are formatted for a new cluster, unless there is an `obstacle`.
 pub(crate) fn open(
     environment: &Environment,
     node: &NodeConfig,
     (layers, config): (&Layers, &BrokerConfig),
     ports: &BTreeMap<String, u16>,
+    obstacle: Option<FormatObstacle>,
     progress: &StartProgress,
 ) -> Result<Storage, StartError> {
     let now_ms = environment.clock.now_ms();
@@ -152,7 +166,7 @@ pub(crate) fn open(
         &dirs,
         of_metadata,
         &metadata_dir,
-        ports,
+        obstacle,
         progress,
     )?;
     // This formats only the directories that have no id yet, such as a new disk.
@@ -271,7 +285,7 @@ fn identify(
     dirs: &LogDirs,
     of_metadata: &LogDirs,
     metadata_dir: &LogDirectory,
-    ports: &BTreeMap<String, u16>,
+    obstacle: Option<FormatObstacle>,
     progress: &StartProgress,
 ) -> Result<Identity, StartError> {
     let disk = &*environment.disk;
@@ -290,18 +304,25 @@ fn identify(
     progress.begin_loading(found.iter().map(|found| found.folders.len()).sum());
     let has_partitions = found.iter().any(|found| !found.folders.is_empty());
     if let Some(meta) = metadata_dir.meta() {
+        if let Some(expected) = node.expected_cluster_id.clone()
+            && expected != meta.cluster_id
+        {
+            return Err(DirectoryError::OtherCluster {
+                path: metadata_dir.path().to_owned(),
+                found: meta.cluster_id,
+                expected,
+            }
+            .into());
+        }
         return Ok(Identity {
             cluster_id: meta.cluster_id,
             has_partitions,
         });
     }
 
-    // Each node of a cluster of several would begin a cluster of its own.
-    if !metadata_start::stands_alone(node, ports) {
-        return Err(DirectoryError::Unformatted {
-            path: metadata_dir.path().to_owned(),
-        }
-        .into());
+    if let Some(obstacle) = obstacle {
+        let path = metadata_dir.path().to_owned();
+        return Err(DirectoryError::Unformatted { path, obstacle }.into());
     }
 
     let cluster_id = random_uuid(environment).to_string();

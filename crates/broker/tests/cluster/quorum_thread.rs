@@ -1,4 +1,4 @@
-//! Busy threads do not hold up the quorum or the heartbeats, but a node whose control thread is stuck is replaced.
+//! Busy threads do not hold up the quorum or the heartbeats, but a node whose control thread or worker is stuck is replaced.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -69,4 +69,22 @@ fn a_node_whose_control_thread_is_stuck_is_deposed_and_fenced_until_it_recovers(
     until("the broker is unfenced", || {
         cluster.alive(other).contains(&stuck)
     });
+}
+
+#[test]
+fn a_broker_whose_worker_hangs_is_fenced_until_it_recovers() {
+    let settings = [
+        "broker.heartbeat.interval.ms=200",
+        "broker.session.timeout.ms=3000",
+    ];
+    let cluster = Cluster::started_with(&[Role::Both; 3], &settings);
+    for id in 1..=3 {
+        until("all brokers are alive", || cluster.alive(id) == [1, 2, 3]);
+    }
+
+    let blocked = cluster.node(3).block(TaskThread::Worker(0));
+    until("the broker is fenced", || !cluster.alive(1).contains(&3));
+
+    drop(blocked);
+    until("the broker is unfenced", || cluster.alive(1).contains(&3));
 }

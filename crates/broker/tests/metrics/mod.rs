@@ -5,7 +5,9 @@ mod network;
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
+use klamm_broker::environment::TaskThread;
 use klamm_harness::in_process::{Node, requests};
 use klamm_log::disk::simulated::{Fault, Operation, SimulatedDisk};
 use klamm_net::{Outbound, Stream};
@@ -26,12 +28,17 @@ const HTTP_PORT: u16 = 9404;
 
 /// Starts a node whose sockets are pipes in memory.
 fn start() -> Node {
+    start_with(&[])
+}
+
+fn start_with(more_settings: &[&str]) -> Node {
     let settings = [
         "log.dirs=/data",
         &format!("listeners=PLAINTEXT://127.0.0.1:{KAFKA_PORT},CONTROLLER://127.0.0.1:9093"),
         &format!("klamm.metrics.listener=127.0.0.1:{HTTP_PORT}"),
     ];
     let mut node = Node::on_disk(&SimulatedDisk::seeded(1), &settings);
+    node.set(more_settings);
     node.network = Arc::new(MemoryNetwork::default());
     node.started()
 }
@@ -241,6 +248,32 @@ async fn all_families_are_documented() {
         );
     }
     node.stop();
+}
+
+#[tokio::test]
+async fn a_hung_worker_fails_readiness_but_does_not_restart_a_single_node() {
+    let node = start_with(&[
+        "broker.heartbeat.interval.ms=200",
+        "broker.session.timeout.ms=2000",
+    ]);
+    let wait_for_readiness = async |status: &str| {
+        let wait = async {
+            while !get(&node, "/ready").await.status.contains(status) {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        let patience = Duration::from_secs(120);
+        tokio::time::timeout(patience, wait).await.unwrap();
+    };
+
+    let blocked = node.block(TaskThread::Worker(0));
+    wait_for_readiness("503").await;
+    assert!(get(&node, "/in-sync").await.body.contains("worker thread"));
+    // A single node does not measure its disks, so the cause may be a disk stall.
+    assert_eq!(get(&node, "/health").await.status, "HTTP/1.1 200 OK");
+
+    drop(blocked);
+    wait_for_readiness("200").await;
 }
 
 #[tokio::test]

@@ -114,7 +114,7 @@ fn run_in_strimzi() -> Result<(), Failure> {
     let stop = Box::pin(crate::signals::asked_to_stop_or(None));
     let ready = Box::new(move |server: &klamm_broker::Server| start::tell_ready(server, began));
     Ok(klamm_node::strimzi::run(
-        crate::logging::level(),
+        crate::logging::for_node(),
         stop,
         ready,
     )?)

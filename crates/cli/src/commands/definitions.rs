@@ -102,6 +102,10 @@ pub(crate) struct Apply {
     #[arg(long, conflicts_with = "protect_records")]
     allow_data_loss: bool,
 
+    /// Prune ACLs even if the brokers need them
+    #[arg(long)]
+    force: bool,
+
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -302,6 +306,9 @@ impl Apply {
             changes.protect_records("leave out --protect-records, and add --allow-data-loss");
         } else if wanted.file.protects_records && !self.allow_data_loss {
             changes.protect_records("add --allow-data-loss");
+        }
+        if !self.force {
+            changes.protect_brokers(&admin).await?;
         }
 
         let mut output = Output::stdout();

@@ -388,7 +388,7 @@ pub(crate) fn run_node(
     let Some(port) = port else {
         return start::run_node(loaded, stop, ready);
     };
-    let level = logging::level();
+    let level = logging::for_node();
     Ok(run_with_faults(
         loaded,
         level,

@@ -99,17 +99,18 @@ impl Format {
             ..Options::default()
         };
         let loaded = load(&options).map_err(all_problems)?;
-        let options = self.options();
+        let options = self.options(loaded.node.expected_cluster_id.clone());
         let users = initial_users(&self.add_scram)?;
         let formatted = process::format(&loaded.node, &options, &users)?;
         self.print(&options.cluster_id, &formatted)
     }
 
-    fn options(&self) -> FormatOptions {
+    fn options(&self, expected_cluster_id: Option<String>) -> FormatOptions {
         FormatOptions {
             cluster_id: self
                 .cluster_id
                 .clone()
+                .or(expected_cluster_id)
                 .unwrap_or_else(|| random_uuid().to_string()),
             controllers: self.controllers(),
             release_version: self.release_version.clone(),

@@ -90,7 +90,7 @@ pub(crate) fn run_node(
 ) -> Result<(), Failure> {
     Ok(process::run(
         loaded,
-        logging::level(),
+        logging::for_node(),
         Box::pin(stop),
         Box::new(ready),
     )?)

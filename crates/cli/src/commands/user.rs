@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use klamm_broker::environment::{Random, SystemRandom};
 use klamm_client::{Admin, ScramCredentialInfo, ScramMechanism};
+use klamm_operations::logins::BrokerLogins;
 use klamm_security::sasl::scram::ITERATIONS_MIN;
 use klamm_text::encoding::{TextReader, read_file};
 use serde_json::json;
@@ -112,6 +113,10 @@ pub(crate) struct Delete {
     #[arg(long, value_parser = mechanism)]
     mechanism: Option<ScramMechanism>,
 
+    /// Delete it even if the brokers log in to each other with it
+    #[arg(long)]
+    force: bool,
+
     #[command(flatten)]
     caution: Caution,
 
@@ -210,6 +215,15 @@ impl Delete {
             return Err(Failure::new(format!(
                 "user {name} has no password to delete; klamm user list shows the users"
             )));
+        }
+
+        if !self.force {
+            let logins = BrokerLogins::read(&admin).await?;
+            if let Some(reason) = logins.dependence_on_user(name, &mechanisms) {
+                return Err(Failure::new(format!(
+                    "{reason}; switch the nodes to another user first, or add --force"
+                )));
+            }
         }
 
         self.caution

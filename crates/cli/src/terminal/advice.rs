@@ -5,6 +5,7 @@ use klamm_operations::Error;
 use klamm_protocol::ErrorCode;
 
 use crate::terminal::failure::Failure;
+use crate::terminal::rights;
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
@@ -102,6 +103,9 @@ pub(crate) fn explain(refusal: &Refusal) -> String {
             "{refusal}; groups need the topic __consumer_offsets, and that as many brokers as \
              offsets.topic.replication.factor in the brokers' files says, which is 3 if they do not set it"
         ),
+        (None, _) if refusal.message.as_deref().is_some_and(rights::is_named) => {
+            refusal.to_string()
+        }
         (
             None,
             ErrorCode::TOPIC_AUTHORIZATION_FAILED

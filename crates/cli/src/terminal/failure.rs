@@ -1,8 +1,9 @@
 //! The failure of a command: one line for the user, and an exit code for a script.
 
 use std::fmt::{self, Display};
-use std::io::{self, Write};
+use std::io;
 
+use crate::logging;
 use crate::terminal::printable::printable_lines;
 use crate::terminal::{advice, rights};
 
@@ -71,12 +72,10 @@ impl Display for Failure {
     }
 }
 
-/// Prints a line on standard error. A failure to write it is ignored, because it cannot be reported
-/// anywhere.
+/// Prints a line on standard error.
 pub(crate) fn note(text: &str) {
     let text = advice::for_other_protocol(text).unwrap_or_else(|| rights::named_in(text));
-    // Standard error has no buffer, and a container's log mixes other output between the pieces of a line.
-    let _ = io::stderr().write_all(format!("klamm: {}\n", printable_lines(&text)).as_bytes());
+    logging::write_notice(&printable_lines(&text));
 }
 
 /// Adds what was being done to an error, as `what: error`.

@@ -20,8 +20,13 @@ pub(crate) fn named_in(line: &str) -> String {
     line.to_owned() + &clause(RUNNING.get().copied(), line)
 }
 
+/// Whether a broker's message already names the missing right, because it depends on a value and not on the command.
+pub(super) fn is_named(message: &str) -> bool {
+    message.contains(" requires WRITE on ")
+}
+
 fn clause(row: Option<&Row>, line: &str) -> String {
-    if !line.contains("_AUTHORIZATION_FAILED") {
+    if !line.contains("_AUTHORIZATION_FAILED") || is_named(line) {
         return String::new();
     }
 

@@ -25,6 +25,8 @@ settings! { pub(super) KLAMM:
         "Time for which a broker may be away before the balancer rebuilds its replicas on others; -1 never does.";
     long "klamm.balance.throttle.bytes.per.second" = "52428800", at_least(1024), cluster_wide, done:
         "Rate at which each broker may send, and receive, the replicas that the balancer moves.";
+    string "klamm.cluster.id" = "", any, read_only, done:
+        "The id of the cluster that this node belongs to. If it is set, the node never formats its own directories, and does not start on those of another cluster.";
     string "klamm.console.listener" = "", any, read_only, done:
         "Address, as `host:port` or `https://host:port`, where the web console is served; empty runs none.";
     string "klamm.console.broker.listener.name" = "", any, read_only, done:

@@ -8,6 +8,7 @@ use klamm_client::{
     Acl, AclFilter, AclOperation, AclResourceType, AdminError, ErrorCode, PatternType, Permission,
     Principal,
 };
+use klamm_operations::logins::acl_lockout;
 use maud::{Markup, html};
 
 use super::done;
@@ -81,6 +82,9 @@ pub(super) async fn change(visit: &Visit) -> Result<String> {
         let acl = read(|name| removed.get(name))?;
         visit.record("remove", sentence(&acl));
         let filter = AclFilter::from(&acl);
+        if let Some(reason) = acl_lockout(admin, &[acl], /* added */ &[]).await? {
+            return Err(Problem::invalid(format!("Nothing was removed: {reason}.")));
+        }
         if only(admin.delete_acls(&[filter]).await?)?.is_empty() {
             return Err(Problem::missing("The cluster has no such ACL."));
         }

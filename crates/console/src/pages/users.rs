@@ -1,6 +1,7 @@
 //! SCRAM users. A password never comes back in a page.
 
 use klamm_client::{ScramCredentialInfo, ScramMechanism};
+use klamm_operations::logins::BrokerLogins;
 use maud::{Markup, html};
 
 use super::done;
@@ -71,10 +72,13 @@ pub(super) async fn change(visit: &Visit) -> Result<String> {
     let admin = &visit.cluster.admin;
     let fields = &visit.fields;
     if let Some(deleted) = form::read_exact(fields, "delete") {
-        visit.record("delete", deleted.get("user"));
-        admin
-            .delete_user_scram_credential(deleted.get("user"), mechanism(&deleted)?)
-            .await?;
+        let (user, mechanism) = (deleted.get("user"), mechanism(&deleted)?);
+        visit.record("delete", user);
+        let logins = BrokerLogins::read(admin).await?;
+        if let Some(reason) = logins.dependence_on_user(user, &[mechanism]) {
+            return Err(Problem::invalid(format!("Nothing was deleted: {reason}.")));
+        }
+        admin.delete_user_scram_credential(user, mechanism).await?;
     } else {
         fields.required("password")?;
         let info = ScramCredentialInfo {

@@ -29,3 +29,18 @@ fn idle_connections_beyond_the_soft_limit_of_open_files_take_nothing_offline() {
     drop(idle);
     assert_eq!(broker.stop(), "");
 }
+
+#[test]
+fn the_doctor_reports_a_node_that_is_close_to_its_connection_limit() {
+    let data = tempfile::tempdir().unwrap();
+    let data = data.path().to_str().unwrap();
+    let broker = Broker::start_with(&["--data", data, "--set", "max.connections=100"]);
+    let is_reported = || broker.klamm(&["doctor"]).out.contains("[connection-limit]");
+    assert!(!is_reported());
+
+    let _sockets = lock_many_sockets();
+    let _idle: Vec<TcpStream> = (0..91)
+        .map(|_| TcpStream::connect(&broker.address).unwrap())
+        .collect();
+    assert!(is_reported());
+}

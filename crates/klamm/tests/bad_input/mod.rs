@@ -8,6 +8,7 @@ mod copies;
 mod damaged_metadata;
 mod damaged_partition;
 mod descriptors;
+mod empty_volume;
 mod folder;
 mod full_disk;
 mod lost_quorum;

@@ -259,3 +259,42 @@ fn describing_all_topics_omits_those_that_the_user_may_not_describe() {
     let cursor = anonymous.ask(&request, 0).next_cursor.unwrap();
     assert_eq!(&*cursor.topic_name, "visits");
 }
+
+#[test]
+fn choosing_a_dead_letter_topic_requires_write_on_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let broker = Broker::start_with(&[
+        "--data",
+        data.to_str().unwrap(),
+        "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--set=allow.everyone.if.no.acl.found=true",
+    ]);
+    let choose = |group: &str, topic: &str| {
+        let setting = format!("errors.deadletterqueue.topic.name={topic}");
+        broker.klamm(&["config", "set", "--group", group, &setting])
+    };
+    assert_eq!(choose("earlier", "dlq.pay").code, 0);
+
+    // With this ACL, the topic is closed to everyone else.
+    broker.out(&[
+        "acl",
+        "add",
+        "--allow",
+        "pay",
+        "--operation",
+        "all",
+        "--topic",
+        "dlq.pay",
+    ]);
+    until("the ACL applies", || {
+        choose("probe", "dlq.other").code == 0 && choose("probe", "dlq.pay").code == 1
+    });
+    let refused = choose("shop", "dlq.pay");
+    assert_eq!(refused.code, 1);
+    let reason = "requires WRITE on the topic that it names\n";
+    assert!(refused.err.ends_with(reason), "{}", refused.err);
+
+    assert_eq!(choose("shop", "dlq.shop").code, 0);
+    assert_eq!(choose("earlier", "dlq.pay").code, 0);
+}

@@ -1,6 +1,8 @@
 //! The way through docs/guides/connect/connect.md: a worker, and the commands that manage its connectors.
 
 use std::fs;
+use std::io::{self, Write};
+use std::net::TcpStream;
 
 use klamm_harness::process::Server;
 use klamm_harness::waiting::until;
@@ -37,6 +39,13 @@ impl Worker {
             .output()
             .unwrap()
             .into()
+    }
+
+    fn metrics(&self) -> String {
+        let address = self.url.trim_start_matches("http://");
+        let mut socket = TcpStream::connect(address).unwrap();
+        write!(socket, "GET /metrics HTTP/1.0\r\nhost: {address}\r\n\r\n").unwrap();
+        io::read_to_string(socket).unwrap()
     }
 
     #[track_caller]
@@ -87,6 +96,11 @@ fn connectors_are_run_from_files_and_managed_by_commands() {
     );
     assert_eq!(worker.ask(&create).out, "created connector c\n");
     worker.wait_for("list", "Couldn't find or create file");
+    until("the doctor and the metrics show the failure", || {
+        let failed_count = r#"kafka_connect_worker_connector_failed_task_count{connector="c"} 1"#;
+        broker.klamm(&["doctor"]).out.contains("[connector-failed]")
+            && worker.metrics().contains(failed_count)
+    });
     worker.wait_for(&format!("edit c --set file={}", path("out")), "changed");
     worker.wait_for("offsets c", r#"{"kafka_offset":2}"#);
     assert!(worker.ask("offsets c --reset").err.contains("STOPPED"));

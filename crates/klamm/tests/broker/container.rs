@@ -248,3 +248,25 @@ fn systemd_hears_of_readiness_and_of_the_stop() {
     broker.stop();
     assert_eq!(heard(), "STOPPING=1");
 }
+
+#[test]
+fn a_running_node_feeds_the_watchdog_of_systemd() {
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("notify");
+    let systemd = UnixDatagram::bind(&socket).unwrap();
+    systemd
+        .set_read_timeout(Some(Duration::from_secs(60)))
+        .unwrap();
+    let data = folder.path().join("data");
+    let mut node = command(&["start", "--listen", "127.0.0.1:0", "--data"]);
+    node.arg(data)
+        .env("NOTIFY_SOCKET", socket)
+        .env("WATCHDOG_USEC", "100000");
+    let (_broker, _) = start(node);
+
+    for expected in ["READY=1", "WATCHDOG=1", "WATCHDOG=1"] {
+        let mut bytes = [0; 64];
+        let count = systemd.recv(&mut bytes).unwrap();
+        assert_eq!(String::from_utf8_lossy(&bytes[..count]), expected);
+    }
+}

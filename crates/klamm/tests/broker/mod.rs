@@ -14,6 +14,7 @@ mod faults;
 mod features;
 mod groups;
 mod kafka_tools;
+mod logging;
 pub(crate) mod manual;
 mod migrate;
 mod mirror;

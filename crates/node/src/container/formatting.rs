@@ -45,8 +45,14 @@ pub(super) fn format_if_new(plan: &Plan, node: &NodeConfig) -> Result<(), Error>
 
     let controllers = controllers(plan, node);
     let is_only_voter = controllers == InitialControllers::Standalone || node.voters.len() == 1;
-    let cluster_id = match given_id(plan) {
-        Some((_, id)) => id.to_owned(),
+    // The only voter would recreate the expected cluster without its data, so the start reports the empty volume.
+    if is_only_voter && node.roles.controller && node.expected_cluster_id.is_some() {
+        return Ok(());
+    }
+
+    let given_id = given_id(plan).map(|(_, id)| id);
+    let cluster_id = match given_id.or(node.expected_cluster_id.as_deref()) {
+        Some(id) => id.to_owned(),
         // A broker whose variables ask for ZooKeeper runs alone. Several of those must not share an id, or they would
         // pass for one cluster.
         None if plan.is_image && !plan.is_bitnami && !plan.replaces_zookeeper => {

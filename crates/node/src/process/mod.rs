@@ -4,6 +4,7 @@ mod environment;
 pub(crate) mod keytab;
 mod opentelemetry;
 pub mod supervisor;
+mod watchdog;
 
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -122,6 +123,7 @@ async fn serve(
         // The socket exists before the node says that it is ready, so the first health check after that passes.
         let _ = health_opened.send(HealthSocket::open());
         ready(server);
+        watchdog::start(server.observer());
     });
 
     let mut node = tokio::select! {

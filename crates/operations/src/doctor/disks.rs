@@ -10,7 +10,10 @@ use klamm_client::LogDir;
 use klamm_client::schedule::INBOX_SUFFIX;
 
 use super::Severity::{Critical, Warning};
-use super::{Finding, Patient, Report, growth, log_directories, relay, tier, topic_option};
+use super::{
+    Finding, Patient, Report, connections, growth, log_directories, node_setup, relay, tier,
+    topic_option,
+};
 use crate::nodes::{self, Answers, Certificate, Condition, Disk};
 use crate::time::{format_time, now_ms, shown_duration};
 use crate::units::shown_bytes;
@@ -124,7 +127,21 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         report
             .findings
             .extend(judge_listeners(*id, &condition.listener_troubles));
-        report.findings.extend(tier::judge(*id, condition));
+        let checks = [
+            tier::judge,
+            connections::judge_limit,
+            connections::judge_logins,
+            node_setup::judge_log,
+        ];
+        report
+            .findings
+            .extend(checks.iter().filter_map(|check| check(*id, condition)));
+        if patient.picture.nodes().len() > 1 {
+            let cluster_id = &patient.picture.cluster.cluster_id;
+            report
+                .findings
+                .extend(node_setup::judge_formatting(*id, condition, cluster_id));
+        }
         report
             .findings
             .extend(growth::judge_uncleanable(*id, &condition.uncleanable));

@@ -6,12 +6,14 @@
 //!
 //! Futures are boxed and their functions not inlined, so that calling crates do not compile them again.
 
-mod capture;
+mod connections;
+mod connectors;
 mod copies;
 mod disks;
 mod groups;
 mod growth;
 mod internal_topics;
+mod node_setup;
 mod operations;
 mod partitions;
 mod relay;
@@ -81,7 +83,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks are listed here.
-const LATER_CHECKS: [&str; 35] = [
+const LATER_CHECKS: [&str; 40] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -117,6 +119,11 @@ const LATER_CHECKS: [&str; 35] = [
     "dead-letter-topic",
     "share-group-paused",
     "share-group-uncommitted",
+    "connector-failed",
+    "connection-limit",
+    "node-login-fails",
+    "node-formats-itself",
+    "log-lines-dropped",
 ];
 
 /// Returns the name of every check.
@@ -250,7 +257,7 @@ pub fn examine<'a>(admin: &'a Admin, options: &'a Options) -> Operation<'a, Repo
             ("the balance", Box::pin(skew::examine(&patient))),
             ("the backups", Box::pin(examine_backups(&patient))),
             ("the inboxes", Box::pin(schedules::examine(&patient))),
-            ("the connectors", Box::pin(capture::examine(&patient))),
+            ("the connectors", Box::pin(connectors::examine(&patient))),
         ];
 
         // Without a controller (leader -1), a lost node's partitions and coordinators get no new leader, so a long wait

@@ -653,3 +653,29 @@ fn the_code_of_a_refusal_says_whether_a_fact_is_withheld() {
     assert!(is_withheld(&refused(ErrorCode::UNSUPPORTED_VERSION)));
     assert!(!is_withheld(&refused(ErrorCode::KAFKA_STORAGE_ERROR)));
 }
+
+#[test]
+fn a_node_reports_its_connection_limit_and_its_dropped_audit_records() {
+    let limit = |connections_used, connections_max| {
+        let condition = Condition {
+            connections_used,
+            connections_max,
+            ..Condition::default()
+        };
+        checks(connections::judge_limit(1, &condition))
+    };
+    assert_eq!(limit(91, 100), ["connection-limit"]);
+    assert!(limit(90, 100).is_empty() && limit(0, 0).is_empty());
+
+    let severity = |dropped_audit_records, dropped_log_lines| {
+        let condition = Condition {
+            dropped_audit_records,
+            dropped_log_lines,
+            ..Condition::default()
+        };
+        node_setup::judge_log(1, &condition).map(|finding| finding.severity)
+    };
+    assert_eq!(severity(0, 0), None);
+    assert_eq!(severity(0, 7), Some(Severity::Notice));
+    assert_eq!(severity(1, 7), Some(Severity::Warning));
+}

@@ -141,6 +141,11 @@ impl Authorizer {
         self.super_users.contains(principal)
     }
 
+    /// Whether a resource that has no ACL is open to everyone.
+    pub fn allows_without_acls(&self) -> bool {
+        self.allows_without_acls
+    }
+
     /// Decides whether `principal`, from `host`, may do `operation` to the resource.
     pub fn decide(
         &self,

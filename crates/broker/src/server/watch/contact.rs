@@ -229,7 +229,7 @@ fn is_owing(broker: &Broker, other_id: i32) -> bool {
 
 /// Returns the next broker in each direction of the ring of ids that is not fenced, and the fenced ones on the
 /// way, which wait for a knock to come back.
-fn neighbours<'b>(
+pub(super) fn neighbours<'b>(
     brokers: impl Iterator<Item = &'b BrokerRegistration>,
     own_id: i32,
 ) -> Vec<&'b BrokerRegistration> {

@@ -9,6 +9,8 @@
 mod contact;
 mod disks;
 mod doubts;
+mod hangs;
+mod login_checks;
 mod names;
 mod pulse;
 mod reports;
@@ -23,6 +25,7 @@ use klamm_log::LogDirectory;
 
 use self::contact::Contact;
 use self::disks::Disks;
+use self::hangs::HangDetector;
 use self::pulse::Pulse;
 use self::suspension::Suspension;
 use crate::broker::Broker;
@@ -33,7 +36,8 @@ use crate::limits::{STALL_MS, WATCH_ALONE_MS, WATCH_MS};
 
 /// Starts the watch of a node that has joined its cluster.
 pub(super) fn start(broker: &Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
-    let [watching, reporting, resigning, doubting, naming] = [(); 5].map(|()| broker.clone());
+    let [watching, reporting, resigning, doubting, naming, logging_in] =
+        [(); 6].map(|()| broker.clone());
     broker
         .environment()
         .spawn(TaskThread::Watch, move || run(watching, metadata_dir));
@@ -49,6 +53,9 @@ pub(super) fn start(broker: &Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
     broker
         .environment()
         .spawn(TaskThread::Watch, move || names::run(naming));
+    broker
+        .environment()
+        .spawn(TaskThread::Watch, move || login_checks::run(logging_in));
 }
 
 /// Judges the disks, the threads and the contact with other brokers at each tick, and publishes the verdicts, which
@@ -57,8 +64,9 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
     let mut disks = Disks::new(&broker, metadata_dir);
     let mut contact = Contact::new(&broker);
     // A pulse gives threads an empty task, and measures how long that waits.
-    let mut workers =
-        Pulse::of((0..broker.environment().executors.workers()).map(TaskThread::Worker));
+    let worker_count = broker.environment().executors.workers();
+    let mut workers = Pulse::of((0..worker_count).map(TaskThread::Worker));
+    let mut hangs = HangDetector::new(worker_count);
     let mut control = Pulse::of([TaskThread::Control, TaskThread::Quorum]);
     let mut suspension = Suspension::new();
     let mut verdicts = Verdicts::default();
@@ -83,14 +91,19 @@ async fn run(broker: Arc<Broker>, metadata_dir: Arc<LogDirectory>) {
         if !is_alone {
             suspension.tick(&broker, now_ms, slowest_disk);
         }
+        let measures_disks = !is_alone && timeout_ms > 0;
+        let worker_hang = hangs.tick(&broker, now_ms, measures_disks.then_some(slowest_disk));
+
         // A node that is well does not go through its partitions at each tick.
         let only_follow = slowest_disk != DiskState::Well && !has_leaders_to_give_up(&broker);
         let next = Verdicts {
             directories: disks.sick(now_ms, timeout_ms),
             metadata_disk: disks.metadata_health(now_ms, timeout_ms),
             is_unreachable: contact.is_unreachable(),
-            // A late thread counts as stuck only while a disk is slow or silent too.
-            is_worker_stuck: workers.is_stuck(now_ms, timeout_ms, slowest_disk, only_follow),
+            // While a disk is slow or unresponsive, a late thread counts as stuck much sooner.
+            is_worker_stuck: workers.is_stuck(now_ms, timeout_ms, slowest_disk, only_follow)
+                || worker_hang.is_some(),
+            worker_hang,
             is_control_stuck: control.is_stuck(
                 now_ms,
                 timeout_ms,
@@ -139,9 +152,9 @@ fn has_leaders_to_give_up(broker: &Broker) -> bool {
 }
 
 fn tell_changes(broker: &Broker, before: &Verdicts, after: &Verdicts) {
-    match (before.is_stuck(), after.is_stuck()) {
-        (false, true) => tell(broker, /* is_warning */ true, condition::STUCK),
-        (true, false) => tell(
+    match (before.is_stuck(), after.stuck_thread()) {
+        (false, Some(text)) => tell(broker, /* is_warning */ true, text),
+        (true, None) => tell(
             broker,
             /* is_warning */ false,
             "all threads of this node run again",

@@ -37,8 +37,8 @@ pub(super) async fn run(broker: Arc<Broker>) {
 /// Returns each host with its broker's epoch, because a broker that has started again may have another address.
 fn names(broker: &Broker) -> BTreeSet<(String, i64)> {
     let mut names = BTreeSet::new();
-    for host in &broker.controller().replica_status().borrow().voter_hosts {
-        names.insert((host.clone(), NO_EPOCH));
+    for voter in &broker.controller().replica_status().borrow().other_voters {
+        names.insert((voter.host.clone(), NO_EPOCH));
     }
 
     for other in broker

@@ -9,11 +9,10 @@ use super::tell;
 use crate::broker::Broker;
 use crate::condition::DiskState;
 use crate::environment::TaskThread;
+use crate::limits::STUCK_SESSIONS;
 
 /// How often the control thread gets an empty task.
 const PULSE_INTERVAL_MS: i64 = 500;
-/// With healthy disks, the thread is stuck once that task has waited for so many broker sessions.
-const STUCK_SESSIONS: i64 = 2;
 
 pub(super) struct Suspension {
     control: Pulse,

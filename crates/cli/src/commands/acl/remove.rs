@@ -2,6 +2,7 @@
 
 use clap::Args;
 use klamm_client::AclFilter;
+use klamm_operations::logins::acl_lockout;
 
 use super::list::{find, print};
 use super::rules::Rules;
@@ -22,8 +23,12 @@ pub(crate) struct Remove {
     rules: Rules,
 
     /// Remove them; without it they are only shown
-    #[arg(long, alias = "force")]
+    #[arg(long)]
     execute: bool,
+
+    /// Remove them even if the brokers need them; implies --execute
+    #[arg(long)]
+    force: bool,
 
     /// Print JSON
     #[arg(long)]
@@ -45,7 +50,15 @@ impl Remove {
             ));
         }
 
-        if !self.execute {
+        if !self.force
+            && let Some(reason) = acl_lockout(&admin, &acls, /* added */ &[]).await?
+        {
+            return Err(Failure::new(format!(
+                "{reason}; select fewer ACLs, or add --force"
+            )));
+        }
+
+        if !self.execute && !self.force {
             print(output, acls.iter(), self.json)?;
             note("nothing was changed; --execute removes these ACLs");
             return Ok(());

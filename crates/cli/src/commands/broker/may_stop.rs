@@ -14,7 +14,8 @@ use crate::terminal::quantities::duration;
 
 const EXAMPLES: &str = "\
 The exit code is 1 if the metadata quorum would lose its majority, or a partition
-its leader or its min.insync.replicas. The answer holds for this moment.
+its leader or its min.insync.replicas, or if nodes reject each other's new logins.
+The answer holds for this moment.
 
 Examples:
   klamm broker may-stop 3

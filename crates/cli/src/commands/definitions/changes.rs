@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use klamm_client::ProducerConfig;
-use klamm_operations::definitions::{Cluster, Definitions, File, Options, Plan};
+use klamm_client::{Admin, ProducerConfig};
+use klamm_operations::definitions::{Change, Cluster, Definitions, File, Options, Plan};
+use klamm_operations::logins::acl_lockout;
 
 use super::connectors::{self, ConnectorChange};
 use super::records::{self, Filling};
@@ -105,6 +106,24 @@ impl Changes {
             format!("{consequence}, and records are protected; if that is meant, {remedy}")
         });
         self.plan.obstacles.extend(refusals);
+    }
+
+    /// Makes it an obstacle to remove an ACL that the brokers need.
+    pub(super) async fn protect_brokers(&mut self, admin: &Admin) -> Result<(), Failure> {
+        let (mut removed, mut added) = (Vec::new(), Vec::new());
+        for change in &self.plan.changes {
+            match change {
+                Change::DeleteAcl(entry) => removed.extend(entry.to_acl()),
+                Change::CreateAcl(entry) => added.extend(entry.to_acl()),
+                _ => {}
+            }
+        }
+
+        if let Some(reason) = acl_lockout(admin, &removed, &added).await? {
+            let obstacle = format!("{reason}; keep its ACL in the file, or add --force");
+            self.plan.obstacles.push(obstacle);
+        }
+        Ok(())
     }
 
     /// Returns a line for each change.

@@ -2,6 +2,7 @@
 
 mod hostile;
 mod mirror;
+mod node_logins;
 mod nodes;
 mod oauth;
 mod registry;

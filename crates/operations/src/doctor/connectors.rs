@@ -1,10 +1,10 @@
-//! Change-capture connectors with gaps: changes of their database that their topics lack.
+//! Connectors that have failed, and those with gaps: changes of their database that their topics lack.
 //!
 //! A task reports its gaps in its status, and so does a connector that has no task. Connect keeps
 //! the statuses in a topic. The cluster does not say which topic that is, so the topics with
 //! `status` in their name are tried, and their keys decide.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_backlog::topics::Reader;
 use klamm_client::{CompactedLogError, Record, Topic};
@@ -37,7 +37,7 @@ struct Facts {
     gaps: usize,
 }
 
-/// Reports the connectors that have gaps. `patient` is the cluster under examination.
+/// Reports the connectors that have failed or have gaps. `patient` is the cluster under examination.
 pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     let mut report = Report::default();
     let mut has_statuses = false;
@@ -62,12 +62,18 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                 report.findings.extend(
                     by_connector
                         .into_iter()
-                        .map(|(name, status)| judge(name, status)),
+                        .map(|(name, status)| judge_gaps(name, status)),
                 );
+
+                let failed = statuses.iter().filter(|(_, it)| it.state == "FAILED");
+                let failed = BTreeSet::from_iter(failed.filter_map(|(key, _)| connector_of(key)));
+                report
+                    .findings
+                    .extend(failed.into_iter().map(judge_failure));
             }
             Ok(None) => continue,
             Err(error) => report.missed(
-                &format!("the gaps of the connectors in {}", topic.name),
+                &format!("the gaps and failures of the connectors in {}", topic.name),
                 Some(error),
             ),
         }
@@ -91,7 +97,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
     if !has_statuses && !workers.is_empty() {
         let reason = "no visible topic with `status` in its name has their statuses";
         report.unchecked.push(format!(
-            "the gaps of the connectors of {}: {reason}",
+            "the gaps and failures of the connectors of {}: {reason}",
             names(&workers)
         ));
     }
@@ -133,9 +139,16 @@ async fn statuses(
                 .value
                 .and_then(|json| serde_json::from_slice(json).ok())
                 .unwrap_or_default();
+            if connector_of(&key).is_none() {
+                return;
+            }
+
             // A connector or task that is between two workers still has the gaps of its previous status.
-            if status.state != "UNASSIGNED" && connector_of(&key).is_some() {
-                statuses.insert(key.into_owned(), status);
+            let known: &mut Status = statuses.entry(key.into_owned()).or_default();
+            if status.state == "UNASSIGNED" {
+                known.state = status.state;
+            } else {
+                *known = status;
             }
         };
         if reader.read(offsets, PARTITION_BYTES_MAX, &mut note).await? > PARTITION_BYTES_MAX {
@@ -154,7 +167,23 @@ fn connector_of(key: &str) -> Option<&str> {
         .or_else(|| Some(key.strip_prefix(TASK_KEY_START)?.rsplit_once('-')?.0))
 }
 
-fn judge(
+fn judge_failure(connector: &str) -> Finding {
+    let what = format!("The connector {connector} or one of its tasks has failed");
+    Finding::new(Warning, "connector-failed", what)
+        .because("A failed task moves no records.")
+        .step("with the --url of a worker, this shows the error:")
+        .run(describe_command(connector))
+}
+
+fn describe_command(connector: &str) -> String {
+    format!(
+        "klamm connect describe {}{}",
+        end_of_options(connector),
+        word(connector)
+    )
+}
+
+fn judge_gaps(
     connector: &str,
     Status {
         facts: Facts { gaps },
@@ -184,9 +213,5 @@ fn judge(
             "Its topics lack changes of the database, so their copies may be wrong.{reported}"
         ))
         .step("with the --url of a worker, this names each one and how to close it:")
-        .run(format!(
-            "klamm connect describe {}{}",
-            end_of_options(connector),
-            word(connector)
-        ))
+        .run(describe_command(connector))
 }

@@ -1,0 +1,33 @@
+//! Nodes that cannot accept or open new connections, although their existing ones still work.
+
+use super::Finding;
+use super::Severity::{Critical, Warning};
+use crate::nodes::Condition;
+
+/// The alert `KlammConnectionsNearLimit` has the same threshold.
+const USED_PERCENT_MAX: u64 = 90;
+
+pub(super) fn judge_limit(node: i32, condition: &Condition) -> Option<Finding> {
+    let (used, limit) = (condition.connections_used, condition.connections_max);
+    if limit == 0 || used * 100 <= limit * USED_PERCENT_MAX {
+        return None;
+    }
+
+    let what = format!("Node {node} uses {used} of its {limit} client connections");
+    let finding = Finding::new(Warning, "connection-limit", what)
+        .because("At the limit, new clients wait until a connection closes.")
+        .step("look for a client that leaks connections:")
+        .run("klamm top --only clients")
+        .step("or raise max.connections, or the limit on open files if that setting is not set");
+    Some(finding)
+}
+
+pub(super) fn judge_logins(node: i32, condition: &Condition) -> Option<Finding> {
+    let failure = condition.logins.failures.first()?;
+    let what = format!("Node {node} cannot open new connections to other nodes: {failure}");
+    let finding = Finding::new(Critical, "node-login-fails", what)
+        .because("Its existing connections still work, but the next restart or network interruption can cause an outage.")
+        .step("restart no node; restore the nodes' user with its previous password, or renew their certificates")
+        .run("klamm user list");
+    Some(finding)
+}
