@@ -1,10 +1,9 @@
 //! One caller's expired tokens or stalled requests hold nobody else up, at the proxy and at the registry.
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
+use klamm_harness::http::stall_until_rejected;
 use klamm_http::limits::USER_CONNECTIONS_MAX;
 use serde_json::json;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use crate::stage::Stage;
 
@@ -47,21 +46,9 @@ async fn a_user_whose_requests_stall_uses_up_only_her_own_connections() {
         (&stage.rest, "/consumers/group"),
         (&stage.registry, "/subjects/own/versions"),
     ] {
-        let head = format!(
-            "POST {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Basic {}\r\nContent-Length: 2\r\n\
-             Expect: 100-continue\r\n\r\n",
-            BASE64_STANDARD.encode("ann:secret")
-        );
-        let (mut stalled, mut status) = (Vec::new(), *b"HTTP/1.1 100");
-        while status.ends_with(b"100") && stalled.len() <= USER_CONNECTIONS_MAX {
-            let mut socket = TcpStream::connect(url.trim_start_matches("http://"))
-                .await
-                .unwrap();
-            socket.write_all(head.as_bytes()).await.unwrap();
-            socket.read_exact(&mut status).await.unwrap();
-            stalled.push(socket);
-        }
-        assert_eq!(str::from_utf8(&status), Ok("HTTP/1.1 429"), "{url}");
+        let address = url.trim_start_matches("http://");
+        let ann = format!("Basic {}", BASE64_STANDARD.encode("ann:secret"));
+        let _stalled = stall_until_rejected(address, path, &ann, USER_CONNECTIONS_MAX).await;
         assert_eq!(
             stage.call("eve", &format!("GET {url}/"), "", "").await.0,
             200,

@@ -133,11 +133,10 @@ fn create_many_acls(cluster: &Cluster) {
         creations: creations.collect(),
     };
     let results = ask_leader(cluster, &request, 3).results;
-    assert!(
-        results
-            .iter()
-            .all(|result| result.error_code == ErrorCode::NONE)
-    );
+    let failed = results
+        .iter()
+        .find(|result| result.error_code != ErrorCode::NONE);
+    assert_eq!(failed, None);
 }
 
 #[test]

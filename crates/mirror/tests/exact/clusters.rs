@@ -188,7 +188,10 @@ impl Site {
 
     /// Returns a producer whose transaction has written these words.
     pub(crate) async fn begin(&self, id: &str, topic: &str, words: &str) -> Producer {
-        let producer = self.producer(&[("transactional.id", id)]);
+        let producer = self.producer(&[
+            ("transactional.id", id),
+            ("transaction.timeout.ms", "900000"),
+        ]);
         producer.init_transactions().await.unwrap();
         producer.begin_transaction().unwrap();
         send(&producer, topic, words).await.unwrap();

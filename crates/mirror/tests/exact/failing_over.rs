@@ -1,9 +1,10 @@
 //! Promotion, fencing, and the way back.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_harness::waiting::{becomes, until_async};
+use klamm_harness::waiting::{becomes, containing, until_async};
 use klamm_mirror::exact::{Environment, Mirror, Promotion};
 
 use crate::exact::clusters::*;
@@ -188,20 +189,17 @@ async fn an_open_transaction_holds_up_a_planned_promotion_and_can_still_commit()
     a.create("t", &[], "a").await;
     let open = a.begin("x", "t", "b").await;
     mirroring(mirrors(&a, &b, &[]), until_same(&a, &b, "t")).await;
-    let (mirror, hasty) = (
-        forward(&a, &b),
-        Promotion {
-            timeout: Duration::from_millis(300),
-            ..PLANNED
-        },
-    );
+    let mirror = forward(&a, &b);
+    let timeout = Cell::new(Duration::from_millis(300));
     let gives_up = async || {
-        mirror
-            .promote(hasty)
-            .await
-            .unwrap_err()
-            .to_string()
-            .contains("open transaction at offset 1")
+        let hasty = Promotion {
+            timeout: timeout.get(),
+            ..PLANNED
+        };
+        let error = mirror.promote(hasty).await.unwrap_err().to_string();
+        // On a busy machine, the time can run out before the promotion reaches the transaction.
+        containing(error, "open transaction at offset 1")
+            .inspect_err(|_| timeout.set(timeout.get() * 2))
     };
     until_async("it gives up", gives_up).await;
     assert_eq!(mirror.cancel_promotion().await.unwrap(), ["t"]);

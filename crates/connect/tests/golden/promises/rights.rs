@@ -15,11 +15,10 @@ use klamm_client::{
     ProducerConfig, ProducerRecord,
 };
 use klamm_connect::{Plugins, Worker, now_ms};
+use klamm_harness::http::stall_until_rejected;
 use klamm_harness::waiting::{containing, until_async};
 use klamm_http::limits::USER_CONNECTIONS_MAX;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use super::wait_for_file;
 use crate::golden::broker::settings;
@@ -762,19 +761,13 @@ async fn a_token_works_until_it_expires_and_each_user_has_her_connections() {
         "{refused}"
     );
 
-    let head = format!(
-        "POST /connectors HTTP/1.1\r\nHost: localhost\r\nAuthorization: {}\r\nContent-Length: 2\r\n\
-         Expect: 100-continue\r\n\r\n",
-        login("eve")
-    );
-    let (mut stalled, mut status) = (Vec::new(), *b"HTTP/1.1 100");
-    while status.ends_with(b"100") && stalled.len() <= USER_CONNECTIONS_MAX {
-        let mut socket = TcpStream::connect(stage.address()).await.unwrap();
-        socket.write_all(head.as_bytes()).await.unwrap();
-        socket.read_exact(&mut status).await.unwrap();
-        stalled.push(socket);
-    }
-    assert_eq!(str::from_utf8(&status), Ok("HTTP/1.1 429"));
+    let _stalled = stall_until_rejected(
+        stage.address(),
+        "/connectors",
+        &login("eve"),
+        USER_CONNECTIONS_MAX,
+    )
+    .await;
     stage
         .expect(200, "ann", "GET /connectors", &Value::Null)
         .await;
