@@ -8,35 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use klamm_client::{
     Acl, AclFilter, AclOperation, AclResourceType, Admin, Permission, Principal, ScramMechanism,
 };
-use serde::{Deserialize, Serialize};
 
+use crate::Operation;
 use crate::names::names;
-use crate::{Operation, nodes};
-
-/// What a node reports about its own logins.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-#[non_exhaustive]
-pub struct Logins {
-    /// Why other nodes rejected its latest fresh logins.
-    pub failures: Vec<String>,
-    /// The SCRAM credentials that it logs in with.
-    pub scram_users: Vec<ScramUser>,
-    /// The principal that other brokers see. `None` if it is a super user or unknown, or if there is no authorizer.
-    pub restricted_principal: Option<String>,
-    /// Whether a resource that has no ACL is open to everyone.
-    pub allows_without_acls: bool,
-}
-
-/// Identifies a SCRAM credential.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct ScramUser {
-    /// The user's name.
-    pub name: String,
-    /// Such as `SCRAM-SHA-512`.
-    pub mechanism: String,
-}
+use crate::nodes::{self, Logins, ScramUser};
 
 /// The logins of the brokers that report them. Apache Kafka does not, and neither does a broker to a client that
 /// lacks DescribeConfigs on the cluster.
@@ -69,7 +44,9 @@ impl BrokerLogins {
     /// Returns a sentence if brokers log in with one of these credentials of a user.
     pub fn dependence_on_user(&self, user: &str, mechanisms: &[ScramMechanism]) -> Option<String> {
         let is_meant = |own: &ScramUser| {
-            let mut mechanisms = mechanisms.iter().map(|it| it.mechanism_name());
+            let mut mechanisms = mechanisms
+                .iter()
+                .map(|mechanism| mechanism.mechanism_name());
             own.name == user && mechanisms.any(|name| name == own.mechanism)
         };
         let brokers = self.brokers_where(|logins| logins.scram_users.iter().any(is_meant));

@@ -16,7 +16,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::Operation;
-use crate::logins::Logins;
 
 /// A node that hangs must not hold up the answers of the others.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
@@ -182,6 +181,31 @@ pub struct Condition {
     /// Its logins to other nodes.
     #[serde(default)]
     pub logins: Logins,
+}
+
+/// What a node reports about its own logins.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Logins {
+    /// Why other nodes rejected its latest fresh logins.
+    pub failures: Vec<String>,
+    /// The SCRAM credentials that it logs in with.
+    pub scram_users: Vec<ScramUser>,
+    /// The principal that other brokers see. `None` if it is a super user or unknown, or if there is no authorizer.
+    pub restricted_principal: Option<String>,
+    /// Whether a resource that has no ACL is open to everyone.
+    pub allows_without_acls: bool,
+}
+
+/// Identifies a SCRAM credential.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ScramUser {
+    /// The user's name.
+    pub name: String,
+    /// Such as `SCRAM-SHA-512`.
+    pub mechanism: String,
 }
 
 /// A client that takes producer ids from a broker.

@@ -123,7 +123,12 @@ impl Herder {
     ) {
         let mut by_connector = BTreeMap::<&str, Vec<JobState>>::new();
         for (job, _) in tasks {
-            let state = self.statuses.state().jobs.get(job).map(|it| it.state);
+            let state = self
+                .statuses
+                .state()
+                .jobs
+                .get(job)
+                .map(|status| status.state);
             let states = by_connector.entry(&job.connector).or_default();
             states.push(state.unwrap_or(JobState::Unassigned));
         }
@@ -132,7 +137,7 @@ impl Herder {
             let name = format!("kafka_connect_worker_connector_{name}_task_count");
             let help = "The connector's tasks on this worker that are in this state.";
             for (connector, states) in &by_connector {
-                let is_counted = |state: &&JobState| wanted.is_none_or(|it| it == **state);
+                let is_counted = |state: &&JobState| wanted.is_none_or(|wanted| wanted == **state);
                 let count = states.iter().filter(is_counted).count();
                 let labels = [labels, &[("connector", connector)]].concat();
                 samples.gauge(&name, help, &labels, count as f64);

@@ -72,7 +72,8 @@ pub(super) async fn change(visit: &Visit) -> Result<String> {
     let admin = &visit.cluster.admin;
     let fields = &visit.fields;
     if let Some(deleted) = form::read_exact(fields, "delete") {
-        let (user, mechanism) = (deleted.get("user"), mechanism(&deleted)?);
+        let user = deleted.get("user");
+        let mechanism = mechanism(&deleted)?;
         visit.record("delete", user);
         let logins = BrokerLogins::read(admin).await?;
         if let Some(reason) = logins.dependence_on_user(user, &[mechanism]) {

@@ -8,7 +8,8 @@ use crate::nodes::Condition;
 const USED_PERCENT_MAX: u64 = 90;
 
 pub(super) fn judge_limit(node: i32, condition: &Condition) -> Option<Finding> {
-    let (used, limit) = (condition.connections_used, condition.connections_max);
+    let used = condition.connections_used;
+    let limit = condition.connections_max;
     if limit == 0 || used * 100 <= limit * USED_PERCENT_MAX {
         return None;
     }

@@ -65,7 +65,9 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
                         .map(|(name, status)| judge_gaps(name, status)),
                 );
 
-                let failed = statuses.iter().filter(|(_, it)| it.state == "FAILED");
+                let failed = statuses
+                    .iter()
+                    .filter(|(_, status)| status.state == "FAILED");
                 let failed = BTreeSet::from_iter(failed.filter_map(|(key, _)| connector_of(key)));
                 report
                     .findings

@@ -19,7 +19,8 @@ pub(super) fn judge_formatting(
 }
 
 pub(super) fn judge_log(node: i32, condition: &Condition) -> Option<Finding> {
-    let (audit, other) = (condition.dropped_audit_records, condition.dropped_log_lines);
+    let audit = condition.dropped_audit_records;
+    let other = condition.dropped_log_lines;
     let what = format!("Node {node} has dropped {audit} audit records and {other} other log lines");
     let severity = if audit > 0 { Warning } else { Notice };
     (audit > 0 || other > 0).then(|| {

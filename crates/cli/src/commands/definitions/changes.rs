@@ -110,7 +110,8 @@ impl Changes {
 
     /// Makes it an obstacle to remove an ACL that the brokers need.
     pub(super) async fn protect_brokers(&mut self, admin: &Admin) -> Result<(), Failure> {
-        let (mut removed, mut added) = (Vec::new(), Vec::new());
+        let mut removed = Vec::new();
+        let mut added = Vec::new();
         for change in &self.plan.changes {
             match change {
                 Change::DeleteAcl(entry) => removed.extend(entry.to_acl()),
