@@ -1,9 +1,10 @@
 //! `klamm quorum add-voter`.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use clap::Args;
-use klamm_client::{Admin, Quorum, Uuid};
+use klamm_client::{Admin, Quorum, QuorumReplica, Uuid};
 use klamm_config::load::{Loaded, Options, load};
 use klamm_text::endpoint::HostPort;
 use klamm_text::properties;
@@ -12,6 +13,10 @@ use crate::commands::quorum::QuorumConnection;
 use crate::commands::start::all_problems;
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;
+
+/// A running node fetches the metadata log at least twice a second.
+const FETCH_WAIT: Duration = Duration::from_secs(10);
+const FETCH_POLL: Duration = Duration::from_millis(250);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -110,26 +115,54 @@ impl AddVoter {
     }
 }
 
+/// Returns the directory with which the node fetches now. The quorum also lists its lost disks for a while, and a vote
+/// for one of those could never be cast.
 async fn observed_directory(admin: &Admin, id: i32) -> Result<Uuid, Failure> {
-    directory_among(&admin.describe_quorum().await?, id)
+    let deadline = Instant::now() + FETCH_WAIT;
+    let earlier = admin.describe_quorum().await?;
+    loop {
+        tokio::time::sleep(FETCH_POLL).await;
+        let quorum = admin.describe_quorum().await?;
+        if let Some(directory) = directory_that_fetched(&earlier, &quorum, id) {
+            return Ok(directory);
+        }
+
+        let is_node =
+            |replica: &QuorumReplica| replica.id == id && replica.directory_id != Uuid::ZERO;
+        let is_late = Instant::now() >= deadline;
+        if quorum.voters.iter().any(|voter| voter.id == id)
+            && (is_late || !quorum.observers.iter().any(is_node))
+        {
+            return Err(Failure::new(format!(
+                "node {id} is a voter already; --directory-id names another disk of it"
+            )));
+        }
+        if is_late {
+            return Err(Failure::new(format!(
+                "node {id} does not follow the metadata log; start it first (klamm quorum describe shows who does)"
+            )));
+        }
+    }
 }
 
-/// Returns the directory with which the observer fetched last. The quorum remembers its earlier
-/// ones for a while.
-fn directory_among(quorum: &Quorum, id: i32) -> Result<Uuid, Failure> {
-    let observed = quorum
-        .observers
-        .iter()
-        .filter(|observer| observer.id == id && observer.directory_id != Uuid::ZERO);
-    match observed.max_by_key(|observer| observer.last_fetch_ms) {
-        Some(observer) => Ok(observer.directory_id),
-        None if quorum.voters.iter().any(|voter| voter.id == id) => Err(Failure::new(format!(
-            "node {id} is a voter already; --directory-id names another disk of it"
-        ))),
-        None => Err(Failure::new(format!(
-            "node {id} does not follow the metadata log; start it first (klamm quorum describe shows who does)"
-        ))),
-    }
+/// Returns the directory of the observer that has fetched between two descriptions of the quorum.
+fn directory_that_fetched(earlier: &Quorum, later: &Quorum, id: i32) -> Option<Uuid> {
+    let last_fetch_ms = |directory| {
+        let mut replicas = earlier.voters.iter().chain(&earlier.observers);
+        let replica =
+            replicas.find(|replica| replica.id == id && replica.directory_id == directory);
+        replica.map_or(-1, |replica| replica.last_fetch_ms)
+    };
+    let observers = later.observers.iter().filter(|observer| {
+        observer.id == id
+            && observer.directory_id != Uuid::ZERO
+            && observer.last_fetch_ms > last_fetch_ms(observer.directory_id)
+    });
+    Some(
+        observers
+            .max_by_key(|observer| observer.last_fetch_ms)?
+            .directory_id,
+    )
 }
 
 fn voter_of_file(file: &Path) -> Result<NewVoter, Failure> {
@@ -186,8 +219,6 @@ fn directory_id(directory: &Path) -> Result<Uuid, Failure> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use klamm_client::QuorumReplica;
-
     use super::*;
 
     fn replica(id: i32, directory: u128, last_fetch_ms: i64) -> QuorumReplica {
@@ -200,33 +231,31 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_disk_that_is_followed_with_now_gets_the_vote() {
-        let quorum = Quorum {
+    fn quorum(observers: &[QuorumReplica]) -> Quorum {
+        Quorum {
             leader: 1,
             leader_epoch: 1,
             high_watermark: 1,
             voters: vec![replica(1, 1, 0)],
-            observers: vec![
-                replica(3, 0, 99),
-                replica(3, 7, 10),
-                replica(3, 8, 50),
-                replica(3, 9, 20),
-            ],
+            observers: observers.to_vec(),
             endpoints: BTreeMap::new(),
-        };
-        assert_eq!(directory_among(&quorum, 3).ok(), Some(Uuid::from_u128(8)));
-        assert!(
-            directory_among(&quorum, 1)
-                .expect_err("a voter")
-                .to_string()
-                .contains("voter already")
-        );
-        assert!(
-            directory_among(&quorum, 4)
-                .expect_err("unknown")
-                .to_string()
-                .contains("start it first")
-        );
+        }
+    }
+
+    #[test]
+    fn only_a_disk_that_still_fetches_gets_the_vote() {
+        let earlier = quorum(&[replica(3, 7, 50)]);
+        for (observers, expected) in [
+            (vec![replica(3, 7, 50)], None),
+            (
+                vec![replica(3, 7, 50), replica(3, 0, 99), replica(4, 9, 99)],
+                None,
+            ),
+            (vec![replica(3, 7, 50), replica(3, 8, 60)], Some(8)),
+            (vec![replica(3, 7, 60)], Some(7)),
+        ] {
+            let found = directory_that_fetched(&earlier, &quorum(&observers), 3);
+            assert_eq!(found, expected.map(Uuid::from_u128), "{observers:?}");
+        }
     }
 }
