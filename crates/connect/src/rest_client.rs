@@ -1,5 +1,6 @@
 //! A client of the REST API, for the command line and for other workers.
 
+use klamm_net::SecuritySettings;
 use reqwest::{Client, Method, RequestBuilder, StatusCode, Url};
 use serde_json::Value;
 
@@ -27,7 +28,14 @@ pub struct RestClient {
 impl RestClient {
     /// Returns a client for `[http[s]://][user:password@]host:port`.
     pub fn new(url: &str) -> Result<Self, Error> {
-        let http = klamm_http::client_builder()
+        Self::of_cluster(url, &SecuritySettings::default())
+    }
+
+    /// Like [`Self::new`], but also trusts the trust store of a cluster's client settings.
+    pub fn of_cluster(url: &str, cluster: &SecuritySettings) -> Result<Self, Error> {
+        let builder = klamm_http::client_builder_for_service(url, cluster);
+        let http = builder
+            .context("Cannot use the trust store")?
             .no_proxy()
             .timeout(REQUEST_TIMEOUT)
             .build();

@@ -46,11 +46,11 @@ struct KnownFeeds {
 
 impl Connect {
     /// `None` if the address is not an HTTP URL.
-    pub(crate) fn new(url: &str) -> Option<Self> {
+    pub(crate) fn new(url: &str, http: reqwest::ClientBuilder) -> Option<Self> {
         let url = Url::parse(url)
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"))?;
-        let http = klamm_http::client_builder().redirect(reqwest::redirect::Policy::none());
+        let http = http.redirect(reqwest::redirect::Policy::none());
         Some(Self {
             http: http.timeout(CALL_TIMEOUT).build().ok()?,
             url,

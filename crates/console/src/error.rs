@@ -15,6 +15,9 @@ pub enum ServerError {
     /// The URL of Connect is malformed.
     #[error("the console needs the address of a Connect worker as http://host:port")]
     ConnectUrl,
+    /// The cluster's trust store, which also applies to Connect, cannot be used.
+    #[error("the console cannot connect to Connect over HTTPS: {0}")]
+    ConnectTrust(klamm_net::SettingError),
     /// A login was asked for, but the cluster would not check it.
     #[error(
         "the console's login needs the security.protocol SASL_SSL or SASL_PLAINTEXT, with PLAIN or SCRAM"

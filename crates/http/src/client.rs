@@ -7,6 +7,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hyper_util::client::proxy::matcher::Matcher;
 use klamm_net::tls::{self, TlsConnector};
+use klamm_net::{SecuritySettings, SettingError};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{HeaderMap, RETRY_AFTER};
@@ -37,6 +38,26 @@ pub fn client_builder_for_own_trust() -> reqwest::ClientBuilder {
 /// Returns a builder for a client that uses the trust store and the key store of `ssl.*` settings.
 pub fn client_builder_with(tls: &TlsConnector) -> reqwest::ClientBuilder {
     builder().tls_backend_preconfigured(std::sync::Arc::unwrap_or_clone(tls.config()))
+}
+
+/// Returns a builder for the client of a cluster's service at this URL. Besides the machine's root certificates, it
+/// trusts the trust store of that cluster's client settings.
+///
+/// # Errors
+/// When the URL needs TLS, and the trust store cannot be used.
+pub fn client_builder_for_service(
+    url: &str,
+    cluster: &SecuritySettings,
+) -> Result<reqwest::ClientBuilder, SettingError> {
+    let has_tls = Url::parse(url).is_ok_and(|url| url.scheme() == "https");
+    let connector = if has_tls {
+        TlsConnector::for_services(cluster)?
+    } else {
+        None
+    };
+    Ok(connector
+        .as_ref()
+        .map_or_else(client_builder, client_builder_with))
 }
 
 fn builder() -> reqwest::ClientBuilder {

@@ -24,5 +24,6 @@ pub mod server;
 
 #[cfg(feature = "client")]
 pub use self::client::{
-    client_builder, client_builder_for_own_trust, client_builder_with, retry_after,
+    client_builder, client_builder_for_own_trust, client_builder_for_service, client_builder_with,
+    retry_after,
 };

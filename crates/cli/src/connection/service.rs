@@ -41,6 +41,8 @@ pub(crate) struct Address {
     pub(crate) settings: Vec<(String, String)>,
     /// The login at the brokers, for a service that has none of its own.
     pub(crate) login: Option<Login>,
+    /// The brokers' `sasl.*` and `ssl.truststore.*` settings in the same files.
+    pub(crate) cluster_security: SecuritySettings,
     /// The profile whose address it is.
     profile: Option<String>,
 }
@@ -103,7 +105,9 @@ impl Service {
         for file in files.iter().flatten() {
             let own = file.select(|name| self.has(name) && name != self.setting())?;
             settings.extend(own.into_iter().map(|line| (line.name, line.value)));
-            for line in file.select(|name| name.starts_with("sasl."))? {
+            let is_shared =
+                |name: &str| name.starts_with("sasl.") || name.starts_with("ssl.truststore.");
+            for line in file.select(is_shared)? {
                 security.set(&line.name, &line.value);
             }
         }
@@ -111,6 +115,7 @@ impl Service {
             url,
             settings,
             login: Login::of(&security),
+            cluster_security: security,
             profile: connection
                 .profile()
                 .filter(|_| is_profile_address)
@@ -317,6 +322,7 @@ impl Address {
             url: url.to_owned(),
             settings: Vec::new(),
             login: None,
+            cluster_security: SecuritySettings::default(),
             profile: None,
         }
     }

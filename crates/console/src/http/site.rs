@@ -43,7 +43,11 @@ impl Site {
         // The limits on the visitors' work hold for all clusters together.
         let budgets = Arc::new(Budgets::default());
         let console = |name: Option<&str>, config: Config| {
-            let connect = |url| Connect::new(url).ok_or(ServerError::ConnectUrl);
+            let connect = |url| {
+                let http = klamm_http::client_builder_for_service(url, &config.client.security);
+                Connect::new(url, http.map_err(ServerError::ConnectTrust)?)
+                    .ok_or(ServerError::ConnectUrl)
+            };
             let path_prefix = PathPrefix::new(public.as_ref(), name);
             // Browsers share cookies among the ports of a host, so the cookie's name has the port. Processes that
             // share their sessions must agree on the name, so they take the public port.

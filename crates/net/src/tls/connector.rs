@@ -53,7 +53,39 @@ impl TlsConnector {
     /// # Errors
     /// When a setting or a store cannot be used.
     pub fn reloading(settings: &SecuritySettings) -> Result<Self, SettingError> {
-        let stores = Arc::new(ReloadingStores::load(settings)?);
+        Self::with_stores(ReloadingStores::load(settings)?, settings)
+    }
+
+    /// Returns a connector for the HTTPS services of the cluster that these client settings are for. It trusts the
+    /// machine's root certificates and the settings' trust store, which it reloads. It presents no certificate.
+    /// `None` if the settings have no trust store.
+    ///
+    /// # Errors
+    /// When the trust store cannot be used.
+    pub fn for_services(client: &SecuritySettings) -> Result<Option<Self>, SettingError> {
+        let mut settings = SecuritySettings::default();
+        for name in ["ssl.truststore.location", "ssl.truststore.certificates"] {
+            if let Some(value) = client.get(name) {
+                settings.set(name, value);
+            }
+        }
+        if settings == SecuritySettings::default() {
+            return Ok(None);
+        }
+
+        const PASSWORD: &str = "ssl.truststore.password";
+        if let Some(password) = client.get(PASSWORD) {
+            settings.set(PASSWORD, password);
+        }
+        let stores = ReloadingStores::load(&settings)?.or_machine_roots();
+        Self::with_stores(stores, &settings).map(Some)
+    }
+
+    fn with_stores(
+        stores: ReloadingStores,
+        settings: &SecuritySettings,
+    ) -> Result<Self, SettingError> {
+        let stores = Arc::new(stores);
         let mut config = suites::choose(settings, ClientConfig::builder_with_provider)?
             .dangerous()
             .with_custom_certificate_verifier(stores.clone())

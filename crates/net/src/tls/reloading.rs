@@ -20,6 +20,8 @@ use crate::{SecuritySettings, SettingError};
 pub(super) struct ReloadingStores {
     settings: SecuritySettings,
     state: Mutex<State>,
+    /// Gets the servers that the trust store rejects.
+    fallback: Option<ServerVerifier>,
 }
 
 struct State {
@@ -50,7 +52,16 @@ impl ReloadingStores {
         Ok(Self {
             settings: settings.clone(),
             state: Mutex::new(State { tried, current }),
+            fallback: None,
         })
+    }
+
+    /// Also trusts the machine's root certificates, if it has any.
+    pub(super) fn or_machine_roots(self) -> Self {
+        Self {
+            fallback: ServerVerifier::load(&SecuritySettings::default()).ok(),
+            ..self
+        }
     }
 
     fn reloaded(&self) -> Arc<Stores> {
@@ -81,8 +92,15 @@ impl ServerCertVerifier for ReloadingStores {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verifier = &self.reloaded().verifier;
-        verifier.verify_server_cert(der, intermediates, name, ocsp_response, now)
+        let verify = |verifier: &ServerVerifier| {
+            verifier.verify_server_cert(der, intermediates, name, ocsp_response, now)
+        };
+        verify(&self.reloaded().verifier).or_else(|error| {
+            self.fallback
+                .as_ref()
+                .and_then(|fallback| verify(fallback).ok())
+                .ok_or(error)
+        })
     }
 
     fn verify_tls12_signature(

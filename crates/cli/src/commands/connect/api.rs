@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
+use klamm_client::SecuritySettings;
 use klamm_connect::RestClient;
 use serde_json::Value;
 
@@ -37,6 +38,7 @@ pub(crate) struct Api {
 struct Endpoint {
     url: String,
     token: Option<String>,
+    cluster_security: SecuritySettings,
 }
 
 impl Api {
@@ -69,7 +71,7 @@ impl Api {
         }
 
         let endpoint = self.endpoint()?;
-        let mut client = RestClient::new(&endpoint.url)?;
+        let mut client = RestClient::of_cluster(&endpoint.url, &endpoint.cluster_security)?;
         if let Some(token) = &endpoint.token {
             client = client.with_token(token);
         }
@@ -109,11 +111,16 @@ impl Api {
         // The variable's token was issued for the variable's worker, and not for a profile's.
         let of_variable = variable("KLAMM_CONNECT_TOKEN").filter(|_| !cluster.ignores_variables());
         let token = self.token.clone().or(address.token()).or(of_variable);
+        let cluster_security = address.cluster_security.clone();
         let url = match token {
             Some(_) => address.url,
             None => address.url_with_login(),
         };
-        Ok(self.found.get_or_init(|| Endpoint { url, token }))
+        Ok(self.found.get_or_init(|| Endpoint {
+            url,
+            token,
+            cluster_security,
+        }))
     }
 }
 
