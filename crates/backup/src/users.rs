@@ -1,4 +1,4 @@
-//! SCRAM users. Klamm shows their stored keys to a client with Alter on the cluster, and takes them back.
+//! SCRAM users. Klamm shows their stored keys to a client with the permission of a backup, and takes them back.
 //! Apache Kafka shows only their names.
 
 use std::fmt;
@@ -46,7 +46,7 @@ pub(crate) async fn read(admin: &Admin) -> Result<(Vec<Credential>, Option<Strin
             ));
         }
         ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
-            "reading them needs an authorizer, and the right Alter on the cluster"
+            "reading them needs an authorizer, and READ on the user resource * or ALTER on the cluster"
         }
         _ => "this cluster shows them to nobody",
     };

@@ -1,19 +1,19 @@
 //! DescribeScramKeys v0 and AlterScramKeys v0, two of Klamm's extensions: the stored keys of SCRAM users, which a
 //! backup reads and a restore writes back.
 //!
-//! Both need Alter on the cluster. That right can already replace every password and every ACL.
+//! Writing needs Alter on the cluster, which can already replace every password and every ACL. For reading, the
+//! permission of a backup is enough.
 
 use klamm_metadata::MetadataImage;
 use klamm_protocol::extensions::describe_scram_keys_response::DescribedKeys;
 use klamm_protocol::extensions::old_spellings::alter_scram_keys;
 use klamm_protocol::extensions::{AlterScramKeysRequest, DescribeScramKeysResponse};
 use klamm_protocol::{ErrorCode, Reader};
-use klamm_security::acl::Operation;
 
 use super::forwarding;
 use crate::requests::RequestContext;
+use crate::requests::access::may_back_up;
 use crate::response::HandlerResult;
-use crate::security::authorization::Resource;
 
 pub(crate) fn describe(context: &RequestContext<'_>, _: Reader<'_>) -> HandlerResult {
     let image = context.broker.image();
@@ -34,7 +34,7 @@ pub(super) fn credentials<'i>(
     context: &RequestContext<'_>,
     image: &'i MetadataImage,
 ) -> Result<Vec<DescribedKeys<'i>>, ErrorCode> {
-    context.check(Operation::Alter, Resource::Cluster)?;
+    may_back_up(context)?;
     // Without an authorizer everybody has every right, but the keys allow guessing at the passwords.
     if context.broker.security().authorizer().is_none() {
         return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);

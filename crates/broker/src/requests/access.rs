@@ -98,8 +98,8 @@ fn need(api: ApiKey, version: i16, role: ListenerRole) -> Need {
         | A::RemoveTrash
         | A::HoldDeletedTopic
         | A::RestoreOffsets
-        | A::UndeleteTopic
-        | A::HoldCommits => Need::Cluster(Alter),
+        | A::UndeleteTopic => Need::Cluster(Alter),
+        A::HoldCommits => Need::Checked(|context, _| Ok(may_back_up(context))),
         A::ListConfigResources | A::DescribeClientQuotas => Need::Cluster(DescribeConfigs),
         A::DescribeNode | A::DescribeScramKeys => Need::Cluster(DescribeConfigs),
         // The controller checks the request that this one is forwarded as.
@@ -239,6 +239,16 @@ pub(crate) fn check_config(
         _ => Resource::Cluster,
     };
     context.check(operation, resource)
+}
+
+/// A backup reads the users' stored keys and pauses commits. ALTER on the cluster allows both, but its holder can also
+/// change ACLs. READ on the user resource `*` allows nothing else, and has no meaning in Kafka.
+pub(crate) fn may_back_up(context: &RequestContext<'_>) -> Result<(), ErrorCode> {
+    let security = context.broker.security();
+    if security.is_granted(context.peer, Operation::Read, Resource::User("*")) {
+        return Ok(());
+    }
+    context.check(Operation::Alter, Resource::Cluster)
 }
 
 /// Markers are written by brokers, and by administrators who abort a hanging transaction.

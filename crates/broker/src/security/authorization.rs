@@ -83,6 +83,31 @@ impl Security {
         self.decide(peer, operation, resource, None)
     }
 
+    /// Like [`Self::may_see`], but `allow.everyone.if.no.acl.found` does not apply.
+    pub(crate) fn is_granted(
+        &self,
+        peer: &Peer,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.authorizer().is_some_and(|authorizer| {
+            let Client {
+                principal, groups, ..
+            } = peer.session.client();
+            let host = peer.address.ip();
+            let kind = resource.kind();
+            let decision = authorizer.decide_with_groups(
+                &principal,
+                &groups,
+                host,
+                operation,
+                kind,
+                resource.name(),
+            );
+            decision.allowed && !matches!(decision.rule, Rule::Default)
+        })
+    }
+
     /// Whether a client may create a topic, by a right on the cluster or on the topic.
     pub(crate) fn may_create(&self, peer: &Peer, api: ApiKey, topic: &str) -> bool {
         self.may_see(peer, Operation::Create, Resource::Cluster)

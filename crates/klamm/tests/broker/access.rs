@@ -7,6 +7,8 @@ use std::path::Path;
 use klamm_harness::in_process::Client;
 use klamm_harness::process::free_ports_in_steps;
 use klamm_harness::waiting::{equal, until};
+use klamm_protocol::ErrorCode;
+use klamm_protocol::extensions::{DescribeScramKeysRequest, HoldCommitsRequest};
 use klamm_protocol::messages::DescribeTopicPartitionsRequest;
 
 use super::manual::{bash, blocks};
@@ -297,4 +299,35 @@ fn choosing_a_dead_letter_topic_requires_write_on_it() {
 
     assert_eq!(choose("shop", "dlq.shop").code, 0);
     assert_eq!(choose("earlier", "dlq.pay").code, 0);
+}
+
+#[test]
+fn only_an_explicit_acl_lets_a_backup_read_passwords_without_alter() {
+    // Without an ACL on the user resource, `allow.everyone.if.no.acl.found` would allow reading it.
+    for (is_granted, expected) in [
+        (true, ErrorCode::NONE),
+        (false, ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let broker = Broker::start_with(&[
+            &format!("--data={}", directory.path().display()),
+            "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "--set=allow.everyone.if.no.acl.found=true",
+        ]);
+        let allow = |operation, resource| {
+            broker.out(&["acl", "add", "--allow=ANONYMOUS", operation, resource])
+        };
+        if is_granted {
+            allow("--operation=read", "--user-principal=*");
+        }
+        allow("--operation=describe-configs", "--cluster");
+        until("the cluster's ACL applies", || {
+            broker.klamm(&["acl", "list"]).code != 0
+        });
+
+        let mut client = Client::connect(broker.address.parse().unwrap()).unwrap();
+        let keys = client.ask(&DescribeScramKeysRequest::default(), 0);
+        let hold = client.ask(&HoldCommitsRequest::default(), 0);
+        assert_eq!([keys.error_code, hold.error_code], [expected; 2]);
+    }
 }

@@ -6,9 +6,9 @@
 //! | [`MirrorCommitRequest`] | commits a group's offsets in copies, unless the mirror's epoch is stale | Read on the group and the topic |
 //! | [`ListRecordTimesRequest`] | the time of the first unread batch from an offset on, for the lag in seconds | Describe on the topic |
 //! | [`DescribeNodeRequest`] | one of the [`facts`] that only a node itself knows | DescribeConfigs on the cluster |
-//! | [`DescribeScramKeysRequest`] | the stored keys of all SCRAM users, for a backup | DescribeConfigs and Alter on the cluster |
+//! | [`DescribeScramKeysRequest`] | the stored keys of all SCRAM users, for a backup | DescribeConfigs on the cluster, and Alter on it or Read on the user `*` |
 //! | [`AlterScramKeysRequest`] | stores such keys, for a restore | Alter on the cluster |
-//! | [`HoldCommitsRequest`] | delays the commits of transactions for a moment, so that a backup finds a cut between them | Alter on the cluster |
+//! | [`HoldCommitsRequest`] | delays the commits of transactions for a moment, so that a backup finds a cut between them | Alter on the cluster, or Read on the user `*` |
 //! | [`ReportHealthRequest`] | tells the controller that a broker or its disks are sick, and learns what it has decided | ClusterAction on the cluster |
 //! | [`RelayPointersRequest`] | waits for the objects in which a leader has relayed records to this follower | ClusterAction on the cluster |
 //! | [`FetchRangeRequest`] | asks any replica for offsets that this one has lost | ClusterAction on the cluster |
