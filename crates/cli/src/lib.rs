@@ -14,6 +14,7 @@ mod cli;
 mod commands;
 mod connection;
 mod features;
+mod files;
 mod gate;
 mod kafka_tools;
 mod logging;

@@ -7,3 +7,4 @@ mod cli;
 mod dev_cluster;
 mod dump;
 mod profiles;
+mod setup;

@@ -19,6 +19,7 @@ GUIDES = "proof/systems/short/test_guides.py::"
 OPERATING = "proof/systems/operating/"
 CHART, PACKAGES, PAGES = (f"proof/systems/deploy/test_{name}.py::" for name in ["chart", "packages", "pages"])
 RIGHTS = ACCESS + "the_examples_for_acls_and_quotas_take_effect"
+SETUP = "proof/systems/deploy/test_setup.py::test_the_manuals_cluster_is_set_up_grown_repaired_and_gets_a_new_ca"
 TIERS = PAGES + "test_a_tiered_topic_is_verified"
 
 # One entry for each block, in the page's order. `None` marks a block that only compiles Klamm, and that no test runs.
@@ -69,6 +70,7 @@ TESTS = {
     "guides/monitor/on-call.md": [OPERATING + "test_commands.py::test_each_fault_is_found_and_its_command_mends_it"],
     "guides/monitor/opentelemetry.md": [PAGES + "test_a_node_exports_metrics_and_traces"],
     "guides/operate/operations.md": [CLUSTER + "a_cluster_is_started_restarted_grown_mended_and_shrunk"] * 10,
+    "guides/operate/production.md": [SETUP] * 9,
     "guides/secure/quotas.md": [RIGHTS],
     "guides/secure/sasl.md": [PAGES + "test_a_jaas_file_has_the_users", None],
     "guides/develop/queues.md": ["proof/systems/queues/test_queue.py::test_the_commands_print_what_the_page_shows"],

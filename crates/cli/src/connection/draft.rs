@@ -10,9 +10,10 @@ use klamm_client::{AdminConfig, ClientConfig};
 use klamm_security::jaas::{self, LoginModule};
 
 use super::client_file::{ClientFile, pass_over};
-use super::profile::{self, Profile, READ_ONLY};
+use super::profile::{Profile, READ_ONLY};
 use super::service::{self, Service};
 use super::{Connection, brokers_of, is_loopback};
+use crate::files::{self, OWNER_ONLY, PRIVATE_DIRECTORY};
 use crate::terminal::failure::{Context, Failure};
 
 const BROKERS: &str = "bootstrap.servers";
@@ -144,7 +145,8 @@ impl Draft {
             service.check_settings(&profile.file)?;
         }
 
-        profile::store(&path, &text).context(|| format!("cannot write {}", path.display()))?;
+        files::create_directory(path.parent().unwrap_or(&path), PRIVATE_DIRECTORY)?;
+        files::write(&path, OWNER_ONLY, &text)?;
         Ok(profile)
     }
 
@@ -209,7 +211,7 @@ impl Draft {
         true
     }
 
-    fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let line = |(name, value): (&String, &String)| {
             format!("{}={}\n", escaped(name, " =:#!"), escaped(value, ""))
         };
@@ -237,7 +239,7 @@ fn absolute(name: &str, value: &str, imported_from: Option<&Path>) -> String {
 }
 
 /// Escapes a text for a properties file, in ASCII. `special` are further characters that need a backslash.
-fn escaped(text: &str, special: &str) -> String {
+pub(crate) fn escaped(text: &str, special: &str) -> String {
     let mut escaped = String::new();
     for (index, character) in text.chars().enumerate() {
         match character {

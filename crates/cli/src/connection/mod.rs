@@ -18,7 +18,7 @@ use std::path::PathBuf;
 use clap::{ArgMatches, Args};
 use klamm_client::{Admin, AdminConfig, ClientConfig, ConsumerConfig, ProducerConfig};
 
-pub(crate) use self::draft::Draft;
+pub(crate) use self::draft::{Draft, escaped};
 pub(crate) use self::profile::{Profile, READ_ONLY};
 use crate::connection::client_file::ClientFile;
 use crate::connection::property::{Origin, Properties, Property, wrong_setting};

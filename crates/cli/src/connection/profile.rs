@@ -3,10 +3,9 @@
 //! The file is `profiles/NAME.properties` in Klamm's configuration folder. It has Kafka's client settings, those of
 //! Confluent's serializers for the registry, and four of Klamm's own.
 
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::{fs, io};
 
 use klamm_text::spelling;
 
@@ -140,30 +139,6 @@ impl Profile {
         }
         Ok(())
     }
-}
-
-/// Writes a profile's file. A reader sees the old one or the new one, and no other user ever sees either.
-pub(super) fn store(path: &Path, text: &str) -> io::Result<()> {
-    let folder = path.parent().unwrap_or(path);
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(folder)?;
-
-    let draft = path.with_extension(format!("{}.draft", std::process::id()));
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&draft)?;
-    let stored = file
-        .write_all(text.as_bytes())
-        .and_then(|()| file.sync_all())
-        .and_then(|()| fs::rename(&draft, path));
-    if stored.is_err() {
-        let _ = fs::remove_file(&draft);
-    }
-    stored
 }
 
 fn folder() -> Result<PathBuf, Failure> {

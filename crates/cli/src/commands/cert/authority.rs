@@ -1,5 +1,4 @@
-//! A certificate authority for development. Its name is fixed, so its key alone is enough to issue further
-//! certificates.
+//! A small certificate authority. Its name and its key are enough to issue further certificates.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,25 +7,24 @@ use rcgen::{
     KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 
-const NAME: &str = "Klamm development authority";
-pub(super) const AUTHORITY_DAYS: u32 = 3650;
+pub(crate) const AUTHORITY_DAYS: u32 = 3650;
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Validity begins this long ago, for machines whose clocks lag.
 const BACKDATING: Duration = Duration::from_secs(60 * 60);
 
-pub(super) struct Authority {
+pub(crate) struct Authority {
     params: CertificateParams,
     key: KeyPair,
 }
 
 /// Returns a new ECDSA P-256 key in PEM.
-pub(super) fn new_key() -> Result<String, Error> {
+pub(crate) fn new_key() -> Result<String, Error> {
     Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?.serialize_pem())
 }
 
 impl Authority {
-    pub(super) fn new(key_pem: &str) -> Result<Self, Error> {
-        let mut params = params(NAME, &[], AUTHORITY_DAYS)?;
+    pub(crate) fn new(name: &str, key_pem: &str) -> Result<Self, Error> {
+        let mut params = params(name, &[], AUTHORITY_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         Ok(Self {
@@ -36,13 +34,13 @@ impl Authority {
     }
 
     /// Returns the authority's own certificate in PEM.
-    pub(super) fn certificate(&self) -> Result<String, Error> {
+    pub(crate) fn certificate(&self) -> Result<String, Error> {
         Ok(self.params.self_signed(&self.key)?.pem())
     }
 
     /// Returns a new key followed by its certificate, in PEM. Only a certificate with hosts may be a
     /// server's.
-    pub(super) fn issue(&self, name: &str, hosts: &[String], days: u32) -> Result<String, Error> {
+    pub(crate) fn issue(&self, name: &str, hosts: &[String], days: u32) -> Result<String, Error> {
         let mut params = params(name, hosts, days)?;
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;

@@ -1,22 +1,21 @@
 //! `klamm cert dev`: an authority, a certificate for the nodes, certificates for clients, and the settings
 //! that name them.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::fs;
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use klamm_text::encoding;
 
 use super::authority::{self, AUTHORITY_DAYS, Authority};
+use crate::connection::escaped;
+use crate::files::{self, OWNER_ONLY, READABLE};
 use crate::terminal::failure::{Context, Failure};
 use crate::terminal::output::Output;
 
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-const OWNER_ONLY: u32 = 0o600;
-const READABLE: u32 = 0o644;
+const AUTHORITY_NAME: &str = "Klamm development authority";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -110,8 +109,8 @@ impl Folder {
         if !self.has("ca.pem") {
             self.add("ca.key", OWNER_ONLY, &authority::new_key().context(what)?)?;
         }
-        let authority =
-            Authority::new(&encoding::read_file(&key_file).context(what)?).context(what)?;
+        let key = encoding::read_file(&key_file).context(what)?;
+        let authority = Authority::new(AUTHORITY_NAME, &key).context(what)?;
         self.add("ca.pem", READABLE, &authority.certificate().context(what)?)?;
         Ok(authority)
     }
@@ -119,7 +118,7 @@ impl Folder {
     fn store_settings(&self, store: &str, file: &str) -> String {
         format!(
             "ssl.{store}.type=PEM\nssl.{store}.location={}\n",
-            escape(&self.path.join(file).to_string_lossy())
+            escaped(&self.path.join(file).to_string_lossy(), "")
         )
     }
 
@@ -138,31 +137,10 @@ impl Folder {
 
     fn replace(&mut self, file: &str, mode: u32, text: &str) -> Result<(), Failure> {
         let path = self.path.join(file);
-        write_whole(&path, mode, text).context(|| format!("cannot write {}", path.display()))?;
+        files::write(&path, mode, text)?;
         self.report.push(format!("wrote {}", path.display()));
         Ok(())
     }
-}
-
-/// Writes under another name first, so that a running node never reads half a file.
-fn write_whole(path: &Path, mode: u32, text: &str) -> io::Result<()> {
-    let partial = path.with_extension(format!("{}.partial", std::process::id()));
-    OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&partial)?
-        .write_all(text.as_bytes())?;
-    fs::rename(partial, path)
-}
-
-/// Escapes a value for a properties file, which is read as ISO 8859-1 with backslash escapes.
-fn escape(text: &str) -> String {
-    let escaped = text.encode_utf16().map(|unit| match u8::try_from(unit) {
-        Ok(byte @ b' '..=b'~') if byte != b'\\' => char::from(byte).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    });
-    escaped.collect()
 }
 
 fn is_word(text: &str) -> bool {

@@ -1,6 +1,6 @@
 //! `klamm cert`: certificates.
 
-mod authority;
+pub(crate) mod authority;
 mod check;
 mod dev;
 

@@ -9,6 +9,7 @@ mod events;
 mod health;
 mod restart;
 mod scrub;
+mod setup;
 mod software;
 mod temporary;
 
@@ -18,10 +19,12 @@ use crate::runtime::block_on;
 use crate::runtime::noting_delay;
 use crate::terminal::failure::Failure;
 
-/// Describe, check, balance or restart a cluster, or run one locally
+/// Set up, describe, check, balance or restart a cluster
 #[derive(Debug, Subcommand)]
 #[command(after_help = "Examples:\n  klamm cluster describe\n  klamm cluster health")]
 pub(crate) enum ClusterCommand {
+    Init(setup::Init),
+    Install(setup::Install),
     Describe(describe::Describe),
     Health(health::Health),
     Balance(balance::Balance),
@@ -37,6 +40,8 @@ pub(crate) enum ClusterCommand {
 impl ClusterCommand {
     pub(crate) fn run(&self, verbose: u8) -> Result<(), Failure> {
         match self {
+            Self::Init(command) => command.run(),
+            Self::Install(command) => command.run(),
             Self::Describe(command) => block_on(noting_delay(command.run())),
             Self::Health(command) => block_on(noting_delay(command.run())),
             Self::Balance(command) => block_on(command.run()),
