@@ -1,5 +1,6 @@
 //! In a large cluster, a slow decision causes no election and no fencing. A stuck one ends the leadership.
 
+use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex};
 
 use klamm_broker::environment::{Random, SystemRandom};
@@ -114,13 +115,23 @@ fn creation() -> CreateTopicsRequest<'static> {
     }
 }
 
-/// Makes the image large, with one batch that is large too.
+/// Makes the image large, and then adds one batch that is large too.
+///
+/// While the image is small, the quorum's thread decides by itself. In a debug build on a busy machine, a large batch
+/// would occupy it for longer than the election timeout.
 fn create_many_acls(cluster: &Cluster) {
+    for first in (0..4200).step_by(200) {
+        create_acls(cluster, first..first + 200);
+    }
+    create_acls(cluster, 4200..9200);
+}
+
+fn create_acls(cluster: &Cluster, numbers: Range<u32>) {
     const TOPIC: i8 = 2;
     const LITERAL: i8 = 3;
     const READ: i8 = 3;
     const ALLOW: i8 = 3;
-    let creations = (0..5000).map(|number| AclCreation {
+    let creations = numbers.map(|number| AclCreation {
         resource_type: TOPIC,
         resource_name: format!("topic-{number}").into(),
         resource_pattern_type: LITERAL,
