@@ -180,7 +180,7 @@ fn each_secret_reaches_only_the_files_that_need_it() {
 fn a_plan_that_would_not_work_is_rejected() {
     let site = Site::new("");
     for (arguments, reason) in [
-        ("new a b", "three or five controllers"),
+        ("new a b c --controllers a,b", "three or five controllers"),
         ("new a b --controllers c,d,e", "three brokers"),
         ("new a b c --rack a=west", "b needs one too"),
         ("new a b c --port client=9093", "used twice"),

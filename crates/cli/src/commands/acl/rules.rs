@@ -44,7 +44,7 @@ pub(crate) struct Resources {
     #[arg(long, value_name = "ID")]
     delegation_token: Vec<String>,
 
-    /// A user whose tokens are created or described, as User:alice
+    /// A user whose tokens are created or described, as User:alice; READ on '*' lets a backup copy passwords
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
 }
@@ -268,7 +268,10 @@ fn check_meaning(
     }
 
     let applies = |operation: &Operation| {
-        *operation == Operation::All || kind.operations().contains(operation)
+        // This is Klamm's permission for backups, which Kafka stores but never checks.
+        let is_for_backups =
+            (kind, *operation) == (ResourceType::User, Operation::Read) && is_wildcard;
+        *operation == Operation::All || is_for_backups || kind.operations().contains(operation)
     };
     if operations.is_empty() || !operations.iter().all(applies) {
         return Err(Failure::usage(format!(
