@@ -512,7 +512,7 @@ impl Inputs {
         let common = listener.settings(layers, None);
         let digest = StoreDigest::read(&common);
         let mechanisms = if listener.protocol.has_sasl() {
-            &Mechanism::ALL[..]
+            Mechanism::ALL
         } else {
             &[]
         };
