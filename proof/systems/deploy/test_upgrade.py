@@ -93,12 +93,15 @@ def test_three_nodes_are_upgraded_and_rolled_back(nodes, klamm, earlier):
 
 
 def earlier_package(earlier, folder):
-    """Returns a .deb of the earlier binary, since bc2d58f had none. The unit does not wait for it to report."""
+    """Returns a .deb of the earlier binary, since bc2d58f had none.
+
+    The unit does not wait for it to report, and has no watchdog, which no release before 0.4.0 notifies.
+    """
     root = folder / "root"
     run("dpkg-deb", "--raw-extract", artifact("deb"), root)
     shutil.copyfile(earlier, root / "usr/bin/klamm")
     run("strip", root / "usr/bin/klamm")
-    run("sed", "-i", "s/^Type=notify/Type=exec/", root / "lib/systemd/system/klamm.service")
+    run("sed", "-i", "s/^Type=notify/Type=exec/; /^Watchdog/d", root / "lib/systemd/system/klamm.service")
     run("dpkg-deb", "-Znone", "--build", root, folder / artifact("deb").name)
     return folder / artifact("deb").name
 
@@ -118,6 +121,10 @@ def test_the_manuals_packages_are_upgraded_and_rolled_back(machines, blocks, eng
     run(klamm, "topic", "create", "load", "--partitions", PARTITIONS, "-b", brokers)
     running = "sudo -u klamm /proc/$(systemctl show klamm --value --property MainPID)/exe --version"
     with Load({"bootstrap.servers": brokers}, "load") as load:
+        # The new unit's watchdog must not apply to a node that still runs the earlier release.
+        nodes[0](f"dpkg --install dist/{artifact('deb').name}; sleep 12")
+        assert nodes[0]("systemctl show klamm --value --property NRestarts") == "0\n"
+
         for block, binary in [(upgrade, klamm), (roll_back, earlier)]:
             for node in nodes:
                 node(check + block)
