@@ -12,7 +12,7 @@ use super::commit::CommitCounts;
 use super::dispatch::Dispatch;
 use super::event::{ConsumeError, Event};
 use super::pattern::Pattern;
-use super::positions::{Limits, Positions};
+use super::positions::{CommittedLookup, Limits, Positions};
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use crate::config::ConsumerConfig;
@@ -94,6 +94,17 @@ impl ConsumerState {
             Ok(Event::Revoked(_)) => self.revocation == Revocation::None,
             _ => false,
         })
+    }
+
+    /// Returns the partitions whose committed offsets are to be fetched now.
+    ///
+    /// None are while the application does not know of a loss. A member that joins again can get its old epoch back,
+    /// so a transaction from before the loss may still commit, and its records would be delivered twice.
+    pub(super) fn take_committed_lookups(&mut self, now_ms: i64) -> Vec<CommittedLookup> {
+        if self.has_unreported_loss() {
+            return Vec::new();
+        }
+        self.positions.take_uncommitted(now_ms)
     }
 
     /// Drops partitions that were assigned by hand.

@@ -21,7 +21,7 @@ impl Driver {
         let Some(group) = self.shared.config.group_id.clone() else {
             return;
         };
-        let asked = self.shared.state.lock().positions.take_uncommitted(now);
+        let asked = self.shared.state.lock().take_committed_lookups(now);
         if asked.is_empty() {
             return;
         }

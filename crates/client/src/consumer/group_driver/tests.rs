@@ -108,6 +108,21 @@ async fn who_subscribes_again_joins_again() {
 }
 
 #[tokio::test]
+async fn a_partition_that_returns_is_positioned_only_after_the_application_has_taken_its_loss() {
+    let partition = TopicPartition::new("t", 0);
+    let member = Member::with_protocol("consumer");
+    let mut state = member.consumer.shared.state.lock();
+    state
+        .notices
+        .push_back(Ok(Event::Lost(vec![partition.clone()])));
+    state.positions.start(partition, StartAt::Committed);
+    assert!(state.take_committed_lookups(member.now).is_empty());
+
+    state.notices.clear();
+    assert_eq!(state.take_committed_lookups(member.now).len(), 1);
+}
+
+#[tokio::test]
 async fn a_member_joins_again_only_after_the_application_has_taken_the_loss() {
     let given = [TopicPartition::new("t", 0)];
     let mut member = Member::new();
