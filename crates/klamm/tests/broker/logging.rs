@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::TcpStream;
 use std::process::Stdio;
 
-use klamm_harness::process::{Process, READY, free_address};
+use klamm_harness::process::{Process, READY, free_ports_from};
 use serde_json::Value;
 
 use crate::binary::{Broker, klamm, start_command};
@@ -12,7 +12,8 @@ use crate::binary::{Broker, klamm, start_command};
 #[test]
 fn a_node_serves_while_nobody_reads_its_log() {
     let data = tempfile::tempdir().unwrap();
-    let address = free_address().unwrap().to_string();
+    // The controller listens on the next port.
+    let address = format!("127.0.0.1:{}", free_ports_from(&[0, 1]).unwrap());
     let (reader, writer) = std::io::pipe().unwrap();
     let mut start = start_command(&address, &["--data", data.path().to_str().unwrap(), "-vv"]);
     let _node = Process::spawn(start.stdout(Stdio::null()).stderr(writer)).unwrap();
