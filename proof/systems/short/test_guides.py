@@ -46,7 +46,7 @@ class Guides(Case):
 
     def test_the_log_level_is_set_at_startup_and_changed(self) -> None:
         verbose, by_module, link, change, describe, restore = blocks(LOG_LEVELS)
-        changed, described = code(LOG_LEVELS, "text")
+        changed, described, _ = code(LOG_LEVELS, "text")
         broker = address()
         self.node_file("server", 1, broker, [address()], {"log.dirs": self.folder / "data"})
         self.sh("klamm format --config server.properties --cluster-id $(klamm random-uuid)")
