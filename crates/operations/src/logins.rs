@@ -169,7 +169,9 @@ mod tests {
 
     #[test]
     fn an_acl_is_needed_only_where_nothing_else_admits_the_broker() {
-        let (one, two, all) = (grant("one", "*"), grant("two", "*"), grant("*", "*"));
+        let one = grant("one", "*");
+        let two = grant("two", "*");
+        let all = grant("*", "*");
         let from_one_host = grant("two", "10.0.0.2");
         let locks_out = |logins: &BrokerLogins, before: &[&Acl], after: &[&Acl]| {
             logins.dependence_on_acls(before, after).is_some()

@@ -183,7 +183,7 @@ pub struct Condition {
     pub logins: Logins,
 }
 
-/// What a node reports about its own logins.
+/// A node's credentials for other nodes, and its failed logins.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

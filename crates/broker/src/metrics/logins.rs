@@ -1,4 +1,4 @@
-//! What a node reports about its own logins to other nodes.
+//! Reports the credentials with which this node logs in to other nodes, and any failures.
 
 use serde_json::{Value, json};
 

@@ -5,7 +5,6 @@ mod network;
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use klamm_broker::environment::TaskThread;
 use klamm_harness::in_process::{Node, requests};
@@ -257,13 +256,8 @@ async fn a_hung_worker_fails_readiness_but_does_not_restart_a_single_node() {
         "broker.session.timeout.ms=2000",
     ]);
     let wait_for_readiness = async |status: &str| {
-        let wait = async {
-            while !get(&node, "/ready").await.status.contains(status) {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        };
-        let patience = Duration::from_secs(120);
-        tokio::time::timeout(patience, wait).await.unwrap();
+        let has_status = async || get(&node, "/ready").await.status.contains(status);
+        klamm_harness::waiting::until_async("the readiness changes", has_status).await;
     };
 
     let blocked = node.block(TaskThread::Worker(0));

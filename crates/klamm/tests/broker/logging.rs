@@ -56,7 +56,10 @@ fn every_line_of_a_json_log_is_an_object() {
     verbose.server.wait_for(&client_address);
     let log = verbose.server.log();
     // The node may be in the middle of its last line.
-    for line in log.split_inclusive('\n').filter(|it| it.ends_with('\n')) {
+    for line in log
+        .split_inclusive('\n')
+        .filter(|line| line.ends_with('\n'))
+    {
         let entry: Value = serde_json::from_str(line).unwrap();
         for field in ["timestamp", "level", "target", "message"] {
             assert!(entry[field].is_string(), "{line}");

@@ -16,7 +16,8 @@ fn chain(name: &str) -> String {
 async fn handshake(server: &SecuritySettings, connector: &TlsConnector) -> Option<String> {
     let acceptor = TlsAcceptor::new(server).unwrap();
     let (one, other) = tokio::io::duplex(1 << 16);
-    let (one, other) = (Stream::Other(Box::new(one)), Stream::Other(Box::new(other)));
+    let one = Stream::Other(Box::new(one));
+    let other = Stream::Other(Box::new(other));
     let (accepted, _stream) =
         tokio::join!(acceptor.accept(one), connector.connect(other, "localhost"));
     accepted.ok()?.1
@@ -25,7 +26,8 @@ async fn handshake(server: &SecuritySettings, connector: &TlsConnector) -> Optio
 #[tokio::test]
 async fn a_reloading_connector_follows_a_change_of_the_authority() {
     let folder = tempfile::tempdir().unwrap();
-    let (key_store, trust_store) = (folder.path().join("key"), folder.path().join("trust"));
+    let key_store = folder.path().join("key");
+    let trust_store = folder.path().join("trust");
     let old_chain = chain("ordinary");
     let (old_identity, old_root) = old_chain.split_once("TRUSTED").unwrap();
     fs::write(&key_store, old_identity).unwrap();
@@ -37,7 +39,8 @@ async fn a_reloading_connector_follows_a_change_of_the_authority() {
         ("ssl.endpoint.identification.algorithm", ""),
     ]))
     .unwrap();
-    let (old_server, new_server) = (side("ordinary.pem", "ordinary.pem"), usual());
+    let old_server = side("ordinary.pem", "ordinary.pem");
+    let new_server = usual();
     let old_name = handshake(&old_server, &connector).await;
     assert_eq!(old_name.as_deref(), Some("CN=ordinary"));
     assert_eq!(handshake(&new_server, &connector).await, None);

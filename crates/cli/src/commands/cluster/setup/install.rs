@@ -59,7 +59,7 @@ pub(crate) struct Install {
     prefix: Option<String>,
 }
 
-/// What the machine remembers of the latest installation.
+/// The identity and CA rotation step of the bundle that was installed last.
 #[derive(Deserialize, Serialize)]
 struct Receipt {
     format: u32,

@@ -1,6 +1,6 @@
 //! The ACLs of the services' users, as a file for `klamm apply`.
 //!
-//! None of them may alter the cluster or a user, so no service can grant itself more.
+//! These ACLs do not allow altering the cluster or a user, so no service can grant itself more.
 
 use super::plan::{Plan, Service};
 
