@@ -18,6 +18,22 @@ groups:
           summary: "Cluster {{ $labels.job }} has no active controller"
           description: No leader can be elected until a majority of the controllers runs again.
 
+      - alert: KlammBrokerFenced
+        expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} brokers are fenced"
+          description: Run klamm doctor.
+
+      - alert: KlammVoterReplaced
+        expr: klamm_voter_replaced == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The controller on {{ $labels.instance }} has lost its vote with its metadata disk"
+          description: Run klamm doctor, which prints the commands that restore the vote.
+
       - alert: KlammOfflinePartitions
         expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
         for: 1m
@@ -144,6 +160,14 @@ groups:
         annotations:
           summary: "Other nodes reject new logins of {{ $labels.instance }}"
           description: Restart no node. Run klamm doctor.
+
+      - alert: KlammServiceFails
+        expr: klamm_service_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.service }} service on {{ $labels.instance }} cannot run"
+          description: Run klamm doctor.
 
       - alert: KlammAuditRecordsDropped
         expr: increase(klamm_log_lines_dropped_total{log="audit"}[15m]) > 0

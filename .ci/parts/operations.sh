@@ -39,3 +39,20 @@ operations/balancing() {
   step some_tests cargo test --locked --package klamm-operations --lib balance -- --include-ignored
   KLAMM=$klamm step python3 -m operating.grow_and_shrink
 }
+
+# Strimzi's and Confluent's dashboards and alerts. KLAMM_DASHBOARDS is a directory that has both checkouts already.
+operations/dashboards() {
+  debian git prometheus
+  system_python
+  build_klamm
+  local checkouts=${KLAMM_DASHBOARDS:-$PWD/target/tools/dashboards} source
+  for source in strimzi/strimzi-kafka-operator@8541da1e33 confluentinc/jmx-monitoring-stacks@9707c1a; do
+    local name=${source#*/}
+    local checkout=$checkouts/${name%@*}
+    if [[ ! -d $checkout ]]; then
+      step git clone --quiet --filter=blob:none "https://github.com/${source%@*}" "$checkout"
+      step git -C "$checkout" checkout --quiet "${source#*@}"
+    fi
+  done
+  KLAMM=$klamm KLAMM_DASHBOARDS=$checkouts step python3 -m harness dashboards
+}

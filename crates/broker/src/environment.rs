@@ -58,6 +58,10 @@ pub enum Help {
 pub trait Executors: Send + Sync {
     /// How many threads serve connections.
     fn workers(&self) -> usize;
+    /// Returns the time that each worker has spent working.
+    fn busy_times(&self) -> Vec<std::time::Duration> {
+        Vec::new()
+    }
     /// Whether the load is so light that the first worker should serve all connections.
     fn is_load_light(&self, _now: tokio::time::Instant) -> bool {
         false

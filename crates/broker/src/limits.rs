@@ -126,6 +126,9 @@ pub(crate) const METRICS_SCRAPES_MAX: usize = 8;
 /// Topics whose traffic a scrape shows, the first by name. The others count only in the sum.
 pub(crate) const METRICS_TOPICS_MAX: usize = 5_000;
 
+/// Users that have their own series. Later ones are counted together.
+pub(crate) const METRICS_USERS_MAX: usize = 500;
+
 /// Partitions whose logs a scrape shows, the first by topic and index.
 pub(crate) const METRICS_PARTITIONS_MAX: usize = 10_000;
 

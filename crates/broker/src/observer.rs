@@ -1,6 +1,6 @@
 //! A read-only view of a running node's metadata and replicas, for checks of a whole cluster.
 //!
-//! It can only change the balancer's report of itself, and cut connections. It does not keep a broker alive that is gone.
+//! It can only change the reports of the node's services, and cut connections. It does not keep a broker alive that is gone.
 
 use std::sync::{Arc, Weak};
 
@@ -87,6 +87,13 @@ impl Observer {
         );
     }
 
+    /// Reports that a service inside the node works, or why it does not.
+    pub fn report_service(&self, service: &'static str, failure: Option<String>) {
+        if let Some(broker) = self.0.upgrade() {
+            broker.condition().set_service(service, failure);
+        }
+    }
+
     /// Keeps a sentence of the balancer among the node's events. It does not log it.
     pub fn keep_balancer_event(&self, is_warning: bool, text: &str) {
         let Some(broker) = self.0.upgrade() else {
@@ -108,11 +115,17 @@ impl Observer {
         let address = broker
             .peer_address(broker.node_id())
             .ok_or("the broker is fenced")?;
+        Ok((address, self.own_security()?))
+    }
+
+    /// Returns the current settings with which this broker logs in to others. Waits for the disk.
+    ///
+    /// # Errors
+    /// The broker has stopped, or its credentials cannot be read.
+    pub fn own_security(&self) -> Result<SecuritySettings, String> {
+        let broker = self.0.upgrade().ok_or("the broker has stopped")?;
         let transport = broker.security().transport();
-        Ok((
-            address,
-            transport.own_settings(broker.inter_broker_listener(), &broker.layers())?,
-        ))
+        transport.own_settings(broker.inter_broker_listener(), &broker.layers())
     }
 
     /// Cuts the connections of the clients whose id is chosen, and returns their number. Other brokers keep theirs.

@@ -5,25 +5,33 @@
 //! demand.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use klamm_net::Cutter;
 use parking_lot::Mutex;
 
-use crate::limits::{BUSIEST_CLIENTS_MAX, WRITTEN_TOPICS_MAX};
+use crate::limits::{BUSIEST_CLIENTS_MAX, METRICS_USERS_MAX, WRITTEN_TOPICS_MAX};
 
 /// A user's name and a client id.
 pub(crate) type ClientName = (String, String);
+
+/// The name under which the users beyond [`METRICS_USERS_MAX`] are counted.
+const OTHER_USERS: &str = "(other)";
+/// The quotas that throttle a connection: produce, fetch and request.
+const QUOTAS: usize = 3;
 
 /// One connection's counters.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     name: OnceLock<ClientName>,
-    is_follower: AtomicBool,
+    /// Set once it turns out to be a follower's, to its traffic until then. A user's counters must not decrease.
+    before_following: OnceLock<UserTraffic>,
     requests: AtomicU64,
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
+    throttles: [AtomicU64; QUOTAS],
+    throttled_ms: [AtomicU64; QUOTAS],
     topics_written: Mutex<Vec<Arc<str>>>,
 }
 
@@ -45,11 +53,46 @@ impl Meter {
 
     /// Leaves the connection out from now on: replication would hide every client.
     pub(crate) fn note_follower(&self) {
-        self.is_follower.store(true, Relaxed);
+        self.before_following.get_or_init(|| self.totals());
     }
 
     pub(crate) fn is_follower(&self) -> bool {
-        self.is_follower.load(Relaxed)
+        self.before_following.get().is_some()
+    }
+
+    pub(crate) fn throttled(&self, quota: usize, throttle_time_ms: u64) {
+        self.throttles[quota].fetch_add(1, Relaxed);
+        self.throttled_ms[quota].fetch_add(throttle_time_ms, Relaxed);
+    }
+
+    fn totals(&self) -> UserTraffic {
+        let load = |counter: &AtomicU64| counter.load(Relaxed);
+        UserTraffic {
+            requests: load(&self.requests),
+            bytes_in: load(&self.bytes_in),
+            bytes_out: load(&self.bytes_out),
+            throttles: self.throttles.each_ref().map(load),
+            throttled_ms: self.throttled_ms.each_ref().map(load),
+        }
+    }
+
+    fn add_to_user(&self, users: &mut BTreeMap<String, UserTraffic>) {
+        let Some((user, _)) = self.name.get() else {
+            return;
+        };
+        let has_series = users.contains_key(user) || users.len() < METRICS_USERS_MAX;
+        let user = if has_series { user } else { OTHER_USERS };
+        let own = self.before_following.get().copied();
+        let own = own.unwrap_or_else(|| self.totals());
+
+        let sum = users.entry(user.to_owned()).or_default();
+        sum.requests += own.requests;
+        sum.bytes_in += own.bytes_in;
+        sum.bytes_out += own.bytes_out;
+        for quota in 0..QUOTAS {
+            sum.throttles[quota] += own.throttles[quota];
+            sum.throttled_ms[quota] += own.throttled_ms[quota];
+        }
     }
 
     fn add_to(&self, clients: &mut BTreeMap<ClientName, ClientTraffic>) {
@@ -86,6 +129,16 @@ pub(crate) struct ClientTraffic {
     pub(crate) topics_written: Vec<Arc<str>>,
 }
 
+/// The sum of a user's connections since the node started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct UserTraffic {
+    pub(crate) requests: u64,
+    pub(crate) bytes_in: u64,
+    pub(crate) bytes_out: u64,
+    pub(crate) throttles: [u64; QUOTAS],
+    pub(crate) throttled_ms: [u64; QUOTAS],
+}
+
 /// The open connections of the brokers' listeners.
 #[derive(Default)]
 pub(crate) struct OpenConnections(Mutex<Connections>);
@@ -95,6 +148,8 @@ struct Connections {
     open: BTreeMap<u64, (Arc<Meter>, Option<Cutter>)>,
     /// The traffic of connections that have ended.
     ended: BTreeMap<ClientName, ClientTraffic>,
+    /// The same by user. It has an entry for every user that has a series, and never loses one.
+    ended_by_user: BTreeMap<String, UserTraffic>,
 }
 
 impl OpenConnections {
@@ -107,6 +162,7 @@ impl OpenConnections {
         let mut state = self.0.lock();
         if let Some((meter, _)) = state.open.remove(&connection_id) {
             meter.add_to(&mut state.ended);
+            meter.add_to_user(&mut state.ended_by_user);
         }
         if state.ended.len() >= 2 * BUSIEST_CLIENTS_MAX {
             state.ended = busiest(std::mem::take(&mut state.ended))
@@ -151,6 +207,26 @@ impl OpenConnections {
             }
         }
         count
+    }
+
+    /// Returns the traffic by user. It never decreases.
+    pub(crate) fn users(&self) -> Vec<(String, UserTraffic)> {
+        let mut state = self.0.lock();
+        let open = Vec::from_iter(state.open.values().map(|(meter, _)| meter.clone()));
+        // A user that is shown once keeps its series, so the entry is made before its connections end.
+        for (user, _) in open.iter().filter_map(|meter| meter.name.get()) {
+            let users = &mut state.ended_by_user;
+            if users.len() < METRICS_USERS_MAX && !users.contains_key(user) {
+                users.insert(user.clone(), UserTraffic::default());
+            }
+        }
+        let mut users = state.ended_by_user.clone();
+        drop(state);
+
+        for meter in &open {
+            meter.add_to_user(&mut users);
+        }
+        users.into_iter().collect()
     }
 
     /// Returns the clients with the most bytes, the busiest first.
@@ -211,5 +287,26 @@ mod tests {
         };
         assert_eq!((busiest.len(), &busiest[0].1), (BUSIEST_CLIENTS_MAX, &sum));
         assert!(connections.0.lock().ended.len() < 2 * BUSIEST_CLIENTS_MAX);
+    }
+
+    #[test]
+    fn users_are_limited_and_their_counters_never_decrease() {
+        let connections = OpenConnections::default();
+        let meters = Vec::from_iter((0..METRICS_USERS_MAX as u64 + 2).map(|id| {
+            let meter = Arc::new(Meter::default());
+            meter.received(10, || (format!("user-{id}"), String::new()));
+            connections.insert(id, meter.clone(), None);
+            meter
+        }));
+        let before = connections.users();
+        assert_eq!(before.len(), METRICS_USERS_MAX + 1);
+        assert_eq!((&*before[0].0, before[0].1.bytes_in), (OTHER_USERS, 20));
+
+        meters[0].note_follower();
+        meters[0].answered(1000);
+        (0..meters.len() as u64)
+            .rev()
+            .for_each(|id| connections.remove(id));
+        assert_eq!(connections.users(), before);
     }
 }

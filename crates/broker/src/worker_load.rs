@@ -91,6 +91,11 @@ impl WorkerLoad {
         }
     }
 
+    pub(crate) fn busy_times(&self) -> Vec<Duration> {
+        let busy = |worker: &RuntimeMetrics| worker.worker_total_busy_duration(0);
+        self.workers.iter().map(busy).collect()
+    }
+
     pub(crate) fn is_light(&self, now: Instant) -> bool {
         let now_ms = now.saturating_duration_since(self.origin).as_millis() as u64;
         let is_due = || now_ms >= self.next_look_ms.load(Relaxed);

@@ -138,6 +138,10 @@ impl Executors for WorkerThreads {
         self.workers.len()
     }
 
+    fn busy_times(&self) -> Vec<Duration> {
+        self.load.busy_times()
+    }
+
     fn is_load_light(&self, now: Instant) -> bool {
         self.load.is_light(now)
     }

@@ -35,8 +35,12 @@ pub(crate) fn create_directory(path: &Path, mode: u32) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(crate) fn write(path: &Path, mode: u32, text: &str) -> Result<(), Failure> {
-    write_for(None, path, mode, text)
+pub(crate) fn write(
+    path: &Path,
+    mode: u32,
+    contents: &(impl AsRef<[u8]> + ?Sized),
+) -> Result<(), Failure> {
+    write_for(None, path, mode, contents)
 }
 
 /// Replaces a file atomically, so that a running node never reads half of it.
@@ -44,7 +48,7 @@ pub(crate) fn write_for(
     owner: Option<Owner>,
     path: &Path,
     mode: u32,
-    text: &str,
+    contents: &(impl AsRef<[u8]> + ?Sized),
 ) -> Result<(), Failure> {
     let draft = path.with_added_extension(format!("{}.draft", std::process::id()));
     let fill = |mut file: File| -> io::Result<()> {
@@ -52,7 +56,7 @@ pub(crate) fn write_for(
         if let Some(Owner { user, group }) = owner {
             fchown(&file, Some(user), Some(group))?;
         }
-        file.write_all(text.as_bytes())?;
+        file.write_all(contents.as_ref())?;
         file.sync_all()?;
         fs::rename(&draft, path)
     };

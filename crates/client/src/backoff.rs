@@ -5,34 +5,55 @@ use std::time::Duration;
 /// An exponential pause. Without randomness: the attempts of one client do not coincide with those of others,
 /// because each begins when its own connection was lost.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Backoff {
-    first_ms: u64,
-    max_ms: u64,
-    attempts: u32,
+pub struct Backoff {
+    first: Duration,
+    max: Duration,
+    failures: u32,
 }
 
 impl Backoff {
-    pub(crate) fn new(first_ms: u64, max_ms: u64) -> Self {
+    /// Returns pauses from `first` up to `max`. As in Kafka's clients, a `max` below `first` has no effect.
+    pub const fn new(first: Duration, max: Duration) -> Self {
         Self {
-            first_ms,
-            max_ms,
-            attempts: 0,
+            first,
+            max,
+            failures: 0,
         }
     }
 
+    pub(crate) fn from_millis(first_ms: u64, max_ms: u64) -> Self {
+        Self::new(
+            Duration::from_millis(first_ms),
+            Duration::from_millis(max_ms),
+        )
+    }
+
     /// Returns the next pause, which is twice the last up to the limit.
-    pub(crate) fn next(&mut self) -> Duration {
-        let pause_ms = self
-            .first_ms
-            .saturating_mul(1 << self.attempts.min(32))
-            .min(self.max_ms.max(self.first_ms));
-        self.attempts = self.attempts.saturating_add(1);
-        Duration::from_millis(pause_ms)
+    pub fn next_pause(&mut self) -> Duration {
+        let pause = self.pause_after(self.failures);
+        self.failures = self.failures.saturating_add(1);
+        pause
+    }
+
+    /// Returns the pause that follows this many earlier ones, for a caller that counts its own failures.
+    pub fn pause_after(&self, pauses: u32) -> Duration {
+        let doubled = self.first.saturating_mul(2_u32.saturating_pow(pauses));
+        doubled.min(self.longest())
+    }
+
+    /// Returns the longest pause.
+    pub fn max_pause(&self) -> Duration {
+        self.max
+    }
+
+    /// Returns the longest pause.
+    pub fn longest(&self) -> Duration {
+        self.max.max(self.first)
     }
 
     /// After a success the next pause is the first again.
-    pub(crate) fn reset(&mut self) {
-        self.attempts = 0;
+    pub fn reset(&mut self) {
+        self.failures = 0;
     }
 }
 
@@ -42,10 +63,10 @@ mod tests {
 
     #[test]
     fn pauses_double_up_to_the_limit() {
-        let mut backoff = Backoff::new(50, 1000);
-        let pauses: Vec<u128> = (0..7).map(|_| backoff.next().as_millis()).collect();
+        let mut backoff = Backoff::from_millis(50, 1000);
+        let pauses: Vec<u128> = (0..7).map(|_| backoff.next_pause().as_millis()).collect();
         assert_eq!(pauses, [50, 100, 200, 400, 800, 1000, 1000]);
         backoff.reset();
-        assert_eq!(backoff.next().as_millis(), 50);
+        assert_eq!(backoff.next_pause().as_millis(), 50);
     }
 }

@@ -6,6 +6,7 @@ mod embedded;
 mod exported_metrics;
 mod former_topics;
 mod handlers;
+mod hung_brokers;
 mod networks;
 mod partitions;
 #[rustfmt::skip]

@@ -7,8 +7,8 @@
 use std::ops::Deref;
 
 use klamm_client::{
-    Admin, AdminConfig, AutoOffsetReset, ConfigError, ConsumerConfig, ErrorCode, NewTopic,
-    Producer, ProducerConfig,
+    Admin, AdminConfig, AutoOffsetReset, ClientConfig, ConfigError, ConsumerConfig, ErrorCode,
+    NewTopic, Producer, ProducerConfig,
 };
 
 use crate::config::Config;
@@ -46,6 +46,7 @@ impl Clients<'_> {
         self.configure("admin", client_id, &mut |name, value| {
             config.set(name, value)
         })?;
+        self.add_secrets("admin", &mut config.client);
         Ok(config)
     }
 
@@ -61,6 +62,7 @@ impl Clients<'_> {
         self.configure("consumer", client_id, &mut |name, value| {
             config.set(name, value)
         })?;
+        self.add_secrets("consumer", &mut config.client);
         config.enable_auto_commit = false;
         Ok(config)
     }
@@ -103,6 +105,7 @@ impl Clients<'_> {
         self.configure("producer", client_id, &mut |name, value| {
             config.set(name, value)
         })?;
+        self.add_secrets("producer", &mut config.client);
         // Settings can neither choose the transactional id nor turn off the idempotence that it needs.
         if transactional_id.is_some() {
             config.enable_idempotence = Some(true);
@@ -118,6 +121,23 @@ impl Clients<'_> {
                 .context(format!("Failed to take over transactional id {id}"))?;
         }
         Ok(producer)
+    }
+
+    /// Makes the credentials that a client has from the worker follow their rotation.
+    fn add_secrets(self, kind: &str, client: &mut ClientConfig) {
+        let Some(connector) = self.connector else {
+            return client.security.follow(&self.worker.secrets, "");
+        };
+
+        client
+            .security
+            .follow(&self.worker.secrets, &format!("{kind}."));
+        // A connector that repeats the worker's password as its own must not learn the next one.
+        for (name, value) in connector.with_prefix(&format!("{kind}.override.")) {
+            if client.security.get(&name) == Some(value.trim()) {
+                client.security.set(&name, &value);
+            }
+        }
     }
 
     /// Passes each setting of a client to `set`. `kind` is `producer`, `consumer` or `admin`. Fails if

@@ -16,7 +16,7 @@ use crate::herder::{Address, Herder, NO_URL};
 use crate::limits::RETRY_PAUSE_MAX;
 use crate::rest::{Listeners, NodeState};
 use crate::store::config_state::connector_record;
-use crate::time::Backoff;
+use crate::time::retry_backoff;
 use crate::worker_settings::WorkerSettings;
 use crate::{Background, Context, Error, MetricSource, Plugins, Worker, runner};
 
@@ -185,7 +185,7 @@ impl Start {
     }
 
     async fn join_with_retries(&self) -> Worker {
-        let mut backoff = Backoff::default();
+        let mut backoff = retry_backoff();
         loop {
             match Box::pin(self.join()).await {
                 Ok(worker) => return worker,
@@ -195,7 +195,7 @@ impl Start {
                     self.flow[1]
                 ),
             }
-            sleep(backoff.next()).await;
+            sleep(backoff.next_pause()).await;
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use klamm_client::unstable::{ClientKind, Traffic};
 use klamm_http::exposition::Kind;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -90,6 +91,16 @@ impl Counters {
                 .sample(labels, &self.get(*counter));
         }
 
+        // Kafka counts every failed attempt here, including those that are retried.
+        let failures = self.get(Counter::RecordErrors) + self.get(Counter::Retries);
+        let help = "Failed attempts to process a record.";
+        samples.gauge(
+            "kafka_connect_task_error_total_record_failures",
+            help,
+            labels,
+            failures as f64,
+        );
+
         self.collect_gaps(labels, samples);
         if let Some(lag_ms) = self.source.lag_ms(now_ms()) {
             let help = "The time since the moment up to which the task has read its database.";
@@ -122,6 +133,41 @@ impl Counters {
         if let Some(gaps) = self.source.gaps() {
             let help = "Stopped tables, and places where the topics lack changes that nobody has accepted.";
             samples.gauge("kafka_connect_source_task_gaps", help, labels, gaps as f64);
+        }
+    }
+}
+
+/// Adds the connections and bytes of all Kafka clients in this process.
+pub(crate) fn collect_clients(samples: &mut Samples) {
+    for (kind, client) in [
+        (ClientKind::Admin, "admin_client"),
+        (ClientKind::Producer, "producer"),
+        (ClientKind::Consumer, "consumer"),
+    ] {
+        let traffic = Traffic::of(kind);
+        for (name, kind, help, value) in [
+            (
+                "connection_count",
+                Kind::Gauge,
+                "Open connections to brokers.",
+                traffic.connections(),
+            ),
+            (
+                "incoming_byte_total",
+                Kind::Counter,
+                "Bytes received from brokers.",
+                traffic.incoming_bytes(),
+            ),
+            (
+                "outgoing_byte_total",
+                Kind::Counter,
+                "Bytes sent to brokers.",
+                traffic.outgoing_bytes(),
+            ),
+        ] {
+            samples
+                .family(&format!("kafka_{client}_{name}"), kind, help)
+                .sample(&[], &value);
         }
     }
 }

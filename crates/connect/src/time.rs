@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use klamm_client::unstable::Backoff;
+
 use crate::limits::{RETRY_PAUSE, RETRY_PAUSE_MAX};
 
 /// Returns the milliseconds since 1970, as records have them.
@@ -9,26 +11,12 @@ pub fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }
 
-/// Pauses that double up to a limit.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Backoff {
-    pub(crate) pause: Duration,
-    pub(crate) max: Duration,
+/// Returns the pauses between the attempts of a worker's own steps.
+pub(crate) fn retry_backoff() -> Backoff {
+    backoff_within(RETRY_PAUSE, RETRY_PAUSE_MAX)
 }
 
-impl Default for Backoff {
-    fn default() -> Self {
-        Self {
-            pause: RETRY_PAUSE,
-            max: RETRY_PAUSE_MAX,
-        }
-    }
-}
-
-impl Backoff {
-    pub(crate) fn next(&mut self) -> Duration {
-        let pause = self.pause.min(self.max);
-        self.pause = pause.saturating_mul(2);
-        pause
-    }
+/// Returns pauses that begin at `first`, and never exceed `max`.
+pub(crate) fn backoff_within(first: Duration, max: Duration) -> Backoff {
+    Backoff::new(first.min(max), max)
 }

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_client::unstable::Backoff;
+use klamm_client::unstable::Secrets;
 use klamm_client::{ConsumerConfig, NewTopic, ProducerConfig};
 use klamm_text::providers::{Providers, Unresolved};
 
 use crate::config::{Config, ConfigDef, Setting, Settings};
 use crate::exposure::{self, Opened, TRUSTS_VARIABLES};
 use crate::java_worker::{JAVA_WORKER, JavaWorker};
-use crate::time::Backoff;
+use crate::time::backoff_within;
 use crate::{Error, Plugins};
 
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
@@ -120,6 +122,8 @@ pub(crate) struct WorkerSettings {
     /// The override policy's name and the client settings that it allows; `None` allows all.
     overrides: Option<(&'static str, Vec<String>)>,
     providers: Providers,
+    /// The worker's TLS and SASL settings that come from config providers.
+    pub(crate) secrets: Secrets,
     /// Whether a variable's value may give a connector more access than its written settings show.
     trusts_variables: bool,
     /// Tells the class of a connector whose variables are checked.
@@ -138,10 +142,10 @@ impl WorkerSettings {
             tracing::warn!("worker setting {name} has no effect");
         }
 
-        let backoff = Backoff {
-            pause: config.get("klamm.restart.backoff.ms")?,
-            max: config.get("klamm.restart.backoff.max.ms")?,
-        };
+        let backoff = backoff_within(
+            config.get("klamm.restart.backoff.ms")?,
+            config.get("klamm.restart.backoff.max.ms")?,
+        );
         Ok(Self {
             is_standalone,
             group: config.get("group.id")?,
@@ -159,6 +163,7 @@ impl WorkerSettings {
                 .get::<bool>("klamm.restart.enable")?
                 .then_some(backoff),
             overrides: override_policy(&config)?,
+            secrets: secrets(&providers, settings),
             providers,
             trusts_variables: config.get(TRUSTS_VARIABLES)?,
             plugins: plugins.clone(),
@@ -273,6 +278,12 @@ fn resolve(providers: &Providers, settings: &Settings) -> Settings {
         }
     }
     resolved
+}
+
+fn secrets(providers: &Providers, settings: &Settings) -> Secrets {
+    let providers = providers.clone();
+    let written = settings.iter().map(|(name, text)| (&**name, &**text));
+    Secrets::of_variables(written, move |text| providers.resolve(text))
 }
 
 fn checks_rights(config: &Config) -> Result<bool, Error> {

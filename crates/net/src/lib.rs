@@ -18,6 +18,7 @@ mod network;
 mod outbound;
 pub mod peer;
 pub mod resolver;
+mod secrets;
 mod security_settings;
 mod stream;
 pub mod tls;
@@ -32,5 +33,6 @@ pub use network::{
 };
 pub use outbound::Outbound;
 pub use resolver::resolve;
+pub use secrets::Secrets;
 pub use security_settings::{HeldToken, SecuritySettings, SettingError};
 pub use stream::{AsyncStream, Cutter, Stream};

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use crate::network::BoxFuture;
+use crate::secrets::Secrets;
 
 /// Names and values of security settings. `{:?}` prints only the names, since values include passwords and
 /// keys.
@@ -18,6 +19,8 @@ struct Parts {
     texts: BTreeMap<String, String>,
     token: Option<HeldToken>,
     provider: Option<TokenProvider>,
+    /// The settings that can be rotated, each with its source and its name there.
+    followed: BTreeMap<String, (Secrets, String)>,
 }
 
 /// Returns an OAuth token, or why there is none.
@@ -58,9 +61,42 @@ pub struct SettingError {
 impl SecuritySettings {
     /// Sets a value.
     pub fn set(&mut self, name: &str, value: &str) {
+        self.0.followed.remove(name);
         self.0
             .texts
             .insert(name.to_owned(), value.trim().to_owned());
+    }
+
+    /// Makes the settings that came from `secrets` follow their rotation. Their names have `prefix` there. A setting
+    /// that has another value, or is set again later, keeps its own.
+    #[doc(hidden)]
+    pub fn follow(&mut self, secrets: &Secrets, prefix: &str) {
+        for (source_name, value) in secrets.initial() {
+            if let Some(name) = source_name.strip_prefix(prefix)
+                && self.get_even_empty(name) == Some(value.trim())
+            {
+                let source = (secrets.clone(), source_name.clone());
+                self.0.followed.insert(name.to_owned(), source);
+            }
+        }
+    }
+
+    /// Returns the settings with the current values of those that are followed. Waits for the disk if there are any.
+    ///
+    /// # Errors
+    /// When their source cannot be read.
+    #[doc(hidden)]
+    pub fn current(&self) -> Result<Self, SettingError> {
+        let mut current = self.clone();
+        for (name, (secrets, source_name)) in &self.0.followed {
+            let values = secrets
+                .read()
+                .map_err(|reason| SettingError::new("config.providers", reason))?;
+            if let Some(value) = values.get(source_name) {
+                current.set(name, value);
+            }
+        }
+        Ok(current)
     }
 
     /// Makes OAUTHBEARER log in with this token, whatever source the texts name.

@@ -106,7 +106,7 @@ impl Launch {
         // So do the ports of the proxy and the console, or their first callers would be refused.
         #[cfg(feature = "services")]
         let services = match self.services {
-            Some(services) => Some(services.listen(server.addresses()).await),
+            Some(services) => Some(services.listen(&server).await),
             None => None,
         };
         for step in self.when_serving {

@@ -3,17 +3,22 @@
 //! The picture comes from several requests, so its parts may be milliseconds apart, and a fault in it may be
 //! over already.
 
+pub(crate) mod connector_statuses;
+pub(crate) mod rules;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join};
 use klamm_client::{
-    Admin, AdminError, ClusterDescription, ConfigResource, ErrorCode, Partition, Quorum,
-    QuorumReplica, Reassignment, Topic, TopicPartition,
+    Admin, AdminError, ClusterDescription, ClusterNode, ConfigResource, ErrorCode, Partition,
+    Quorum, QuorumReplica, Reassignment, Topic, TopicPartition,
 };
 use tokio::time::timeout;
 
+pub use self::connector_statuses::failed_connectors;
+pub use self::rules::{RULES, Rule, Scope, Violation};
 use crate::Operation;
 use crate::copies::{self, Copies, Survey};
 use crate::nodes::{self, Answer, Answers, Condition, Disk};
@@ -84,7 +89,7 @@ pub struct Node {
     pub metadata_lag: Option<i64>,
 }
 
-/// Partitions by what is wrong with them. A partition may be in several lists.
+/// The facts that the [`RULES`] judge. A partition may be in several lists.
 #[derive(Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Findings {
@@ -110,6 +115,18 @@ pub struct Findings {
     /// Suspect replicas, lost offsets, waiting elections and scrubs. Only [`check`] asks for them.
     /// A suspect replica lacks offsets, or may lack them, and is not repaired yet.
     pub copies: Survey,
+    /// Voters whose node runs with another metadata disk than the one that has the vote. They are behind too.
+    pub replaced_voters: Vec<i32>,
+    /// The reports of the serving brokers on themselves. Only [`check`] asks for them.
+    pub conditions: BTreeMap<i32, Condition>,
+    /// The number of offline log directories.
+    pub offline_directories: usize,
+    /// The number of log directories whose volume is almost full.
+    pub almost_full_directories: usize,
+    /// The caller supplies these, from Connect or from [`failed_connectors`].
+    pub failed_connectors: Vec<String>,
+    /// Why the schema registry does not respond. The caller supplies it, since the cluster does not know the address.
+    pub registry_error: Option<String>,
 }
 
 /// Returns what is wrong with a cluster in which at least `brokers` have to serve. Unlike a
@@ -121,7 +138,7 @@ pub fn check(admin: &Admin, brokers: usize) -> Operation<'_, Findings> {
         let mut findings = Picture::take(admin).await?.findings_expecting(brokers);
         let (conditions, copies) =
             try_join(nodes::conditions(admin), copies::of_brokers(admin)).await?;
-        findings.note_disks(&conditions);
+        findings.note_conditions(&conditions);
         findings.note_copies(&copies);
         Ok(findings)
     })
@@ -232,31 +249,8 @@ impl Picture {
 
     /// Returns what is wrong.
     pub fn findings(&self) -> Findings {
-        let mut findings = Findings {
-            fenced: self
-                .cluster
-                .brokers
-                .iter()
-                .filter(|node| node.is_fenced)
-                .map(|node| node.broker.id)
-                .collect(),
-            has_quorum_leader: self.quorum.leader >= 0,
-            voters_behind: voters_behind(&self.quorum),
-            ..Findings::default()
-        };
-
-        for (name, partition) in self.partitions() {
-            let faults = self.expectations.faults(&name.topic, partition);
-            if faults.is_offline {
-                findings.offline.push(name.clone());
-            }
-            if faults.is_under_min_isr {
-                findings.under_min_isr.push(name.clone());
-            }
-            if faults.is_under_replicated {
-                findings.under_replicated.push(name);
-            }
-        }
+        let mut findings = Findings::of(&self.cluster.brokers, &self.topics, &self.expectations);
+        findings.note_quorum(&self.quorum);
         findings
     }
 }
@@ -268,11 +262,6 @@ impl Expectations {
             topic: topic.clone(),
             partition: partition.index,
         };
-        let adding = self
-            .moves
-            .get(&name)
-            .map_or(&[][..], |reassignment| &reassignment.adding);
-        let mut settled = partition.replicas.iter().filter(|id| !adding.contains(id));
         let min_isr = self
             .min_isr
             .get(&**topic)
@@ -283,9 +272,20 @@ impl Expectations {
         Faults {
             is_offline: partition.leader.is_none(),
             is_under_min_isr: partition.leader.is_none() || partition.isr.len() < min_isr,
-            is_under_replicated: settled.any(|id| !partition.isr.contains(id)),
+            is_under_replicated: is_under_replicated(
+                &partition.replicas,
+                &partition.isr,
+                self.moves.get(&name),
+            ),
         }
     }
+}
+
+/// Whether a partition has fewer in-sync replicas than its replication factor. As in Kafka, the replicas that a
+/// reassignment is adding do not count toward that factor.
+pub fn is_under_replicated(replicas: &[i32], isr: &[i32], moving: Option<&Reassignment>) -> bool {
+    let adding = moving.map_or(0, |moving| moving.adding.len());
+    isr.len() < replicas.len().saturating_sub(adding)
 }
 
 /// Whether a replica of the topic is not in sync. [`Expectations`] make no difference to any other topic.
@@ -297,11 +297,63 @@ pub fn lacks_replicas(topic: &Topic) -> bool {
 }
 
 impl Findings {
-    fn note_disks(&mut self, conditions: &Answers<Condition>) {
-        for (broker, answer) in conditions
-            .iter()
-            .filter(|(broker, _)| !self.fenced.contains(broker))
-        {
+    /// Returns what the metadata shows of brokers and partitions. The quorum counts as working until it is noted.
+    pub fn of(brokers: &[ClusterNode], topics: &[Arc<Topic>], expectations: &Expectations) -> Self {
+        let fenced = brokers.iter().filter(|node| node.is_fenced);
+        let mut findings = Self {
+            fenced: fenced.map(|node| node.broker.id).collect(),
+            has_quorum_leader: true,
+            ..Self::default()
+        };
+
+        for topic in topics {
+            for partition in &topic.partitions {
+                let faults = expectations.faults(&topic.name, partition);
+                for (has_fault, list) in [
+                    (faults.is_offline, &mut findings.offline),
+                    (faults.is_under_min_isr, &mut findings.under_min_isr),
+                    (faults.is_under_replicated, &mut findings.under_replicated),
+                ] {
+                    if has_fault {
+                        list.push(TopicPartition::new(&topic.name, partition.index));
+                    }
+                }
+            }
+        }
+        findings
+    }
+
+    /// Adds the state of the metadata quorum.
+    pub fn note_quorum(&mut self, quorum: &Quorum) {
+        self.has_quorum_leader = quorum.leader >= 0;
+        self.voters_behind = voters_behind(quorum);
+
+        // The leader remembers an observer for a while, so the node's former disk may be listed as one.
+        let is_replaced = |voter: &&QuorumReplica| {
+            self.voters_behind.contains(&voter.id)
+                && quorum.observers.iter().any(|observer| {
+                    observer.id == voter.id
+                        && observer.directory_id != voter.directory_id
+                        && observer.last_fetch_ms > voter.last_fetch_ms
+                })
+        };
+        let replaced = quorum.voters.iter().filter(is_replaced);
+        self.replaced_voters = replaced.map(|voter| voter.id).collect();
+    }
+
+    /// Adds a log directory. [`Self::note_conditions`] does so for the brokers that have reported.
+    pub fn note_directory(&mut self, is_offline: bool, total_bytes: u64, usable_bytes: u64) {
+        let used = rules::used_percent(total_bytes, usable_bytes);
+        self.offline_directories += usize::from(is_offline);
+        self.almost_full_directories += usize::from(used >= Some(rules::DISK_PERCENT_MAX));
+    }
+
+    /// Adds the brokers' reports on themselves.
+    pub fn note_conditions(&mut self, conditions: &Answers<Condition>) {
+        for (broker, answer) in conditions {
+            if self.fenced.contains(broker) {
+                continue;
+            }
             match answer {
                 Answer::Known(condition) => {
                     let stopped = condition
@@ -310,6 +362,14 @@ impl Findings {
                         .filter(|disk| matches!(disk.state.as_str(), "full" | "silent"));
                     self.stopped_disks
                         .extend(stopped.map(|disk| (*broker, disk.clone())));
+                    for disk in &condition.disks {
+                        self.note_directory(
+                            disk.state == "offline",
+                            disk.total_bytes,
+                            disk.usable_bytes,
+                        );
+                    }
+                    self.conditions.insert(*broker, condition.clone());
                 }
                 // Apache Kafka takes such a disk offline, which the metadata shows.
                 Answer::NotAvailable => {}
@@ -332,71 +392,6 @@ impl Findings {
                     .extend(answer.why_unknown().map(|reason| (*broker, reason)));
             }
         }
-    }
-
-    /// Returns each problem in a few words. The list is empty if all is well.
-    pub fn problems(&self) -> Vec<String> {
-        let mut problems = Vec::new();
-        if !self.has_quorum_leader {
-            problems.push("the metadata quorum has no leader".to_owned());
-        }
-
-        let mut count = |number: usize, one: &str, many: &str| match number {
-            0 => {}
-            1 => problems.push(format!("1 {one}")),
-            number => problems.push(format!("{number} {many}")),
-        };
-        count(
-            self.fenced.len(),
-            "broker does not serve",
-            "brokers do not serve",
-        );
-        count(
-            self.missing_brokers,
-            "expected broker is missing",
-            "expected brokers are missing",
-        );
-        count(
-            self.voters_behind.len(),
-            "voter is behind",
-            "voters are behind",
-        );
-        count(
-            self.offline.len(),
-            "partition has no leader",
-            "partitions have no leader",
-        );
-        count(
-            self.under_min_isr.len(),
-            "partition is below min.insync.replicas",
-            "partitions are below min.insync.replicas",
-        );
-        count(
-            self.under_replicated.len(),
-            "partition has replicas out of sync",
-            "partitions have replicas out of sync",
-        );
-        count(
-            self.stopped_disks.len(),
-            "disk is full or silent",
-            "disks are full or silent",
-        );
-        count(
-            self.copies.suspect_replica_count(),
-            "replica is suspect",
-            "replicas are suspect",
-        );
-        count(
-            self.copies.partitions_with_losses().len(),
-            "partition has lost offsets",
-            "partitions have lost offsets",
-        );
-        count(
-            self.copies.load_failures.len(),
-            "coordinator cannot be loaded",
-            "coordinators cannot be loaded",
-        );
-        problems
     }
 }
 
@@ -492,7 +487,7 @@ pub fn address(host: &str, port: u16) -> String {
 
 #[cfg(test)]
 mod tests {
-    use klamm_client::{Broker, ClusterNode, Uuid};
+    use klamm_client::{Broker, Uuid};
 
     use super::*;
     use crate::copies::tests::flaw;
@@ -595,6 +590,44 @@ mod tests {
     }
 
     #[test]
+    fn a_voter_is_replaced_if_its_node_fetches_with_another_disk() {
+        let mut picture = picture(Vec::new());
+        picture.quorum.voters[1].last_fetch_ms = 40_000;
+        picture.quorum.observers.push(QuorumReplica {
+            directory_id: Uuid([7; 16]),
+            ..voter(3, 100, 50_000)
+        });
+        assert_eq!(picture.findings().replaced_voters, [3]);
+
+        // The new disk has the vote now, and the lost one is still remembered.
+        picture.quorum.observers[1].last_fetch_ms = 30_000;
+        assert_eq!(picture.findings().replaced_voters, [] as [i32; 0]);
+    }
+
+    #[test]
+    fn services_and_limits_break_rules_but_are_no_problems_of_the_cluster() {
+        let condition = Condition {
+            connections_used: 91,
+            connections_max: 100,
+            service_failures: [("registry".to_owned(), "denied".to_owned())].into(),
+            ..Condition::default()
+        };
+        let mut findings = Findings::of(&[], &[], &Expectations::default());
+        findings.note_conditions(&[(1, Answer::Known(condition))].into());
+        findings.failed_connectors = vec!["a".to_owned(), "b".to_owned()];
+
+        assert_eq!(findings.problems(), [] as [&str; 0]);
+        assert_eq!(
+            Vec::from_iter(findings.violations().iter().map(Violation::to_string)),
+            [
+                "1 node is near its connection limit",
+                "2 connectors have failed",
+                "1 node has a service that cannot run"
+            ]
+        );
+    }
+
+    #[test]
     fn replicas_on_their_way_are_not_missed() {
         let mut picture = picture(vec![partition(0, Some(1), &[1, 2, 3], &[1, 2])]);
         assert_eq!(picture.findings().under_replicated.len(), 1);
@@ -659,7 +692,7 @@ mod tests {
             fenced: vec![2],
             ..Findings::default()
         };
-        findings.note_disks(&(1..).zip(answers).collect());
+        findings.note_conditions(&(1..).zip(answers).collect());
         assert_eq!(
             findings.problems(),
             ["1 broker does not serve", "1 disk is full or silent"]

@@ -181,6 +181,9 @@ pub struct Condition {
     /// Its logins to other nodes.
     #[serde(default)]
     pub logins: Logins,
+    /// The error of each service inside it that cannot start or has failed, such as `registry`.
+    #[serde(default)]
+    pub service_failures: BTreeMap<String, String>,
 }
 
 /// A node's credentials for other nodes, and its failed logins.

@@ -748,7 +748,8 @@ impl Quorum {
         }
     }
 
-    pub(crate) fn voted(&self) -> Option<ReplicaKey> {
+    /// Returns the candidate that this node has voted for in the current epoch.
+    pub fn voted(&self) -> Option<ReplicaKey> {
         match &self.role {
             Role::Unattached { voted, .. } | Role::Prospective { voted, .. } => *voted,
             Role::Candidate { .. } => Some(self.config.local.key),

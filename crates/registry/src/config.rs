@@ -5,6 +5,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use klamm_client::AdminConfig;
+use klamm_client::ClientConfig;
+use klamm_net::Secrets;
 use klamm_net::SecuritySettings;
 use klamm_serdes::ConfigError;
 use klamm_text::endpoint::HostPort;
@@ -51,6 +53,8 @@ pub struct Config {
     pub(crate) validates_new_schemas: bool,
     /// Settings of the Kafka clients; the last of a name wins.
     client: Vec<(String, String)>,
+    /// The sources of those settings that can be rotated.
+    secrets: Vec<Secrets>,
     /// Whether callers log in to the cluster, whose ACLs give them their rights.
     pub(crate) checks_rights: bool,
     /// The claim of a token that names its user in the audit log.
@@ -106,6 +110,7 @@ impl Default for Config {
             checks_rights: false,
             name_claim: "sub".to_owned(),
             callers: Vec::new(),
+            secrets: Vec::new(),
             client: client
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .into(),
@@ -199,6 +204,19 @@ impl Config {
             },
         }
         Ok(())
+    }
+
+    /// Makes the `kafkastore.*` settings that came from `secrets` follow their rotation.
+    #[doc(hidden)]
+    pub fn follow(&mut self, secrets: Secrets) {
+        self.secrets.push(secrets);
+    }
+
+    /// Completes a client that was made from [`Self::client`]. Callers' clients never get the secrets.
+    pub(crate) fn add_secrets(&self, client: &mut ClientConfig) {
+        for secrets in &self.secrets {
+            client.security.follow(secrets, "kafkastore.");
+        }
     }
 
     pub(crate) fn client(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -50,7 +50,7 @@ PAGES = [
     ("missing", "/topics/absent", "Not found"),
     ("partitions", "/topics/orders/partitions", "Partition 2"),
     ("group", "/groups/warehouse", "Stable"),
-    ("overview", "/", "1 connector failed"),
+    ("overview", "/", "1 connector has failed"),
 ]
 
 

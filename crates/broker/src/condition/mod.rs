@@ -9,6 +9,7 @@ pub(crate) mod reserve;
 pub(crate) mod room;
 pub(crate) mod speed;
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -153,6 +154,8 @@ pub(crate) struct Condition {
     formats_itself: AtomicBool,
     /// Why the latest fresh logins to other nodes were rejected.
     login_failures: Mutex<Vec<String>>,
+    /// The services inside this node, each with its error while it fails.
+    services: Mutex<BTreeMap<&'static str, Option<String>>>,
 }
 
 impl Condition {
@@ -187,6 +190,14 @@ impl Condition {
 
     pub(crate) fn set_formats_itself(&self, formats_itself: bool) {
         self.formats_itself.store(formats_itself, Relaxed);
+    }
+
+    pub(crate) fn services(&self) -> BTreeMap<&'static str, Option<String>> {
+        self.services.lock().clone()
+    }
+
+    pub(crate) fn set_service(&self, service: &'static str, failure: Option<String>) {
+        self.services.lock().insert(service, failure);
     }
 
     pub(crate) fn login_failures(&self) -> Vec<String> {

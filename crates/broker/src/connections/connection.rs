@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
+use crate::connections::phase_timer::PhaseTimer;
 use crate::connections::request_memory::{RequestMemory, TooSlow};
 use crate::connections::reset::Resetter;
 use crate::connections::response_memory::{NotReading, ResponseMemory};
@@ -214,6 +215,7 @@ struct Connection {
     requests_in_flight_max: usize,
     unsent_bytes_max: usize,
     send_buffer: SendBuffer,
+    phases: PhaseTimer,
     idle: Pin<Box<Sleep>>,
     idle_limit: Duration,
     last_active: Instant,
@@ -268,6 +270,7 @@ impl Connection {
             requests_in_flight_max: bounds.requests_in_flight_max,
             unsent_bytes_max: bounds.unsent_bytes_max,
             send_buffer: SendBuffer::new(broker.socket_buffers().send),
+            phases: PhaseTimer::default(),
             last_active: Instant::now(),
             last_read: Instant::now(),
             broker,
@@ -337,6 +340,11 @@ impl Connection {
             }
             if self.outbound.pending_bytes() < unsent {
                 self.last_active = Instant::now();
+                if let Some((api, times)) = self.phases.sent(unsent - self.outbound.pending_bytes())
+                {
+                    let is_follower = self.peer.meter.is_follower();
+                    self.broker.metrics().timed(api, is_follower, times);
+                }
             }
         }
         Ok(())
@@ -433,6 +441,7 @@ impl Connection {
 
     fn handle_frame(&mut self, range: Range<usize>) -> Result<(), CloseReason> {
         let frame = self.inbound.frame(range);
+        self.phases.begin(self.last_read);
         let mut outcome = dispatch::handle(&self.broker, &self.peer, frame, self.last_read)?;
         if let Some(memory) = &self.response_memory
             && self.login_deadline.is_none()
@@ -453,6 +462,9 @@ impl Connection {
             );
         }
 
+        let has_response = !matches!(outcome, Outcome::Silent);
+        self.phases
+            .handled(has_response.then_some(self.unanswered.len()));
         match outcome {
             Outcome::Respond(response) if self.unanswered.is_empty() => self.queue(response),
             Outcome::Respond(response) => {
@@ -527,6 +539,7 @@ impl Connection {
 
             self.ready_bytes += response.bytes.len();
             *answer = Answer::Ready(response);
+            self.phases.ready(at);
 
             // A full queue of fetches for thousands of partitions would hold the worker for seconds.
             if turn_end.is_some_and(|end| Instant::now() >= end) {
@@ -581,6 +594,7 @@ impl Connection {
             sent = at;
         }
         self.outbound.push_bytes(&bytes[sent..]);
+        self.phases.queued(api, self.outbound.pending_bytes());
     }
 
     fn poll_idle(&mut self, cx: &mut Context<'_>) -> Poll<CloseReason> {

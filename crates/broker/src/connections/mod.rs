@@ -3,6 +3,7 @@
 pub(crate) mod connection;
 mod handshake;
 pub(crate) mod listener;
+mod phase_timer;
 mod request_memory;
 mod reset;
 mod response_memory;

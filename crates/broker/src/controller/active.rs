@@ -240,6 +240,13 @@ impl Driver {
             .log
             .append(&bytes, slot.epoch, batch.timestamp_ms)?;
 
+        let activity = self.parts.status.activity();
+        activity.appended(
+            record_count(&batch),
+            batch.last_offset + 1,
+            tokio::time::Instant::now(),
+        );
+
         // Any append restarts the idle time after which a no-op record is due.
         let now_ms = self.now_ms();
         self.parts.noop_records.begin(now_ms);

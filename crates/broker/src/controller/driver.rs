@@ -213,6 +213,7 @@ impl Driver {
             local.key.id,
             local.endpoints.clone(),
             parts.outbound.clone(),
+            parts.status.activity().channel.clone(),
         );
         // An observer first fetches this committed batch again, to see whether the leader has the same history.
         let last_change = last_change(&parts.batches, parts.committed_offset);

@@ -13,6 +13,7 @@
 //! `history` keeps the node from following controllers that have lost the cluster's metadata.
 
 mod active;
+mod activity;
 mod awaited_logs;
 mod backlog;
 mod channel;

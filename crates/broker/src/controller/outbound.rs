@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::fetched::DecodedFetch;
 use crate::environment::{Environment, TaskThread};
-use crate::peers::{Dialer, PeerError, Peers};
+use crate::peers::{Dialer, PeerError, PeerTraffic, Peers};
 
 /// How long a leader may hold a Fetch back that finds nothing new.
 const FETCH_WAIT_MS_MAX: i32 = 500;
@@ -122,12 +122,11 @@ impl Outbound {
         node_id: i32,
         endpoints: Vec<VoterEndpoint>,
         config: OutboundConfig,
+        traffic: Arc<PeerTraffic>,
     ) -> (Self, PeerAnswers) {
-        let peers = Arc::new(Peers::new(
-            environment.clone(),
-            config.dialer.clone(),
-            format!("raft-client-{node_id}"),
-        ));
+        let client_id = format!("raft-client-{node_id}");
+        let peers = Peers::new(environment.clone(), config.dialer.clone(), client_id);
+        let peers = Arc::new(peers.counting(traffic));
         let (answers, received) = mpsc::unbounded_channel();
         let learned = BTreeMap::new();
         (

@@ -15,7 +15,7 @@ use super::driver::{Driver, DriverError};
 use super::fetched::control_records;
 use super::history::is_unrelated;
 use super::offload;
-use super::replay::apply;
+use super::replay::{apply, record_count};
 
 impl Driver {
     pub(super) async fn carry_out(&mut self, outputs: Vec<Output>) -> Result<(), DriverError> {
@@ -47,7 +47,10 @@ impl Driver {
                 Output::FetchSnapshot { from, id } => self.download(from, id),
                 Output::HighWatermark(high_watermark) => self.commit(high_watermark)?,
                 // This starts or stops the active controller.
-                Output::Leadership(leadership) => self.follow(leadership)?,
+                Output::Leadership(leadership) => {
+                    self.parts.status.activity().leader_changed();
+                    self.follow(leadership)?;
+                }
                 Output::CommittedIsMissing { high_watermark, .. } => {
                     return Err(self.refuse_leader(high_watermark).await);
                 }
@@ -132,6 +135,7 @@ impl Driver {
             .append(bytes, self.parts.quorum.epoch(), timestamp_ms)?;
 
         for batch in batches {
+            self.parts.status.activity().fetched(record_count(&batch));
             for (offset, record) in control_records(&batch) {
                 self.parts.quorum.on_control_record(offset, record);
             }

@@ -60,6 +60,9 @@ impl Replay {
 impl Driver {
     /// Acts on a new high watermark.
     pub(super) fn commit(&mut self, high_watermark: i64) -> Result<(), DriverError> {
+        let activity = self.parts.status.activity();
+        activity.committed(high_watermark, tokio::time::Instant::now());
+
         // Another thread publishes, and whoever sees a change must also find its event and its election count.
         self.explain();
         if self.replay.is_none() {

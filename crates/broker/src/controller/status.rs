@@ -10,6 +10,7 @@ use klamm_text::endpoint::HostPort;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::activity::Activity;
 use super::deletions::Deletions;
 use super::explanations::ElectionCounts;
 use super::outbound::Outbound;
@@ -40,6 +41,10 @@ pub(crate) struct ReplicaStatus {
     pub(crate) epoch: i32,
     /// The epoch's leader, −1 while unknown.
     pub(crate) leader_id: i32,
+    /// The candidate that it voted for in the epoch, −1 for none.
+    pub(crate) voted_id: i32,
+    /// Whether the voters have its id with another directory id, as after its metadata disk was replaced.
+    pub(crate) is_replaced_voter: bool,
     /// How many vote.
     pub(crate) voter_count: usize,
     /// The addresses at which it would dial the other voters.
@@ -67,6 +72,7 @@ pub(crate) struct Status {
     replica: watch::Sender<ReplicaStatus>,
     kraft_version: AtomicI16,
     elections: ElectionCounts,
+    activity: Activity,
     obstacle: Mutex<Option<String>>,
     deletions: Deletions,
     awaited_logs: Mutex<Vec<AwaitedLogs>>,
@@ -87,6 +93,10 @@ impl Status {
 
     pub(crate) fn deletions(&self) -> &Deletions {
         &self.deletions
+    }
+
+    pub(crate) fn activity(&self) -> &Activity {
+        &self.activity
     }
 
     pub(crate) fn elections(&self) -> &ElectionCounts {
@@ -185,6 +195,8 @@ fn replica(quorum: &Quorum, outbound: &Outbound) -> ReplicaStatus {
         role: role_name(quorum),
         epoch: quorum.epoch(),
         leader_id: quorum.leader_id().unwrap_or(-1),
+        voted_id: quorum.voted().map_or(-1, |voted| voted.id),
+        is_replaced_voter: voters.get(quorum.local().key.id).is_some() && !quorum.is_voter(),
         voter_count: voters.len(),
         other_voters: others
             .filter_map(|id| outbound.address(id, voters))

@@ -708,6 +708,14 @@ impl Fetch {
             }
         }
 
+        for (partition, answer) in self.found.iter().zip(&fetched.partitions) {
+            if let (Ok(partition), ErrorCode::KAFKA_STORAGE_ERROR | ErrorCode::CORRUPT_MESSAGE) =
+                (partition, answer.error_code)
+            {
+                self.broker.metrics().failed_to_read(partition.traffic());
+            }
+        }
+
         let mut slices = Vec::new();
         let mut leaders = BTreeSet::new();
         let mut responses: Vec<FetchableTopicResponse<'static>> = Vec::new();

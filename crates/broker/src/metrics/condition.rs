@@ -34,6 +34,12 @@ pub(super) fn write(page: &mut Page, metrics: &Metrics) {
         }
     }
 
+    let help = "1 while a service inside this node cannot start or has failed.";
+    let mut family = page.family("klamm_service_failing", Kind::Gauge, help);
+    for (service, failure) in node.condition().services() {
+        family.sample(&[("service", service)], u8::from(failure.is_some()));
+    }
+
     let help = "Rebalances of the groups that are coordinated here.";
     page.counter(
         "klamm_group_rebalances_total",

@@ -129,6 +129,11 @@ fn condition(metrics: &Metrics) -> Value {
         json!({ "listener": listener, "subject": names.subject, "expires_ms": names.expires_ms })
     });
     let dropped = DroppedLines::total();
+    let service_failures = node
+        .condition()
+        .services()
+        .into_iter()
+        .filter_map(|(service, failure)| Some((service.to_owned(), Value::from(failure?))));
     json!({
         "at_ms": node.environment().clock.now_ms(),
         "troubles": troubles,
@@ -147,6 +152,7 @@ fn condition(metrics: &Metrics) -> Value {
         "dropped_log_lines": dropped.other,
         "connections_used": metrics.connections.limited(),
         "connections_max": metrics.connections_max(),
+        "service_failures": Value::Object(service_failures.collect()),
         "logins": super::logins::fact(metrics),
     })
 }

@@ -81,6 +81,11 @@ pub(super) fn sync_problems(metrics: &Metrics) -> Vec<String> {
         {
             problems.push("the controller has not caught up with the metadata quorum".to_owned());
         }
+        if super::quorum::is_replaced_voter(metrics) {
+            problems.push(
+                "the controller has no vote, because its metadata disk was replaced".to_owned(),
+            );
+        }
     }
 
     problems.extend(isr_problem(&image, node.node_id()));

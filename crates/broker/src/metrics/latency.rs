@@ -6,6 +6,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::exposition::{Family, Label};
+
 /// Finite bounds: 32 µs, 64 µs, … 33.6 s.
 const BOUNDS: usize = 21;
 const FIRST_BOUND_BITS: u32 = 5;
@@ -49,6 +51,20 @@ impl LatencySample {
             sample.sum_us += histogram.sum_us.load(Ordering::Relaxed);
         }
         sample
+    }
+
+    /// Writes the histogram's series, unless it is empty.
+    pub(super) fn write(&self, family: &mut Family<'_>, label: Label<'_>) {
+        if self.count() == 0 {
+            return;
+        }
+
+        for (bound_ms, count) in self.cumulative() {
+            family.sample_of("_bucket", &[label, ("le", &bound_ms.to_string())], count);
+        }
+        family.sample_of("_bucket", &[label, ("le", "+Inf")], self.count());
+        family.sample_of("_sum", &[label], self.sum_ms());
+        family.sample_of("_count", &[label], self.count());
     }
 
     /// How many durations there were.

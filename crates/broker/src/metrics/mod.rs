@@ -27,6 +27,7 @@ mod latency;
 mod logins;
 mod otlp;
 mod partitions;
+mod phases;
 mod process;
 mod quorum;
 mod racks;
@@ -38,6 +39,9 @@ mod shares;
 mod tier;
 mod topics;
 mod traffic;
+mod users;
+mod window;
+mod workers;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -49,11 +53,14 @@ pub(crate) use exposition::shortened;
 pub(crate) use facts::{FACTS, Fact};
 pub(crate) use health::{needs_restart, readiness_problems};
 pub use otlp::{Sampling, Telemetry};
+pub(crate) use phases::PhaseTimes;
 pub(crate) use server::serve;
 
 use clients::ClientMetrics;
 use otlp::Spans;
+use phases::Phases;
 use requests::RequestCounters;
+use window::Window;
 
 use crate::connection_count::ConnectionCount;
 use crate::coordinators::Coordinators;
@@ -72,6 +79,9 @@ pub(crate) struct Metrics {
     connections: Arc<ConnectionCount>,
     security: Arc<Security>,
     requests: RequestCounters,
+    phases: Phases,
+    worker_window: Window<1>,
+    quorum_window: Window<4>,
     /// Of all topics together, by thread.
     traffic: Box<[Traffic]>,
     started_ms: i64,
@@ -108,6 +118,9 @@ impl Metrics {
             connections,
             security,
             requests: RequestCounters::new(threads),
+            phases: Phases::default(),
+            worker_window: Window::default(),
+            quorum_window: Window::default(),
             traffic,
             started_ms,
             started_monotonic_ms,
@@ -119,6 +132,10 @@ impl Metrics {
 
     fn node(&self) -> &Node {
         self.coordinators.node()
+    }
+
+    fn uptime_ms(&self) -> i64 {
+        self.node().environment().clock.monotonic_ms() - self.started_monotonic_ms
     }
 
     fn replicas(&self) -> &Arc<Replicas> {
@@ -143,6 +160,17 @@ impl Metrics {
     pub(crate) fn answered(&self, api: ApiKey, elapsed: Duration, error_codes: &[ErrorCode]) {
         self.requests.answered(thread_number(), api, elapsed);
         self.requests.failed(api, error_codes);
+    }
+
+    /// Records the phases of a sampled request.
+    pub(crate) fn timed(&self, api: ApiKey, is_follower: bool, times: PhaseTimes) {
+        self.phases.record(api, is_follower, times);
+    }
+
+    /// Counts a read that has failed on this broker's disk. `partition` has its partition's counters.
+    pub(crate) fn failed_to_read(&self, partition: &Traffic) {
+        partition.add_failed_read();
+        self.traffic[thread_number() % self.traffic.len()].add_failed_read();
     }
 
     /// Counts records that were appended. `partition` has their partition's counters.

@@ -16,6 +16,8 @@ pub(super) struct ProcessSample {
     virtual_bytes: Option<u64>,
     open_files: Option<u64>,
     open_files_max: Option<u64>,
+    disk_read_bytes: Option<u64>,
+    disk_write_bytes: Option<u64>,
 }
 
 impl ProcessSample {
@@ -26,8 +28,12 @@ impl ProcessSample {
         let open_files = fs::read_dir("/proc/self/fd")
             .ok()
             .map(|listed| listed.count().saturating_sub(1) as u64);
+        let io = read("io");
+        let bytes = |name| field(&io, name)?.parse().ok();
         Self {
             open_files,
+            disk_read_bytes: bytes("read_bytes:"),
+            disk_write_bytes: bytes("write_bytes:"),
             ..Self::parse(&read("stat"), &read("status"), &read("limits"))
         }
     }
@@ -50,8 +56,8 @@ impl ProcessSample {
             threads: field(status, "Threads:").and_then(|count| count.parse().ok()),
             resident_bytes: bytes("VmRSS:"),
             virtual_bytes: bytes("VmSize:"),
-            open_files: None,
             open_files_max: files_max.and_then(|count| count.parse().ok()),
+            ..Self::default()
         }
     }
 
@@ -87,6 +93,17 @@ impl ProcessSample {
                 self.open_files_max,
             ),
             ("process_threads", "Threads.", self.threads),
+            // Kafka declares these two totals as gauges.
+            (
+                "kafka_server_kafkaserver_linux_disk_read_bytes",
+                "Bytes read from storage devices.",
+                self.disk_read_bytes,
+            ),
+            (
+                "kafka_server_kafkaserver_linux_disk_write_bytes",
+                "Bytes written to storage devices.",
+                self.disk_write_bytes,
+            ),
         ];
 
         for (name, help, value) in gauges {
@@ -132,6 +149,7 @@ mod tests {
             virtual_bytes: Some(8000 * 1024),
             open_files: None,
             open_files_max: Some(1024),
+            ..ProcessSample::default()
         };
         assert_eq!(ProcessSample::parse(STAT, STATUS, LIMITS), expected);
     }

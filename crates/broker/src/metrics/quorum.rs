@@ -1,7 +1,11 @@
 //! This node's replica of the metadata log, and the quorum as it sees it.
 
+use std::fmt::Display;
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::exposition::{Kind, Page};
 use crate::controller::ReplicaStatus;
+use crate::metrics::Metrics;
 
 /// The states of a replica of the metadata log.
 const STATES: [&str; 7] = [
@@ -14,43 +18,138 @@ const STATES: [&str; 7] = [
     "observer",
 ];
 
+/// Confluent's exporter rules give Kafka's `raft-metrics` the first prefix, and Strimzi's the second.
+const PREFIXES: [&str; 2] = ["kafka_server_raft_metrics", "kafka_server_raftmetrics"];
+
+pub(super) fn write(page: &mut Page, metrics: &Metrics) {
+    let controller = metrics.replicas().controller_client().handle();
+    let status = controller.replica_status().borrow().clone();
+    write_status(page, &status);
+
+    let help = "1 while the voters have this node's id with the directory id of a lost disk.";
+    page.gauge(
+        "klamm_voter_replaced",
+        help,
+        u8::from(is_replaced_voter(metrics)),
+    );
+
+    let activity = controller.status().activity();
+    let totals = activity.totals();
+    let totals = [
+        totals.appended_records as f64,
+        totals.fetched_records as f64,
+        totals.commits as f64,
+        totals.commit_latency.as_secs_f64() * 1000.0,
+    ];
+    let [appends, fetches, commits, latency_ms] =
+        metrics.quorum_window.rates(metrics.uptime_ms(), totals);
+    write_gauge(
+        page,
+        "append_records_rate",
+        "Records appended per second as the leader.",
+        appends,
+    );
+    write_gauge(
+        page,
+        "fetch_records_rate",
+        "Records fetched per second from the leader.",
+        fetches,
+    );
+    let latency_ms = if commits > 0.0 {
+        latency_ms / commits
+    } else {
+        0.0
+    };
+    write_gauge(
+        page,
+        "commit_latency_avg",
+        "Average milliseconds from an append to its commit.",
+        latency_ms,
+    );
+
+    let channel = &activity.channel;
+    for (name, help, counter) in [
+        (
+            "request",
+            "Requests that the quorum has sent to other nodes.",
+            &channel.requests,
+        ),
+        ("response", "Responses to them.", &channel.responses),
+        (
+            "outgoing_byte",
+            "Bytes of those requests.",
+            &channel.outgoing_bytes,
+        ),
+        (
+            "incoming_byte",
+            "Bytes of those responses.",
+            &channel.incoming_bytes,
+        ),
+    ] {
+        let name = format!("kafka_server_raftchannelmetrics_{name}_total");
+        page.family(&name, Kind::Counter, help)
+            .sample(&[], counter.load(Relaxed));
+    }
+}
+
+/// Whether this controller's vote belongs to a disk that it no longer has.
+pub(super) fn is_replaced_voter(metrics: &Metrics) -> bool {
+    let controller = metrics.replicas().controller_client().handle();
+    metrics.node().roles().controller && controller.replica_status().borrow().is_replaced_voter
+}
+
 /// Writes the replica's state and offsets.
-pub(super) fn write(page: &mut Page, status: &ReplicaStatus) {
+fn write_status(page: &mut Page, status: &ReplicaStatus) {
     let help = "1 for what this replica of the metadata log is in its epoch, 0 for all else.";
     let mut states = page.family("kafka_server_raft_metrics_current_state", Kind::Gauge, help);
     for state in STATES {
         states.sample(&[("state", state)], u8::from(status.role == state));
     }
+    let help = "Always 1; the state of this replica of the metadata log is in a label.";
+    let mut state = page.family("kafka_server_raftmetrics_current_state", Kind::Gauge, help);
+    state.sample(&[("current_state", status.role)], 1);
 
     let gauges = [
         (
-            "kafka_server_raft_metrics_current_leader",
+            "current_leader",
             "The leader of the metadata quorum, -1 while unknown.",
             i64::from(status.leader_id),
         ),
         (
-            "kafka_server_raft_metrics_current_epoch",
+            "current_vote",
+            "The candidate that this node voted for in the epoch, -1 for none.",
+            i64::from(status.voted_id),
+        ),
+        (
+            "current_epoch",
             "The epoch of the metadata quorum.",
             i64::from(status.epoch),
         ),
         (
-            "kafka_server_raft_metrics_high_watermark",
+            "high_watermark",
             "Everything before it in the metadata log is committed.",
             status.high_watermark,
         ),
         (
-            "kafka_server_raft_metrics_log_end_offset",
+            "log_end_offset",
             "Where this replica's metadata log ends.",
             status.end_offset,
         ),
         (
-            "kafka_server_raft_metrics_number_of_voters",
+            "number_of_voters",
             "Voters of the metadata quorum.",
             status.voter_count as i64,
         ),
     ];
     for (name, help, value) in gauges {
-        page.gauge(name, help, value);
+        write_gauge(page, name, help, value);
+    }
+}
+
+fn write_gauge(page: &mut Page, name: &str, help: &str, value: impl Display) {
+    for prefix in PREFIXES {
+        page.family(&format!("{prefix}_{name}"), Kind::Gauge, help)
+            .sample(&[], &value);
     }
 }
 
@@ -61,7 +160,7 @@ mod tests {
     #[test]
     fn one_state_is_the_present_one() {
         let mut page = Page::default();
-        write(
+        write_status(
             &mut page,
             &ReplicaStatus {
                 role: "follower",
@@ -73,7 +172,10 @@ mod tests {
         let present: Vec<_> = text.lines().filter(|line| line.ends_with("} 1")).collect();
         assert_eq!(
             present,
-            ["kafka_server_raft_metrics_current_state{state=\"follower\"} 1"]
+            [
+                "kafka_server_raft_metrics_current_state{state=\"follower\"} 1",
+                "kafka_server_raftmetrics_current_state{current_state=\"follower\"} 1"
+            ]
         );
         assert!(
             text.contains("kafka_server_raft_metrics_current_leader 2\n"),

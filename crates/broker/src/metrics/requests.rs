@@ -123,17 +123,7 @@ impl RequestCounters {
                     .iter()
                     .map(|thread| &thread.latency[slot(*api)]),
             );
-            if sample.count() == 0 {
-                continue;
-            }
-
-            let request = ("request", api.name());
-            for (bound_ms, count) in sample.cumulative() {
-                family.sample_of("_bucket", &[request, ("le", &bound_ms.to_string())], count);
-            }
-            family.sample_of("_bucket", &[request, ("le", "+Inf")], sample.count());
-            family.sample_of("_sum", &[request], sample.sum_ms());
-            family.sample_of("_count", &[request], sample.count());
+            sample.write(&mut family, ("request", api.name()));
         }
     }
 

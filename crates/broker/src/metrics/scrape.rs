@@ -49,6 +49,9 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples, shares: &Sha
     write_broker(page, metrics);
     write_disk_space(page, metrics);
     metrics.requests.write(page);
+    metrics.phases.write(page);
+    super::workers::write(page, metrics);
+    super::users::write(page, &metrics.node().open_connections().users());
     let topics_omitted = write_traffic(page, metrics);
 
     let replicas = ReplicaSamples::of(&image, &hosted, metrics.node().node_id());
@@ -57,15 +60,7 @@ fn write(page: &mut Page, metrics: &Metrics, groups: &GroupSamples, shares: &Sha
         page,
         metrics.replicas().controller_client().handle().leader_id() == metrics.node().node_id(),
     );
-    quorum::write(
-        page,
-        &metrics
-            .replicas()
-            .controller_client()
-            .handle()
-            .replica_status()
-            .borrow(),
-    );
+    quorum::write(page, metrics);
 
     let leaders_omitted = super::topics::write(page, metrics.replicas());
     super::condition::write(page, metrics);

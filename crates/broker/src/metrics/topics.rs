@@ -43,7 +43,7 @@ type Gauge = (
     fn(&PartitionSample<'_>) -> Option<i64>,
 );
 
-const GAUGES: [Gauge; 10] = [
+const GAUGES: [Gauge; 11] = [
     (
         "kafka_topic_partition_current_offset",
         "High watermark.",
@@ -67,6 +67,11 @@ const GAUGES: [Gauge; 10] = [
     ("kafka_topic_partition_replicas", "Replicas.", |shown| {
         Some(shown.state.replicas.len() as i64)
     }),
+    (
+        "kafka_cluster_partition_replicascount",
+        "Replicas.",
+        |shown| Some(shown.state.replicas.len() as i64),
+    ),
     (
         "kafka_topic_partition_in_sync_replica",
         "In-sync replicas.",

@@ -8,7 +8,7 @@ use crate::replicas::traffic::TrafficSample;
 /// A counter, its name and its help.
 type Field = (fn(&TrafficSample) -> u64, &'static str, &'static str);
 
-const FIELDS: [Field; 7] = [
+const FIELDS: [Field; 8] = [
     (
         |sample| sample.messages_in,
         "kafka_server_brokertopicmetrics_messagesin_total",
@@ -43,6 +43,11 @@ const FIELDS: [Field; 7] = [
         |sample| sample.reads,
         "kafka_server_brokertopicmetrics_totalfetchrequests_total",
         "Reads of a partition that brought a client records.",
+    ),
+    (
+        |sample| sample.failed_reads,
+        "kafka_server_brokertopicmetrics_failedfetchrequests_total",
+        "Reads of a partition that met a disk error or damaged records.",
     ),
 ];
 

@@ -15,6 +15,6 @@ mod window;
 pub(crate) use batcher::{BatchError, Batcher, Entry, Outcomes, Recipient};
 pub(crate) use dialer::{Dialer, OutgoingSecurity};
 pub(crate) use klamm_net::peer::{PeerAddress, PeerConnection, PeerError};
-pub(crate) use pool::Peers;
+pub(crate) use pool::{PeerTraffic, Peers};
 pub(crate) use reach::{Reach, reach};
 pub(crate) use stragglers::join_without_stragglers;

@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use klamm_net::peer::{Link, PeerAddress, PeerConnection, PeerError, api_versions_request};
-use klamm_protocol::{ApiKey, Request};
+use klamm_protocol::{ApiKey, IntoStatic, Request};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -36,6 +37,27 @@ pub(crate) struct Peers {
     dialer: Arc<Dialer>,
     client_id: String,
     pools: Arc<RwLock<BTreeMap<PeerAddress, Arc<Pool>>>>,
+    traffic: Option<Arc<PeerTraffic>>,
+}
+
+/// The totals of the requests that a pool has sent.
+#[derive(Debug, Default)]
+pub(crate) struct PeerTraffic {
+    pub(crate) requests: AtomicU64,
+    pub(crate) responses: AtomicU64,
+    pub(crate) outgoing_bytes: AtomicU64,
+    pub(crate) incoming_bytes: AtomicU64,
+}
+
+impl PeerTraffic {
+    fn add(&self, request_bytes: usize, response_bytes: Option<usize>) {
+        self.requests.fetch_add(1, Relaxed);
+        self.outgoing_bytes.fetch_add(request_bytes as u64, Relaxed);
+        if let Some(bytes) = response_bytes {
+            self.responses.fetch_add(1, Relaxed);
+            self.incoming_bytes.fetch_add(bytes as u64, Relaxed);
+        }
+    }
 }
 
 /// The connections to one peer.
@@ -67,6 +89,14 @@ impl Peers {
             dialer,
             client_id,
             pools: Arc::default(),
+            traffic: None,
+        }
+    }
+
+    pub(crate) fn counting(self, traffic: Arc<PeerTraffic>) -> Self {
+        Self {
+            traffic: Some(traffic),
+            ..self
         }
     }
 
@@ -123,7 +153,13 @@ impl Peers {
             }
         };
 
-        let response = connection.call(request, left()).await;
+        let answer = connection.call_frame(request, left()).await;
+        let response_bytes = answer.as_ref().ok().map(|answer| answer.frame.len());
+        let response = answer.and_then(|answer| Ok(answer.decode::<R>()?.into_static()));
+        if let Some(traffic) = &self.traffic {
+            traffic.add(connection.sent_bytes(), response_bytes);
+        }
+
         match response {
             // An unsupported request was not sent.
             Ok(_) | Err(PeerError::Unsupported { .. }) => {

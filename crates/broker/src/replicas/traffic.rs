@@ -42,6 +42,7 @@ pub(crate) struct Traffic {
     bytes_out: AtomicU64,
     appends: AtomicU64,
     reads: AtomicU64,
+    failed_reads: AtomicU64,
     refusals: AtomicU64,
     bytes_refused: AtomicU64,
     routes: [AtomicU64; ROUTES],
@@ -55,6 +56,7 @@ pub(crate) struct TrafficSample {
     pub(crate) bytes_out: u64,
     pub(crate) appends: u64,
     pub(crate) reads: u64,
+    pub(crate) failed_reads: u64,
     pub(crate) refusals: u64,
     pub(crate) bytes_refused: u64,
     routes: [u64; ROUTES],
@@ -82,6 +84,10 @@ impl Traffic {
     pub(crate) fn add_out(&self, bytes: u64) {
         self.bytes_out.fetch_add(bytes, Relaxed);
         self.reads.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn add_failed_read(&self) {
+        self.failed_reads.fetch_add(1, Relaxed);
     }
 
     pub(crate) fn add_route(&self, route: Route, bytes: u64) {
@@ -144,6 +150,7 @@ impl Traffic {
             bytes_out: self.bytes_out.load(Relaxed),
             appends: self.appends.load(Relaxed),
             reads: self.reads.load(Relaxed),
+            failed_reads: self.failed_reads.load(Relaxed),
             refusals: self.refusals.load(Relaxed),
             bytes_refused: self.bytes_refused.load(Relaxed),
             routes: self.routes.each_ref().map(|bytes| bytes.load(Relaxed)),
@@ -175,6 +182,7 @@ impl Add for TrafficSample {
             bytes_out: self.bytes_out + other.bytes_out,
             appends: self.appends + other.appends,
             reads: self.reads + other.reads,
+            failed_reads: self.failed_reads + other.failed_reads,
             refusals: self.refusals + other.refusals,
             bytes_refused: self.bytes_refused + other.bytes_refused,
             routes: std::array::from_fn(|route| self.routes[route] + other.routes[route]),

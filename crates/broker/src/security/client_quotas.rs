@@ -39,7 +39,7 @@ pub(crate) enum Quota {
 impl Quota {
     const ALL: [Self; 4] = [Self::Produce, Self::Fetch, Self::Request, Self::Mutation];
 
-    const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
             Self::Fetch => "consumer_byte_rate",
@@ -164,6 +164,9 @@ impl Account {
         if wait_ms > 0 {
             self.security.quotas.throttled_ms[self.quota as usize]
                 .fetch_add(wait_ms as u64, Relaxed);
+            self.peer
+                .meter
+                .throttled(self.quota as usize, wait_ms as u64);
         }
         self.peer.mute(wait_ms.into());
         wait_ms

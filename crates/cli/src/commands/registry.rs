@@ -118,6 +118,16 @@ impl RegistryAddress {
         Self::of(registry, registry_config, alone).client_if_named(false)
     }
 
+    /// Returns why the cluster's registry does not respond. `None` if it does, or if nothing names one.
+    pub(crate) async fn outage(cluster: &Connection) -> Option<String> {
+        let named =
+            Self::of(None, None, cluster.clone()).client_if_named(/* lends_login */ false);
+        match named {
+            Ok(client) => client?.outage().await,
+            Err(failure) => Some(failure.to_string()),
+        }
+    }
+
     /// Whether a flag, a file, the profile or the variable names a registry.
     pub(crate) fn is_named(&self) -> bool {
         // A fault in the naming counts, so that the caller asks for the client and hears of it.

@@ -7,6 +7,7 @@ use klamm_client::{
     Admin, ConfigEntry, ConfigResource, ErrorCode, NewPartitions, NewTopic, Outcomes,
     PartitionDescription, Reassignment, Topic,
 };
+use klamm_operations::health::is_under_replicated;
 use klamm_text::pattern::Pattern;
 
 use super::flags::Flags;
@@ -257,7 +258,11 @@ async fn describe(admin: &Admin, flags: &Flags, topics: &[Arc<Topic>]) -> Result
         for partition in &partitions {
             let in_sync = partition.isr.len();
             let holds = |filter: &&str| match *filter {
-                "under-replicated-partitions" => in_sync < factor(partition),
+                "under-replicated-partitions" => is_under_replicated(
+                    &partition.replicas,
+                    &partition.isr,
+                    moves.get(&partition.partition),
+                ),
                 "under-min-isr-partitions" => partition.leader.is_none() || in_sync < min_isr,
                 "at-min-isr-partitions" => in_sync == min_isr,
                 _ => partition.leader.is_none(),

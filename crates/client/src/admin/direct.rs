@@ -8,6 +8,7 @@ use klamm_protocol::Request;
 use super::Admin;
 use crate::cluster::Cluster;
 use crate::config::AdminConfig;
+use crate::connection::traffic::ClientKind;
 use crate::connection::{Buffers, Connection, Pending, Response};
 use crate::erased::erased;
 use crate::error::RequestError;
@@ -27,7 +28,11 @@ pub struct ResponseFrame(Response);
 impl Admin {
     /// Returns a client that connects through `network`, as a simulation needs it.
     pub fn with_network(config: AdminConfig, network: Arc<dyn Network>) -> Self {
-        Self::over(Cluster::with_network(config.client, network))
+        Self::over(Cluster::with_network(
+            config.client,
+            network,
+            ClientKind::Admin,
+        ))
     }
 }
 

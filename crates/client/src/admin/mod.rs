@@ -21,7 +21,7 @@ mod reassignments;
 mod share_groups;
 mod streams_groups;
 mod streams_topology;
-mod topics;
+pub(crate) mod topics;
 mod transactions;
 mod users;
 

@@ -66,7 +66,7 @@ impl Admin {
                 }
             }
 
-            let pause = backoff.next();
+            let pause = backoff.next_pause();
             if again.is_empty() {
                 return Ok(done);
             }

@@ -62,6 +62,36 @@ pub struct NewPartitions {
     pub assignment: Option<Vec<Vec<i32>>>,
 }
 
+/// Validates the creation of a topic, and returns all settings that it would have, including the cluster's defaults.
+/// They are empty without the permission DescribeConfigs.
+pub async fn try_creation(
+    admin: &Admin,
+    topic: &NewTopic,
+) -> Result<Result<BTreeMap<String, String>, Refusal>, AdminError> {
+    let request = CreateTopicsRequest {
+        topics: vec![creatable(topic)],
+        timeout_ms: admin.operation_timeout_ms(),
+        validate_only: true,
+    };
+    let mut response = admin
+        .cluster
+        .call_controller(&request, |response| {
+            first_code(response.topics.iter().map(|topic| topic.error_code))
+        })
+        .await?;
+
+    let Some(result) = response.topics.pop() else {
+        return Ok(Err(Refusal {
+            code: ErrorCode::UNKNOWN_SERVER_ERROR,
+            message: Some("the response lacks the topic".to_owned()),
+        }));
+    };
+    let configs = result.configs.into_iter().flatten();
+    let settings =
+        configs.filter_map(|config| Some((config.name.into_owned(), config.value?.into_owned())));
+    Ok(Refusal::check(result.error_code, result.error_message).map(|()| settings.collect()))
+}
+
 erased!(
     /// Topics.
     impl Admin {

@@ -3,12 +3,13 @@
 mod any;
 mod controller;
 mod coordinators;
+mod fencing;
 mod metadata;
 mod outage;
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -23,12 +24,14 @@ use self::any::Turn;
 pub(crate) use self::controller::CONTROLLER_ENDPOINTS;
 use self::coordinators::Coordinators;
 pub(crate) use self::coordinators::{Coordinator, CoordinatorType};
+use self::fencing::Fencing;
 pub use self::metadata::{Broker, Partition, Topic};
 pub(crate) use self::metadata::{Metadata, NamedLeader};
 use self::outage::Outage;
 use crate::backoff::Backoff;
 use crate::clock::now_ms;
 use crate::config::ClientConfig;
+use crate::connection::traffic::ClientKind;
 use crate::connection::{Connection, SecurityCache, Troubles};
 use crate::erased::erased;
 use crate::error::{BrokerName, ConnectError, RequestError};
@@ -62,6 +65,9 @@ struct ConnectionSlot {
 
 /// Connections and metadata of one cluster, shared by everything a client does.
 pub(crate) struct Cluster {
+    /// Its connections use this to ask whether their broker is fenced.
+    this: Weak<Self>,
+    kind: ClientKind,
     config: ClientConfig,
     network: Arc<dyn Network>,
     security: SecurityCache,
@@ -74,17 +80,24 @@ pub(crate) struct Cluster {
     refreshing: tokio::sync::Mutex<()>,
     turn: Turn,
     coordinators: ArcSwap<Coordinators>,
+    fencing: tokio::sync::Mutex<Fencing>,
     outage: Outage,
     troubles: Arc<Troubles>,
 }
 
 impl Cluster {
     pub(crate) fn new(config: ClientConfig) -> Arc<Self> {
-        Self::with_network(config, Arc::new(TcpNetwork))
+        Self::with_network(config, Arc::new(TcpNetwork), ClientKind::Admin)
     }
 
-    pub(crate) fn with_network(config: ClientConfig, network: Arc<dyn Network>) -> Arc<Self> {
-        Arc::new(Self {
+    pub(crate) fn with_network(
+        config: ClientConfig,
+        network: Arc<dyn Network>,
+        kind: ClientKind,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            kind,
             config,
             network,
             security: SecurityCache::default(),
@@ -94,6 +107,7 @@ impl Cluster {
             refreshing: tokio::sync::Mutex::default(),
             turn: Turn::default(),
             coordinators: ArcSwap::default(),
+            fencing: tokio::sync::Mutex::default(),
             outage: Outage::default(),
             troubles: Arc::default(),
         })
@@ -110,7 +124,7 @@ impl Cluster {
 
     /// Returns the backoff between attempts of a request.
     pub(crate) fn retry_backoff(&self) -> Backoff {
-        Backoff::new(
+        Backoff::from_millis(
             self.config.retry_backoff_ms,
             self.config.retry_backoff_max_ms,
         )
@@ -142,6 +156,8 @@ impl Cluster {
             &self.config,
             &self.security,
             &self.troubles,
+            self.this.clone(),
+            self.kind,
         )
         .await
     }
@@ -256,7 +272,7 @@ impl Cluster {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
-            let pause = backoff.next();
+            let pause = backoff.next_pause();
             if !is_retriable(&error) || Instant::now() + pause >= deadline || self.is_nobody_there()
             {
                 return Err(error);
@@ -325,7 +341,7 @@ erased!(
             let slot = Arc::clone(self.slots.lock().entry(key).or_insert_with(|| {
                 Arc::new(tokio::sync::Mutex::new(ConnectionSlot {
                     connection: None,
-                    backoff: Backoff::new(
+                    backoff: Backoff::from_millis(
                         self.config.reconnect_backoff_ms,
                         self.config.reconnect_backoff_max_ms,
                     ),
@@ -353,7 +369,7 @@ erased!(
                     Ok(connection)
                 }
                 Err(error) => {
-                    slot.not_before = Instant::now() + slot.backoff.next();
+                    slot.not_before = Instant::now() + slot.backoff.next_pause();
                     slot.connection = None;
                     // A running client retries in the background, where no caller sees the error. So a client that has
                     // had metadata before logs the first of a series of refused logins.

@@ -9,12 +9,14 @@ mod frames;
 pub(crate) mod own_broker;
 mod request_frame;
 mod security;
+mod silence;
 mod task;
 mod throttle;
+pub(crate) mod traffic;
 mod trouble;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use klamm_net::Network;
@@ -28,8 +30,11 @@ use tokio::time::Instant;
 pub(crate) use self::request_frame::Buffers;
 use self::request_frame::RequestFrame;
 pub(crate) use self::security::SecurityCache;
+pub(crate) use self::silence::Membership;
+use self::silence::{SILENCE_MAX, until_fenced};
 use self::task::Outgoing;
 use self::throttle::Throttle;
+use self::traffic::{ClientKind, Meter};
 pub(crate) use self::trouble::Troubles;
 use crate::config::ClientConfig;
 use crate::error::{BrokerName, ConnectError, RequestError};
@@ -55,6 +60,7 @@ struct ConnectionShared {
     throttle: Throttle,
     /// The client's failing addresses. A failure that lasts is logged, and an answer ends it.
     troubles: Arc<Troubles>,
+    membership: Weak<dyn Membership>,
     is_given_up: AtomicBool,
     task: Arc<TaskGuard>,
 }
@@ -96,6 +102,8 @@ impl Connection {
         config: &ClientConfig,
         security: &SecurityCache,
         troubles: &Arc<Troubles>,
+        membership: Weak<dyn Membership>,
+        kind: ClientKind,
     ) -> Result<Self, ConnectError> {
         let began = Instant::now();
         let failed = |error: ConnectError| {
@@ -115,21 +123,41 @@ impl Connection {
         })?;
 
         // Inside a broker's process, the wrapper reaches that broker even if its advertised address does not.
-        let dialled = Link::dial(
-            &own_broker::WithOwnBroker(network),
+        let network = own_broker::WithOwnBroker(network);
+        let dial = Link::dial(
+            &network,
             &broker.host,
             broker.port,
             &config.client_id,
             &security,
             timeout,
-        )
-        .await;
-        let link = dialled.map_err(|error| failed(not_opened(&broker, error)))?;
+        );
+        // The kernel accepts connections for a frozen process, and the handshake then hangs.
+        let fenced = async {
+            tokio::time::sleep(SILENCE_MAX).await;
+            until_fenced(&membership, &broker).await;
+        };
+        let dialled = tokio::select! {
+            biased;
+            dialled = dial => dialled.map_err(|error| not_opened(&broker, error)),
+            () = fenced => Err(ConnectError::TimedOut {
+                broker: broker.clone(),
+                after_ms: began.elapsed().as_millis() as u64,
+            }),
+        };
+        let link = dialled.map_err(failed)?;
 
         let versions = link.versions().clone();
         let (requests, receiver) = mpsc::channel(QUEUE_MAX);
         let idle_max = Duration::from_millis(config.connections_max_idle_ms);
-        let task = tokio::spawn(task::run(link, receiver, idle_max, timeout)).abort_handle();
+        let task = tokio::spawn(task::run(
+            link,
+            Meter::new(kind),
+            receiver,
+            idle_max,
+            timeout,
+        ))
+        .abort_handle();
         let task = Arc::new(TaskGuard(task));
         let inner = ConnectionShared {
             broker,
@@ -139,6 +167,7 @@ impl Connection {
             requests,
             throttle: Throttle::default(),
             troubles: Arc::clone(troubles),
+            membership,
             is_given_up: AtomicBool::new(false),
             task,
         };
@@ -275,6 +304,19 @@ impl Connection {
         })
     }
 
+    /// Waits for an answer that is late, and closes the connection if its broker is fenced meanwhile.
+    async fn wait_while_unfenced(
+        &self,
+        answer: &mut oneshot::Receiver<Vec<u8>>,
+    ) -> Result<Vec<u8>, oneshot::error::RecvError> {
+        tokio::select! {
+            biased;
+            answered = &mut *answer => return answered,
+            () = until_fenced(&self.inner.membership, self.broker()) => self.close(),
+        }
+        answer.await
+    }
+
     /// Closes the connection. All that wait for an answer get an error.
     pub(crate) fn close(&self) {
         if !self.inner.is_given_up.swap(true, Ordering::Relaxed) {
@@ -299,8 +341,13 @@ impl Pending {
             throttle, troubles, ..
         } = &*connection.inner;
 
+        let silent_at = deadline - timeout + SILENCE_MAX;
+        let mut answered = tokio::time::timeout_at(deadline.min(silent_at), &mut answer).await;
+        if answered.is_err() {
+            let waiting = connection.wait_while_unfenced(&mut answer);
+            answered = tokio::time::timeout_at(deadline, waiting).await;
+        }
         // The time limit starts again at the end of a throttle, since the broker reads no request before that.
-        let mut answered = tokio::time::timeout_at(deadline, &mut answer).await;
         while answered.is_err()
             && let Some(later) = throttle.postpone(deadline, timeout)
         {

@@ -1,17 +1,23 @@
 //! The certificates and credentials of a client's connections.
 //!
-//! They are loaded for the first connection, and again once a store's file has changed, so a long-lived
-//! client picks up a renewed certificate.
+//! They are loaded for the first connection, and again once a store's file or a followed secret has changed, so a
+//! long-lived client picks up a renewed certificate or password.
 
 use klamm_net::peer::LinkSecurity;
 use klamm_net::tls::StoreDigest;
 use klamm_net::{SecuritySettings, SettingError};
 use tokio::sync::Mutex;
 
-type Loaded = (StoreDigest, LinkSecurity);
+/// The loaded certificates and login, and the inputs that they were loaded from.
+#[derive(Clone)]
+struct Credentials {
+    settings: SecuritySettings,
+    digest: StoreDigest,
+    security: LinkSecurity,
+}
 
 #[derive(Default)]
-pub(crate) struct SecurityCache(Mutex<Option<Loaded>>);
+pub(crate) struct SecurityCache(Mutex<Option<Credentials>>);
 
 impl SecurityCache {
     /// Returns how to secure a new connection.
@@ -31,21 +37,36 @@ impl SecurityCache {
         let settings = settings.clone();
         let before = cached.clone();
         let loaded = tokio::task::spawn_blocking(move || load(&settings, before)).await;
-        let (_, security) =
+        let credentials =
             cached.insert(loaded.map_err(|error| SettingError::new(PROTOCOL, error))??);
-        Ok(security.clone())
+        Ok(credentials.security.clone())
     }
 }
 
-fn load(settings: &SecuritySettings, before: Option<Loaded>) -> Result<Loaded, SettingError> {
-    let digest = StoreDigest::read(settings);
+fn load(
+    settings: &SecuritySettings,
+    before: Option<Credentials>,
+) -> Result<Credentials, SettingError> {
+    let settings = match (settings.current(), &before) {
+        (Err(error), Some(before)) => {
+            tracing::warn!("{error}; keeping the credentials that were loaded before");
+            return Ok(before.clone());
+        }
+        (current, _) => current?,
+    };
+
+    let digest = StoreDigest::read(&settings);
     let security = match before {
-        None => klamm_login::link_security(settings)?,
-        Some((known, security)) if known == digest => security,
-        Some((_, security)) => klamm_login::link_security(settings).unwrap_or_else(|error| {
+        None => klamm_login::link_security(&settings)?,
+        Some(known) if known.digest == digest && known.settings == settings => known.security,
+        Some(known) => klamm_login::link_security(&settings).unwrap_or_else(|error| {
             tracing::warn!("{error}; keeping the certificates that were loaded before");
-            security
+            known.security
         }),
     };
-    Ok((digest, security))
+    Ok(Credentials {
+        settings,
+        digest,
+        security,
+    })
 }

@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::frames::FrameReader;
 use super::request_frame::RequestFrame;
+use super::traffic::Meter;
 
 /// A queued request. `frame` is complete except for the correlation id.
 #[derive(Debug)]
@@ -48,6 +49,7 @@ enum Pause {
 
 struct Task {
     link: Link,
+    meter: Meter,
     requests: mpsc::Receiver<Outgoing>,
     writing: Option<Outgoing>,
     written: usize,
@@ -64,12 +66,14 @@ struct Task {
 /// Serves a connection until it stays unused for too long or fails. Its last handle aborts it.
 pub(super) async fn run(
     link: Link,
+    meter: Meter,
     requests: mpsc::Receiver<Outgoing>,
     idle_max: Duration,
     login_timeout: Duration,
 ) {
     let mut task = Task {
         link,
+        meter,
         requests,
         writing: None,
         written: 0,
@@ -163,6 +167,7 @@ impl Task {
         let Some(request) = self.writing.take() else {
             return;
         };
+        self.meter.sent(self.written);
         if request.expects_response {
             self.reader.recycle(request.response_buffer);
             self.in_flight.push_back(InFlight {
@@ -196,6 +201,7 @@ impl Task {
     }
 
     fn answer(&mut self, frame: Vec<u8>) -> io::Result<()> {
+        self.meter.received(frame.len());
         let id = frame.first_chunk::<4>().map(|id| i32::from_be_bytes(*id));
         match self.in_flight.pop_front() {
             Some(request) if id == Some(request.correlation_id) => {

@@ -146,7 +146,7 @@ async fn commit_acknowledged(shared: &ConsumerShared) -> Result<(), CommitError>
             _ => return result,
         }
 
-        tokio::time::sleep(backoff.next()).await;
+        tokio::time::sleep(backoff.next_pause()).await;
         // After a loss the next attempt would leave the lost partitions out, and succeed.
         if shared.state.lock().committer.losses != losses {
             return result;

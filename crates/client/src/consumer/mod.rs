@@ -49,7 +49,7 @@ pub use self::monitor::ConsumerMonitor;
 use self::positions::Delivery;
 pub use self::positions::StartAt;
 pub(crate) use self::records::Unread;
-pub use self::records::{ConsumerRecord, CorruptBatch, Iter, Records};
+pub use self::records::{ConsumerRecord, CorruptBatch, Iter, Records, split_batch};
 use self::state::{ConsumerShared, ConsumerState, Revocation};
 pub use self::stream::RecordStream;
 use crate::admin::{ListedOffset, OffsetSpec, Outcomes};

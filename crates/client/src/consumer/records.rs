@@ -12,8 +12,8 @@ use klamm_records::{
     RecordError, RecordIter,
 };
 
-pub use self::single::ConsumerRecord;
 pub(crate) use self::single::Unread;
+pub use self::single::{ConsumerRecord, split_batch};
 use crate::TopicPartition;
 
 /// The records of one batch. The batch is kept as it came; records borrow from it.

@@ -16,6 +16,7 @@ use super::positions::{CommittedLookup, Limits, Positions};
 use crate::clock::now_ms;
 use crate::cluster::Cluster;
 use crate::config::ConsumerConfig;
+use crate::connection::traffic::ClientKind;
 use crate::group::offsets::Committer;
 use crate::{ConnectError, RequestError, TopicPartition};
 
@@ -172,7 +173,7 @@ impl ConsumerShared {
                 has_ended: false,
                 polls_briefly: false,
             }),
-            cluster: Cluster::with_network(config.client.clone(), network),
+            cluster: Cluster::with_network(config.client.clone(), network, ClientKind::Consumer),
             config,
             committing: tokio::sync::Mutex::default(),
             wake: Notify::new(),

@@ -43,6 +43,7 @@ use crate::clock::{now_ms, wall_ms};
 use crate::close_error::CloseError;
 use crate::cluster::{Cluster, Topic};
 use crate::config::{ConfigError, ProducerConfig};
+use crate::connection::traffic::ClientKind;
 use crate::consumer::Consumer;
 use crate::error::RequestError;
 use crate::metrics::ProducerMetrics;
@@ -256,7 +257,7 @@ impl Producer {
             transactions: transactional_id
                 .map(|id| Transactions::new(id, config.transaction_timeout_ms)),
             accumulator: Mutex::new(Accumulator::new(limits(&config), seed)),
-            cluster: Cluster::with_network(config.client.clone(), network),
+            cluster: Cluster::with_network(config.client.clone(), network, ClientKind::Producer),
             config,
             wake: Notify::new(),
             settled: Notify::new(),

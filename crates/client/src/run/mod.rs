@@ -157,7 +157,7 @@ impl Run {
             memory_bytes: None,
             concurrency: CONCURRENCY,
             retries: RETRIES,
-            backoff: Backoff::new(BACKOFF_FIRST_MS, BACKOFF_MAX_MS),
+            backoff: Backoff::from_millis(BACKOFF_FIRST_MS, BACKOFF_MAX_MS),
             dead_letters: None,
             stop_timeout: STOP_TIMEOUT,
         }
@@ -214,8 +214,7 @@ impl Run {
 
     /// Sets the pause before the first retry, which doubles up to `max`. The defaults are 100 ms and 10 s.
     pub fn backoff(mut self, first: Duration, max: Duration) -> Self {
-        let ms = |pause: Duration| u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
-        self.backoff = Backoff::new(ms(first), ms(max));
+        self.backoff = Backoff::new(first, max);
         self
     }
 

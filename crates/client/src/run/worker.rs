@@ -133,7 +133,7 @@ impl Worker {
         let mut backoff_total = Duration::ZERO;
         let mut attempt: u32 = 1;
         loop {
-            let delay = backoff.next();
+            let delay = backoff.next_pause();
             // The box keeps a task small during its backoff, since thousands may be waiting.
             match Box::pin(self.attempt(records, ack, slot.take(), attempt)).await {
                 Outcome::Failed(failure, span)

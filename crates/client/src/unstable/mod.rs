@@ -3,6 +3,7 @@
 //!
 //! Most go to one broker over a [`BrokerConnection`](crate::BrokerConnection), without retries.
 
+mod bounds;
 mod committed;
 mod extensions;
 mod fetch;
@@ -10,6 +11,7 @@ mod nearby;
 mod produce;
 mod streams;
 
+pub use self::bounds::{Bound, LedPartition, list_bounds, list_ranges};
 pub use self::committed::Committed;
 pub use self::extensions::{
     alter_copies, alter_scram_keys, describe_node, describe_scram_keys, hold_commits,
@@ -22,7 +24,12 @@ pub use self::nearby::{Nearby, nearby_replica};
 pub use self::produce::{SentWrites, Write, produce, send_mirror_writes};
 pub use self::streams::{last_committed, members_tags};
 pub use crate::admin::acls::{Grants, grants_on_names};
+pub use crate::admin::topics::try_creation;
 pub use crate::any_error::of_code as kind_of_code;
+pub use crate::backoff::Backoff;
 pub use crate::connection::own_broker::note_own_listener;
+pub use crate::connection::traffic::{ClientKind, Traffic};
+pub use crate::consumer::split_batch;
 pub use crate::group::topic_ids::TopicIds;
 pub use crate::run::dead_letters::is_incomplete_dead_letter;
+pub use klamm_net::Secrets;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use klamm_http::exposition::Kind;
 
 use super::Herder;
-use crate::Samples;
 use crate::job::Job;
 use crate::metrics::Counters;
 use crate::store::statuses::JobState;
+use crate::{Plugin, Samples};
 
 /// The states that have a task count, by their word in the metric's name. `None` counts all tasks.
 const COUNTED_STATES: [(&str, Option<JobState>); 6] = [
@@ -46,6 +46,18 @@ impl Herder {
                 tasks.len(),
             ),
             (
+                "coordinator_assigned_connectors",
+                Kind::Gauge,
+                "Connectors that the group has assigned to this worker.",
+                connectors.len(),
+            ),
+            (
+                "coordinator_assigned_tasks",
+                Kind::Gauge,
+                "Tasks that the group has assigned to this worker.",
+                tasks.len(),
+            ),
+            (
                 "worker_rebalance_completed_rebalances_total",
                 Kind::Counter,
                 "Completed rebalances.",
@@ -79,6 +91,9 @@ impl Herder {
         }
 
         self.collect_task_counts(&tasks, labels, samples);
+        for (job, _) in &connectors {
+            self.collect_plugin(&job.connector, labels, samples);
+        }
 
         // The families of counters and of statuses are declared even if no job adds a sample to them.
         Counters::declare(samples);
@@ -111,6 +126,32 @@ impl Herder {
                     samples.gauge(name, HELP, &labels, 1.0);
                 }
             }
+        }
+    }
+
+    /// Adds a connector's class, type and version, each as the label of a metric with that name.
+    fn collect_plugin(&self, connector: &str, labels: &[(&str, &str)], samples: &mut Samples) {
+        let Ok(stored) = self.connector(connector) else {
+            return;
+        };
+        let class = stored.settings.get("connector.class");
+        let class = class.map_or("", |class| class.trim());
+        let plugin = self.plugins.connector(class);
+
+        for (name, value) in [
+            ("connector_class", plugin.map_or(class, Plugin::class)),
+            (
+                "connector_type",
+                plugin.map_or("unknown", Plugin::type_name),
+            ),
+            (
+                "connector_version",
+                plugin.map_or("unknown", Plugin::plugin_version),
+            ),
+        ] {
+            let labels = [labels, &[("connector", connector), (name, value)]].concat();
+            let name = format!("kafka_connect_connector_{name}");
+            samples.gauge(&name, "Always 1; the value is in a label.", &labels, 1.0);
         }
     }
 

@@ -44,6 +44,7 @@ impl NodeState {
         for source in self.sources.lock().iter() {
             source.collect(&mut samples);
         }
+        crate::metrics::collect_clients(&mut samples);
         samples
     }
 }

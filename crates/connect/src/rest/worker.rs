@@ -37,6 +37,7 @@ pub(super) async fn health(request: &Request) -> Answer {
 pub(super) async fn metrics(request: &Request) -> Answer {
     let mut samples = Samples::default();
     request.herder.collect_metrics(&[], &mut samples);
+    crate::metrics::collect_clients(&mut samples);
     Ok(text(200, METRICS, samples.to_string()))
 }
 

@@ -6,7 +6,7 @@ use super::Run;
 use crate::config::{Config, Settings};
 use crate::limits::TASKS_MAX;
 use crate::store::statuses::JobState;
-use crate::time::Backoff;
+use crate::time::retry_backoff;
 use crate::unstable::{ConnectorEvents, PluginKind, StartedConnector};
 use crate::{Context, Error, Plugin, SinkConnectorContext, SourceConnectorContext};
 
@@ -60,7 +60,7 @@ async fn serve(
     config: &Config,
     events: &ConnectorEvents,
 ) -> Result<(), Error> {
-    let mut backoff = Backoff::default();
+    let mut backoff = retry_backoff();
     let mut configs = run.herder.configs.subscribe();
     loop {
         let published = match task_configs(run, connector, plugin, config).await {
@@ -70,7 +70,7 @@ async fn serve(
             Err(error) => Err(error),
         };
         match &published {
-            Ok(_) => backoff = Backoff::default(),
+            Ok(_) => backoff = retry_backoff(),
             Err(error) if error.is_retriable() => {
                 tracing::warn!("connector {} retries: {error}", run.job)
             }
@@ -95,7 +95,7 @@ async fn serve(
                     return Err(error);
                 }
             }
-            () = sleep(backoff.next()), if published.is_err() => {}
+            () = sleep(backoff.next_pause()), if published.is_err() => {}
             _ = removed => {}
         }
     }

@@ -137,7 +137,7 @@ impl Run {
             self.counters.add(Counter::Failures, 1);
             self.report(JobState::Failed, Some(&error)).await;
             // An attempt that has outlasted the longest pause resets the back-off.
-            if policy.is_some_and(|policy| began.elapsed() > policy.max) {
+            if policy.is_some_and(|policy| began.elapsed() > policy.max_pause()) {
                 backoff = policy;
             }
 
@@ -145,7 +145,7 @@ impl Run {
             let pause = backoff
                 .as_mut()
                 .filter(|_| !error.is_halt())
-                .map(|backoff| backoff.next().max(error.wait()));
+                .map(|backoff| backoff.next_pause().max(error.wait()));
             let next = pause.map_or("waits for a restart".to_owned(), |pause| {
                 format!("restarts in {pause:?}")
             });

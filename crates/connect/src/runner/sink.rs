@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Arc;
 
+use klamm_client::unstable::Backoff;
 use klamm_client::{
     AutoOffsetReset, ConsumeError, Consumer, Event, GroupOffset, IsolationLevel, StartAt,
     TopicPartition,
@@ -27,7 +28,7 @@ use crate::limits::{IDLE_PUT_INTERVAL, TOPIC_DISCOVERY_INTERVAL, TOPIC_ID_INTERV
 use crate::metrics::Counter;
 use crate::store::config_state::TargetState;
 use crate::store::statuses::JobState;
-use crate::time::Backoff;
+use crate::time::retry_backoff;
 use crate::topic_scope::{TOPIC_SCOPE, TopicScope};
 use crate::unstable::{SinkFactory, SinkTaskHandle};
 use crate::{Context, ErrantRecordReporter, Error, Offsets, SinkTaskContext};
@@ -112,7 +113,7 @@ pub(super) async fn run(
         accepted: Offsets::new(),
         paused: BTreeSet::new(),
         retrying: None,
-        backoff: Backoff::default(),
+        backoff: retry_backoff(),
         put_due: Instant::now(),
         ids_checked: Instant::now(),
         commit_due: Instant::now() + run.herder.settings.flush_interval,
@@ -387,7 +388,7 @@ impl Sink<'_> {
                 self.run.counters.add(Counter::Sent, sent);
                 self.note_accepted().await;
                 self.retrying = None;
-                self.backoff = Backoff::default();
+                self.backoff = retry_backoff();
                 IDLE_PUT_INTERVAL
             }
             Err(error) if error.is_retriable() => {
@@ -399,7 +400,7 @@ impl Sink<'_> {
                     .lock()
                     .retry_after
                     .take()
-                    .unwrap_or_else(|| self.backoff.next())
+                    .unwrap_or_else(|| self.backoff.next_pause())
             }
             Err(error) => {
                 return Err(
@@ -501,7 +502,7 @@ impl Sink<'_> {
             let _ = self.consumer.seek(partition, StartAt::Committed);
         }
         self.retrying = Some(error);
-        self.put_due = Instant::now() + self.backoff.next();
+        self.put_due = Instant::now() + self.backoff.next_pause();
         self.open(&partitions).await
     }
 

@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
+use klamm_client::unstable::Backoff;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::source_writer::{LatestOffsets, SourceWriter};
@@ -26,7 +27,7 @@ use crate::metrics::Counter;
 use crate::store::config_state::TargetState;
 use crate::store::offsets::ConnectorOffsets;
 use crate::store::statuses::JobState;
-use crate::time::Backoff;
+use crate::time::retry_backoff;
 use crate::unstable::{Boundary, SourceFactory, SourceTaskHandle, SweepOrder, SweepStep};
 use crate::{Context, Error, SourceRecord, SourceTaskContext, TransactionContext};
 
@@ -124,7 +125,7 @@ pub(super) async fn run(
         acknowledged: LatestOffsets::default(),
         has_uncommitted: false,
         commit_due: Instant::now() + commit_interval,
-        backoff: Backoff::default(),
+        backoff: retry_backoff(),
         run,
         offsets,
         transactions,
@@ -287,7 +288,7 @@ impl Source<'_> {
     }
 
     async fn send(&mut self, mut records: Vec<SourceRecord>) -> Result<(), Error> {
-        self.backoff = Backoff::default();
+        self.backoff = retry_backoff();
         self.run.report(JobState::Running, None).await;
         if records.is_empty() {
             sleep(EMPTY_POLL_PAUSE).await;
@@ -370,7 +371,7 @@ impl Source<'_> {
         );
         self.run.counters.add(Counter::Retries, 1);
         self.run.report(JobState::Running, Some(error)).await;
-        let _ = timeout(self.backoff.next(), self.run.orders.changed()).await;
+        let _ = timeout(self.backoff.next_pause(), self.run.orders.changed()).await;
     }
 
     fn is_commit_due(&self) -> bool {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use klamm_client::unstable::Backoff;
 use tokio::time::{Instant, sleep_until};
 
 use super::Run;
@@ -13,8 +14,9 @@ use super::dead_letters::{DeadLetters, Letter};
 use super::pipeline::Failure;
 use crate::config::Config;
 use crate::job::Job;
+use crate::limits::RETRY_PAUSE;
 use crate::metrics::{Counter, Counters};
-use crate::time::Backoff;
+use crate::time::backoff_within;
 use crate::unstable::{DeadLetterSink, at_offset, record_cannot_be};
 use crate::{Error, SinkRecord, Warnings};
 
@@ -46,10 +48,7 @@ impl Tolerance {
             logs: config.get("errors.log.enable")?,
             logs_records: config.get("errors.log.include.messages")?,
             retry_timeout_ms: config.get("errors.retry.timeout")?,
-            backoff: Backoff {
-                max,
-                ..Backoff::default()
-            },
+            backoff: backoff_within(RETRY_PAUSE, max),
             dead_letters: if is_sink {
                 DeadLetters::open(run, config).await?
             } else {
@@ -82,7 +81,7 @@ impl Tolerance {
         while failure.error.is_retriable()
             && deadline.is_none_or(|deadline| Instant::now() < deadline)
         {
-            let next = Instant::now() + backoff.next();
+            let next = Instant::now() + backoff.next_pause();
             sleep_until(next.min(deadline.unwrap_or(next))).await;
             self.counters.add(Counter::Retries, 1);
             match attempt().await {

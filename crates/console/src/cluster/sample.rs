@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_client::{AclOperation, Admin, LogDir, OffsetSpec, Topic, TopicPartition, Uuid};
+use klamm_client::{AclOperation, Admin, LogDir, OffsetSpec, Quorum, Topic, TopicPartition, Uuid};
 use klamm_operations::health::{self, Expectations};
 use klamm_operations::lag::Position;
 use klamm_operations::offsets::GroupOffsets;
@@ -35,6 +35,7 @@ pub(crate) struct Sample {
     /// Log directories without their replicas, and the bytes in each. They need DESCRIBE on the cluster.
     pub(crate) log_dirs: BTreeMap<i32, Vec<(LogDir, i64)>>,
     pub(crate) lacks_quorum: bool,
+    pub(crate) quorum: Option<Quorum>,
     /// Moves under way and `min.insync.replicas`. They need DESCRIBE on the cluster too.
     pub(crate) expectations: Expectations,
 }
@@ -88,7 +89,10 @@ impl Sample {
             let quorum = view.bulk.describe_quorum().await.map_err(Problem::from);
             // A problem has an HTTP status. A server error means that the cluster has failed to answer, and is no
             // denial.
-            sample.lacks_quorum = quorum.is_err_and(|problem| problem.status.is_server_error());
+            sample.lacks_quorum = quorum
+                .as_ref()
+                .is_err_and(|problem| problem.status.is_server_error());
+            sample.quorum = quorum.ok();
             sample.read_expectations(&view.bulk, &topics).await;
         }
 

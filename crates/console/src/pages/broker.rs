@@ -26,7 +26,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page> {
         visit.cluster.sample()
     );
     let nodes = cluster?.brokers;
-    let census = Census::new(&topics?, &nodes, &sample);
+    let census = Census::new(&topics?, &nodes);
     let content = html! {
         (table_of(visit, &nodes, &census, &sample))
         (damage::sections(&sample.nodes.copies, &sample.nodes.flaw_counts, None))

@@ -78,6 +78,18 @@ pub(super) async fn connectors(visit: &Visit) -> Result<Option<Arc<Connectors>>>
     visit.cluster.slow.get("connectors", BRIEF, find).await
 }
 
+/// Returns why the schema registry does not respond. A refusal is a response.
+pub(super) async fn registry_error(visit: &Visit) -> Option<String> {
+    let registry = visit.registry()?;
+    let find = async move { Ok(registry.outage().await) };
+    let found = visit
+        .cluster
+        .slow
+        .get("registry's outage", LASTING, find)
+        .await;
+    Option::clone(&*found.ok()??)
+}
+
 /// Returns pairs of a connector and a topic that it has used.
 pub(super) async fn connector_topics(visit: &Visit) -> Result<Option<Arc<Vec<(String, String)>>>> {
     if visit.console.connect.is_none() {

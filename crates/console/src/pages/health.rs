@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use klamm_client::{ClusterNode, Partition, Topic};
-use klamm_operations::health::Faults;
+use klamm_operations::health::{Faults, Findings, Violation};
 use maud::{Markup, Render, html};
 
 use super::facts::Connectors;
@@ -27,9 +27,6 @@ pub(super) enum Health {
 #[derive(Default)]
 pub(super) struct Census {
     pub(super) partitions: usize,
-    offline: usize,
-    under_min_isr: usize,
-    under_replicated: usize,
     pub(super) leaders: BTreeMap<i32, usize>,
     pub(super) replicas: BTreeMap<i32, usize>,
 }
@@ -76,26 +73,13 @@ impl Render for Health {
 }
 
 impl Census {
-    pub(super) fn new(topics: &[Arc<Topic>], nodes: &[ClusterNode], sample: &Sample) -> Self {
+    pub(super) fn new(topics: &[Arc<Topic>], nodes: &[ClusterNode]) -> Self {
         let mut census = Self {
             replicas: nodes.iter().map(|node| (node.broker.id, 0)).collect(),
             ..Self::default()
         };
-        for (topic, partition) in topics.iter().flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(move |partition| (topic, partition))
-        }) {
-            let faults = sample.expectations.faults(&topic.name, partition);
+        for partition in topics.iter().flat_map(|topic| &topic.partitions) {
             census.partitions += 1;
-            if faults.is_offline {
-                census.offline += 1;
-            } else {
-                census.under_min_isr += usize::from(faults.is_under_min_isr);
-                census.under_replicated += usize::from(faults.is_under_replicated);
-            }
-
             if let Some(leader) = partition.leader {
                 *census.leaders.entry(leader).or_default() += 1;
             }
@@ -106,210 +90,149 @@ impl Census {
         census
     }
 
-    /// Says that all is well, or lists the faults with links to their details.
-    /// `sample` is the console's latest reading of the cluster. `connectors` is `Ok(None)` while Connect is being
-    /// asked.
-    pub(super) fn verdict(
+    /// Returns the facts for the health rules. `sample` is the console's latest reading of the cluster.
+    pub(super) fn findings(
         &self,
         nodes: &[ClusterNode],
+        topics: &[Arc<Topic>],
         sample: &Sample,
-        connectors: &Result<Option<Arc<Connectors>>>,
-    ) -> Markup {
-        let known = || {
-            connectors
-                .iter()
-                .flatten()
-                .flat_map(|connectors| &connectors.all)
-        };
-        let in_state = |state: &str| known().filter(|connector| connector.state == state).count();
-        let is_denied = connectors
-            .as_ref()
-            .is_err_and(|problem| problem.status == StatusCode::FORBIDDEN);
+    ) -> Findings {
+        let mut findings = Findings::of(nodes, topics, &sample.expectations);
+        // An older Kafka does not list fenced brokers, but their replicas show them.
+        let is_listed = |id: &i32| nodes.iter().any(|node| node.broker.id == *id);
+        findings
+            .fenced
+            .extend(self.replicas.keys().filter(|id| !is_listed(id)));
 
-        let with = |fault| {
-            sample
-                .groups
-                .keys()
-                .filter(|id| groups::fault(sample, id) == Some(fault))
-                .count()
-        };
-        let conditions = sample
-            .nodes
-            .conditions
-            .values()
-            .filter_map(|answer| answer.known());
-        let troubled = "/groups?show=troubled";
-        // `replicas` has every broker that is listed or has a replica.
-        let down = self.replicas.len() - nodes.iter().filter(|node| !node.is_fenced).count();
-        let dirs = || sample.log_dirs.values().flatten().map(|(dir, _)| dir);
-        // A full disk has less than a twentieth free. The range leaves out the -1 of an unknown size.
-        let full = dirs()
-            .filter(|dir| (0..dir.total_bytes / 20).contains(&dir.usable_bytes))
-            .count();
+        findings.has_quorum_leader = !sample.lacks_quorum;
+        if let Some(quorum) = &sample.quorum {
+            findings.note_quorum(quorum);
+        }
 
-        // This is the brokers' report of damaged replicas, and of the scrubs that read the logs in search of
-        // damage.
-        let copies = &sample.nodes.copies;
-        let overdue = copies.scrubs.values().filter(|scrub| scrub.is_overdue());
+        findings.note_conditions(&sample.nodes.conditions);
+        findings.copies = sample.nodes.copies.clone();
+        for (broker, directories) in &sample.log_dirs {
+            if findings.conditions.contains_key(broker) {
+                continue;
+            }
+            for (directory, _) in directories {
+                // An unknown size is -1.
+                let [total, usable] = [directory.total_bytes, directory.usable_bytes]
+                    .map(|bytes| bytes.max(0) as u64);
+                findings.note_directory(directory.state.is_err(), total, usable);
+            }
+        }
+        findings
+    }
+}
 
-        let unhealthy = "/topics?show=unhealthy";
-        // Each entry has a tone, a count, a noun, the fault and a link. The bad faults come first, since the first
-        // fault sets the tone.
-        let mut faults = vec![
-            (
-                Tone::Bad,
-                self.offline,
-                "partition",
-                "without a leader",
-                unhealthy,
-            ),
-            (
-                Tone::Bad,
-                self.under_min_isr,
-                "partition",
-                "below min.insync.replicas",
-                unhealthy,
-            ),
-            (
-                Tone::Bad,
-                copies.load_failures.len(),
-                "coordinator",
-                "not loadable",
-                "/doctor",
-            ),
-            (
-                Tone::Bad,
-                copies.waiting_elections.len(),
-                "election",
-                "waiting for a broker",
-                damage::HREF,
-            ),
-            (
-                Tone::Bad,
-                copies.partitions_with_losses().len(),
-                "partition",
-                "with lost offsets",
-                damage::HREF,
-            ),
-            (
-                Tone::Bad,
-                dirs().filter(|dir| dir.state.is_err()).count(),
-                "disk",
-                "offline",
-                "#brokers",
-            ),
-            (
-                Tone::Bad,
-                in_state("FAILED"),
-                "connector",
-                "failed",
-                "/connectors",
-            ),
-            (Tone::Warning, down, "broker", "down", "#brokers"),
-            (
-                Tone::Warning,
-                self.under_replicated,
-                "partition",
-                "under-replicated",
-                unhealthy,
-            ),
-            (
-                Tone::Warning,
-                copies.suspect_replica_count(),
-                "replica",
-                "suspect",
-                damage::HREF,
-            ),
-            (
-                Tone::Warning,
-                overdue.count(),
-                "scrub",
-                "overdue",
-                damage::HREF,
-            ),
-            (Tone::Warning, full, "disk", "over 95 % full", "#brokers"),
-            (
-                Tone::Warning,
-                conditions
-                    .filter(|condition| !condition.troubles.is_empty())
-                    .count(),
-                "broker",
-                "unwell",
-                "#brokers",
-            ),
-            (
-                Tone::Warning,
-                in_state("UNASSIGNED"),
-                "connector",
-                "without a worker",
-                "/connectors",
-            ),
-            (
-                Tone::Warning,
-                usize::from(connectors.is_err() && !is_denied),
-                "Connect cluster",
-                "not answering",
-                "/connectors",
-            ),
-            (
-                Tone::Warning,
-                with(GroupFault::Stuck),
-                "group",
-                "stuck",
-                troubled,
-            ),
-            (
-                Tone::Warning,
-                with(GroupFault::Deserted),
-                "group",
-                "falling behind without members",
-                troubled,
-            ),
-            (
-                Tone::Warning,
-                with(GroupFault::Rebalancing),
-                "group",
-                "rebalancing for over a minute",
-                troubled,
-            ),
-            (
-                Tone::Warning,
-                // Groups are missing from the sample, so at least one coordinator has failed.
-                usize::from(sample.exists() && !sample.has_groups()),
-                "group coordinator",
-                "not answering",
-                "/groups",
-            ),
-        ];
-        faults.retain(|(_, count, ..)| *count > 0);
+/// Says that all is well, or lists the problems with links to their details. `connectors` is `Ok(None)` while Connect
+/// is being asked.
+pub(super) fn verdict(
+    mut findings: Findings,
+    sample: &Sample,
+    connectors: &Result<Option<Arc<Connectors>>>,
+) -> Markup {
+    let known = || {
+        connectors
+            .iter()
+            .flatten()
+            .flat_map(|connectors| &connectors.all)
+    };
+    let in_state = |state: &'static str| known().filter(move |connector| connector.state == state);
+    let is_denied = connectors
+        .as_ref()
+        .is_err_and(|problem| problem.status == StatusCode::FORBIDDEN);
 
-        let tone = if sample.lacks_quorum {
-            Tone::Bad
-        } else {
-            faults.first().map_or(Tone::Good, |(tone, ..)| *tone)
-        };
-        let is_checking =
-            tone == Tone::Good && (!sample.exists() || matches!(connectors, Ok(None)));
-        html! {
-            p.notice.verdict.(if is_checking { Tone::Plain } else { tone }) {
-                @if is_checking {
-                    strong { "Checking…" } span { "All replicas are in sync. Groups and connectors are not known yet." }
-                } @else if tone == Tone::Good {
-                    strong { "Healthy" }
-                    span {
-                        "All brokers are up, all replicas are in sync, and no group "
-                        @if known().next().is_some() { "or connector " } "has stopped."
-                        @if is_denied { " You may not see the connectors." }
-                        @if sample.group_count > Some(sample.groups.len()) { " Only " (plural(sample.groups.len(), "group")) " are watched." }
-                    }
-                } @else {
-                    strong { "Needs attention" }
-                    @if sample.lacks_quorum { a href="/quorum" { "the metadata quorum does not answer" } }
-                    @for (_, count, noun, fault, href) in faults {
-                        a href=(href) { (plural(count, noun)) " " (fault) }
-                    }
+    findings.failed_connectors = in_state("FAILED")
+        .map(|connector| connector.name.clone())
+        .collect();
+    let mut violations = findings.violations();
+    violations.sort_by_key(|violation| !violation.rule.is_critical);
+
+    // Only the console sees these, because they need its history of the groups or its connection to Connect.
+    let with = |fault| {
+        let has_fault = |id: &&String| groups::fault(sample, id) == Some(fault);
+        sample.groups.keys().filter(has_fault).count()
+    };
+    let troubled = "/groups?show=troubled";
+    let mut observations = vec![
+        (
+            in_state("UNASSIGNED").count(),
+            "connector",
+            "without a worker",
+            "/connectors",
+        ),
+        (
+            usize::from(connectors.is_err() && !is_denied),
+            "Connect cluster",
+            "not answering",
+            "/connectors",
+        ),
+        (with(GroupFault::Stuck), "group", "stuck", troubled),
+        (
+            with(GroupFault::Deserted),
+            "group",
+            "falling behind without members",
+            troubled,
+        ),
+        (
+            with(GroupFault::Rebalancing),
+            "group",
+            "rebalancing for over a minute",
+            troubled,
+        ),
+        // Groups are missing from the sample, so at least one coordinator has failed.
+        (
+            usize::from(sample.exists() && !sample.has_groups()),
+            "group coordinator",
+            "not answering",
+            "/groups",
+        ),
+    ];
+    observations.retain(|(count, ..)| *count > 0);
+
+    let tone = match violations.first() {
+        Some(violation) if violation.rule.is_critical => Tone::Bad,
+        None if observations.is_empty() => Tone::Good,
+        _ => Tone::Warning,
+    };
+    let is_checking = tone == Tone::Good && (!sample.exists() || matches!(connectors, Ok(None)));
+    html! {
+        p.notice.verdict.(if is_checking { Tone::Plain } else { tone }) {
+            @if is_checking {
+                strong { "Checking…" } span { "All replicas are in sync. Groups and connectors are not known yet." }
+            } @else if tone == Tone::Good {
+                strong { "Healthy" }
+                span {
+                    "All brokers are up, all replicas are in sync, and no group "
+                    @if known().next().is_some() { "or connector " } "has stopped."
+                    @if is_denied { " You may not see the connectors." }
+                    @if sample.group_count > Some(sample.groups.len()) { " Only " (plural(sample.groups.len(), "group")) " are watched." }
+                }
+            } @else {
+                strong { "Needs attention" }
+                @for violation in &violations {
+                    a href=(details_of(violation)) { (violation) }
+                }
+                @for (count, noun, fault, href) in observations {
+                    a href=(href) { (plural(count, noun)) " " (fault) }
                 }
             }
         }
+    }
+}
+
+/// Returns the page that shows what breaks a rule.
+fn details_of(violation: &Violation) -> &'static str {
+    match violation.rule.check {
+        "no-controller" | "voter-behind" => "/quorum",
+        "partitions-offline" | "partitions-below-minimum" | "partitions-out-of-sync" => {
+            "/topics?show=unhealthy"
+        }
+        "election-waits" | "offsets-lost" | "replicas-suspect" | "scrub-overdue" => damage::HREF,
+        "broker-fenced" | "disk-offline" | "disk-nearly-full" | "node-sick" => "#brokers",
+        "connector-failed" => "/connectors",
+        _ => "/doctor",
     }
 }

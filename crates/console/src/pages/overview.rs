@@ -9,7 +9,7 @@ use std::sync::Arc;
 use klamm_client::Topic;
 use maud::{Markup, html};
 
-use super::health::Census;
+use super::health::{Census, verdict};
 use super::{broker, groups, topics};
 use crate::cluster::{Sample, View};
 use crate::problem::Result;
@@ -25,16 +25,19 @@ const RANKED: usize = 5;
 pub(super) async fn show(visit: &Visit) -> Result<Page> {
     let View { admin, .. } = &*visit.cluster;
     let with_fenced = true;
-    let (cluster, topics, sample, connectors) = tokio::join!(
+    let (cluster, topics, sample, connectors, registry_error) = tokio::join!(
         admin.describe_cluster(with_fenced),
         visit.cluster.topics(),
         visit.cluster.sample(),
-        super::facts::connectors(visit)
+        super::facts::connectors(visit),
+        super::facts::registry_error(visit)
     );
     let cluster = cluster?;
     let topics = topics?;
-    // The census counts the partitions' faults and each broker's replicas. It also has the brokers that are down.
-    let census = Census::new(&topics, &cluster.brokers, &sample);
+    // The census counts each broker's replicas. It also has the brokers that are down.
+    let census = Census::new(&topics, &cluster.brokers);
+    let mut findings = census.findings(&cluster.brokers, &topics, &sample);
+    findings.registry_error = registry_error;
     // Without any log directory the size is unknown, and not 0.
     let stored = sample
         .log_dirs
@@ -44,7 +47,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page> {
         .reduce(i64::saturating_add);
 
     let content = html! {
-        (census.verdict(&cluster.brokers, &sample, &connectors))
+        (verdict(findings, &sample, &connectors))
         (facts(&[
             ("Brokers", &census.replicas.len()),
             ("Topics", &regular_and_internal(&topics, |_| 1)),

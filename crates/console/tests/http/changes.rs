@@ -146,23 +146,23 @@ async fn a_lost_broker_is_named_and_the_rest_stays_readable() {
     // The brokers' disks are the machine's, which may be nearly full.
     let admin = Admin::new(AdminConfig::new(cluster.bootstrap_servers()).unwrap());
     let dir = admin.describe_log_dirs(1).await.unwrap().remove(0);
-    let is_full = dir.usable_bytes < dir.total_bytes / 20;
+    let is_full = dir.usable_bytes * 100 / dir.total_bytes <= 5;
     visitor
         .watch(
             "/",
             if is_full {
-                "3 disks over 95 % full"
+                "3 disks are almost full"
             } else {
                 "Healthy"
             },
         )
         .await
-        .lacks("broker down");
+        .lacks("does not serve");
     cluster.stop_node(3).unwrap();
-    let overview = visitor.watch("/", "1 broker down").await;
+    let overview = visitor.watch("/", "1 broker does not serve").await;
     overview
-        .has("1 partition without a leader")
-        .has("3 partitions under-replicated");
+        .has("1 partition has no leader")
+        .has("partitions have replicas out of sync");
     visitor
         .get("/topics/1")
         .await
@@ -222,7 +222,9 @@ async fn health_knows_moves_and_min_insync_replicas() {
         .watch("/topics?q=moving&show=unhealthy", "Nothing matches")
         .await;
     visitor.watch("/moves", "1 → </span>1, 3").await;
-    visitor.watch("/", "1 partition under-replicated").await;
+    visitor
+        .watch("/", "1 partition has replicas out of sync")
+        .await;
 }
 
 #[tokio::test]

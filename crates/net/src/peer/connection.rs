@@ -18,6 +18,7 @@ pub struct PeerConnection {
     inbound: Inbound,
     outbound: Outbound,
     link: Link,
+    sent_bytes: usize,
 }
 
 /// A request in flight.
@@ -44,7 +45,13 @@ impl PeerConnection {
             inbound: Inbound::new(buffers, frame_bytes_max),
             outbound: Outbound::default(),
             link,
+            sent_bytes: 0,
         }
+    }
+
+    /// Returns the bytes of the requests that were queued since [`PeerConnection::resume`].
+    pub fn sent_bytes(&self) -> usize {
+        self.sent_bytes
     }
 
     /// Frees the receive buffer, and takes the next ones from `buffers`. Received bytes are kept.
@@ -116,6 +123,7 @@ impl PeerConnection {
         let version = self.link.version_of(R::KEY)?;
         let (writer, correlation_id) = self.link.encode(request, version)?;
         self.outbound.push_bytes(writer.as_bytes());
+        self.sent_bytes += writer.as_bytes().len();
         Ok(Asked {
             api: R::KEY,
             version,

@@ -40,6 +40,7 @@ impl TlsAcceptor {
                 "a TLS listener needs a key store; `klamm cert dev` makes one for trying it out";
             SettingError::new("ssl.keystore.location", reason)
         })?;
+        let first_to_expire = identity.first_to_expire(settings);
         // The builder has the TLS versions and cipher suites that the settings allow.
         let builder = suites::choose(settings, ServerConfig::builder_with_provider)?;
 
@@ -76,7 +77,7 @@ impl TlsAcceptor {
         Ok(Self {
             config: Arc::new(config),
             names: identity.names,
-            first_to_expire: identity.first_to_expire,
+            first_to_expire,
             trust,
             settings: Arc::new(settings.clone()),
             digest,
@@ -99,7 +100,7 @@ impl TlsAcceptor {
         &self.names
     }
 
-    /// Returns the names in the certificate that expires first: the server's own, or an authority in its key store.
+    /// Returns the names in the certificate that expires first: the server's own, or one of its issuers in either store.
     pub fn first_to_expire(&self) -> &CertificateNames {
         &self.first_to_expire
     }

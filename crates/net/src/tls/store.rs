@@ -66,8 +66,6 @@ pub(super) enum StoreError {
 pub(super) struct Identity {
     pub(super) resolver: Arc<SingleCertAndKey>,
     pub(super) names: CertificateNames,
-    /// The certificate that expires first, of its own and those that it depends on.
-    pub(super) first_to_expire: CertificateNames,
     pub(super) certificates: Vec<CertificateDer<'static>>,
 }
 
@@ -168,18 +166,35 @@ impl Identity {
             StoreError::Malformed("X.509")
         })?;
 
-        let readable: Vec<_> = parsed.iter().flatten().collect();
-        let first_to_expire = CertificateNames::of(first_to_expire(own, &readable));
-
         // TLS wants the key's own certificate first, and a store may have it anywhere.
         certificates[..=at].rotate_right(1);
         let resolver = Arc::new(CertifiedKey::new(certificates.clone(), key).into());
         Ok(Self {
             resolver,
             names: CertificateNames::of(own),
-            first_to_expire,
             certificates,
         })
+    }
+
+    /// Returns the certificate that expires first, of its own and those that it depends on. The root is usually only
+    /// in the trust store. The other authorities there do not count, since an unused one may expire.
+    pub(super) fn first_to_expire(&self, settings: &SecuritySettings) -> CertificateNames {
+        let mut certificates = self.certificates.clone();
+        // A listener that asks for no client certificates works without a usable trust store.
+        if !is_default(settings)
+            && let Ok(store) = trusted(settings)
+        {
+            certificates.extend(store.certificates);
+        }
+
+        let parsed = certificates
+            .iter()
+            .filter_map(|der| Certificate::parse(der).ok());
+        let parsed = Vec::from_iter(parsed);
+        match parsed.first() {
+            Some(own) => CertificateNames::of(first_to_expire(own, &Vec::from_iter(&parsed))),
+            None => self.names.clone(),
+        }
     }
 }
 

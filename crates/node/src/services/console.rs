@@ -4,9 +4,9 @@
 //! key store.
 
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::path::Path;
 
+use klamm_broker::Observer;
 use klamm_client::{ClientConfig, SecuritySettings};
 use klamm_config::load::Loaded;
 use klamm_config::{Layers, Listener, SecurityConfig, SecurityProtocol};
@@ -14,7 +14,7 @@ use klamm_console::{Access, Config, Masks, OpenId, PASSWORD_MECHANISMS, Server, 
 
 use super::listeners::is_second_choice;
 use super::settings::text;
-use super::thread::Running;
+use super::thread::{Reporter, Running};
 use crate::error::{Context, Error};
 use crate::notices::note;
 
@@ -98,8 +98,9 @@ impl OfNode {
         })
     }
 
-    /// Starts inside a broker whose listeners have these addresses.
-    pub(super) fn start(mut self, bound: &[(String, SocketAddr)]) -> Option<Running> {
+    /// Starts inside a broker.
+    pub(super) fn start(mut self, broker: &klamm_broker::Server) -> Option<Running> {
+        let bound = broker.addresses();
         let (_, own) = bound.iter().find(|(name, _)| *name == self.listener.name)?;
         // The broker's certificate names its advertised host.
         let host = self.listener.host.unwrap_or_else(|| "localhost".to_owned());
@@ -109,7 +110,7 @@ impl OfNode {
             self.listener.port
         };
         self.config.client.bootstrap_servers.push((host, port));
-        spawn(Server::bind(self.config))
+        spawn(Server::bind(self.config), Some(broker.observer()))
     }
 
     /// Starts beside the nodes of a development cluster, on a free port if its own is taken.
@@ -136,21 +137,24 @@ impl OfNode {
                     "{}0",
                     address.trim_end_matches(|c: char| c.is_ascii_digit())
                 );
-                spawn(Server::bind(self.config))
+                spawn(Server::bind(self.config), None)
             }
-            bound => spawn(bound),
+            bound => spawn(bound, None),
         }
     }
 }
 
 /// Gives the console a thread of its own, so that it never delays a broker. Its failure ends
 /// nothing else.
-fn spawn(server: Result<Server, ServerError>) -> Option<Running> {
+fn spawn(server: Result<Server, ServerError>, node: Option<Observer>) -> Option<Running> {
+    let reporter = Reporter::new("console", node);
     let server = server
+        .inspect_err(|error| reporter.fails(error))
         .inspect_err(|error| tracing::error!("{error}; going on without the console"))
         .ok()?;
     Some(Running::spawn(
         "the console",
+        reporter,
         move |mut stopped| async move {
             tokio::select! {
                 failure = serve(server) => failure,

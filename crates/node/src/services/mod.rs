@@ -11,7 +11,6 @@ pub mod settings;
 mod thread;
 pub mod validation;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use klamm_broker::Server;
@@ -19,6 +18,7 @@ use klamm_config::load::Loaded;
 use klamm_config::{Layers, RemoteConfig};
 use klamm_log::remote::RemoteStore;
 
+use self::thread::Reporter;
 pub use self::thread::Running;
 use crate::balancer::Balancer;
 use crate::error::Error;
@@ -63,16 +63,16 @@ impl Services {
         validation::connect_configured(&server.schemas(), &self.layers);
     }
 
-    /// Opens the ports of the proxy and the console, which dial the broker's `bound` listeners only for a caller.
-    pub(crate) async fn listen(self, bound: &[(String, SocketAddr)]) -> ListeningServices {
+    /// Opens the ports of the proxy and the console, which dial the broker only for a caller.
+    pub(crate) async fn listen(self, server: &Server) -> ListeningServices {
         let rest = match self.rest {
-            Some(rest) => Some(rest.start(bound).await),
+            Some(rest) => Some(rest.start(server).await),
             None => None,
         };
         ListeningServices {
             registry: self.registry,
             rest,
-            console: self.console.and_then(|console| console.start(bound)),
+            console: self.console.and_then(|console| console.start(server)),
             has_balancer: self.has_balancer,
         }
     }
@@ -113,7 +113,8 @@ pub(crate) fn open_store(loaded: &Loaded) -> Result<Option<Arc<dyn RemoteStore>>
 
 fn start_balancer(server: &Server) -> Running {
     let balancer = Balancer::beside(server);
-    Running::spawn("the balancer", move |mut stopped| async move {
+    let reporter = Reporter::new("balancer", Some(server.observer()));
+    Running::spawn("the balancer", reporter, move |mut stopped| async move {
         tokio::select! {
             () = balancer.run() => {}
             _ = stopped.changed() => {}

@@ -1,21 +1,25 @@
 //! The schema registry, inside a node or alone.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use klamm_broker::Observer;
 use klamm_config::load::Loaded;
 use klamm_config::{Layers, Listener, SecurityProtocol};
+use klamm_net::Secrets;
 use klamm_registry::{Config, ConfigError, Server, ServerError};
 
-use super::settings::{Configurable, read_properties, text};
-use super::thread::Running;
+use super::settings::{Configurable, Settings, read_properties, text};
+use super::thread::{Reporter, Running};
 use super::{listeners, validation};
 use crate::error::{Context, Error};
 use crate::notices::note;
 
 /// The setting that names the brokers which store the schemas.
 pub const BOOTSTRAP_SERVERS: &str = "kafkastore.bootstrap.servers";
+const STORE_PREFIX: &str = "kafkastore.";
 const SERVERS_OF_CALLERS: &str = "klamm.callers.bootstrap.servers";
 const AUTHORIZATION: &str = "klamm.authorization";
 /// Between attempts of a broker's registry to open its topic.
@@ -26,6 +30,10 @@ impl Configurable for Config {
 
     fn set_one(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
         self.set(name, value)
+    }
+
+    fn follow_secrets(&mut self, secrets: Secrets) {
+        self.follow(secrets);
     }
 
     fn is_unknown(error: &ConfigError) -> bool {
@@ -40,6 +48,8 @@ pub(super) struct OfNode {
     store: Option<Listener>,
     /// The listener at which its callers log in, unless its file names it.
     callers: Option<Listener>,
+    /// The settings that it has from the node's own login.
+    node_login: Settings,
     /// Whether the broker validates its records with this registry.
     validates: bool,
 }
@@ -90,11 +100,13 @@ impl OfNode {
             .or(between_brokers)
             .ok_or_else(|| Error::new(format!("{NAME} needs a broker")))?;
         let store = in_file(BOOTSTRAP_SERVERS).is_none().then_some(store);
-        if let Some(secured) = store
-            && open.is_none()
-        {
-            settings.extend(listeners::with_own_login(layers, secured, "kafkastore.")?);
-        }
+        let node_login = match store {
+            Some(secured) if open.is_none() => {
+                listeners::with_own_login(layers, secured, STORE_PREFIX)?
+            }
+            _ => Settings::new(),
+        };
+        settings.extend(node_login.iter().cloned());
 
         // A registry that logs in as the node must not lend those rights to everybody.
         let has_own_users = in_file("authentication.method")
@@ -137,27 +149,40 @@ impl OfNode {
             config,
             store: store.cloned(),
             callers: callers.cloned(),
+            node_login,
             validates,
         }))
     }
 
-    pub(super) fn start(self, broker: &klamm_broker::Server) -> Running {
+    pub(super) fn start(mut self, broker: &klamm_broker::Server) -> Running {
+        self.config
+            .follow(node_secrets(&self.node_login, broker.observer()));
+        let reporter = Reporter::new("registry", Some(broker.observer()));
         let bound = broker.addresses().to_vec();
         let slot = self.validates.then(|| broker.schemas());
-        Running::spawn("the schema registry", move |mut stopped| async move {
-            let server = tokio::select! {
-                server = self.open(&bound) => server?,
-                _ = stopped.changed() => return Ok(()),
-            };
-            if let Some(slot) = slot {
-                validation::connect(&slot, vec![server.local_client().map_err(Error::new)?]);
-            }
-            serve(server, stopped.changed()).await
-        })
+        Running::spawn(
+            "the schema registry",
+            reporter.clone(),
+            move |mut stopped| async move {
+                let server = tokio::select! {
+                    server = self.open(&bound, &reporter) => server?,
+                    _ = stopped.changed() => return Ok(()),
+                };
+                reporter.works();
+                if let Some(slot) = slot {
+                    validation::connect(&slot, vec![server.local_client().map_err(Error::new)?]);
+                }
+                serve(server, stopped.changed()).await
+            },
+        )
     }
 
     /// Waits for the rest of the cluster, which may still be starting.
-    async fn open(mut self, bound: &[(String, SocketAddr)]) -> Result<Server, Error> {
+    async fn open(
+        mut self,
+        bound: &[(String, SocketAddr)],
+        reporter: &Reporter,
+    ) -> Result<Server, Error> {
         for (name, listener) in [
             (BOOTSTRAP_SERVERS, &self.store),
             (SERVERS_OF_CALLERS, &self.callers),
@@ -175,12 +200,31 @@ impl OfNode {
 
         loop {
             match Server::start(self.config.clone()).await {
-                Err(error @ ServerError::Cluster(_)) => tracing::warn!("{error}; trying again"),
+                Err(error @ ServerError::Cluster(_)) => {
+                    tracing::warn!("{error}; trying again");
+                    reporter.fails(&error);
+                }
                 started => return started.map_err(Error::new),
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
+}
+
+/// Returns the source of the node's login, which config providers and stored settings can change.
+fn node_secrets(login: &Settings, node: Observer) -> Secrets {
+    let is_secret = |name: &str| name.contains(".sasl.") || name.contains(".ssl.");
+    let initial = login.iter().filter(|(name, _)| is_secret(name)).cloned();
+    let initial = BTreeMap::from_iter(initial);
+    let names = Vec::from_iter(initial.keys().cloned());
+    Secrets::new(initial, move || {
+        let current = node.own_security()?;
+        let value = |name: &String| {
+            let value = current.get(name.strip_prefix(STORE_PREFIX)?)?;
+            Some((name.clone(), value.to_owned()))
+        };
+        Ok(names.iter().filter_map(value).collect())
+    })
 }
 
 /// Returns the URL of the registry inside a node. `None` if its settings ask for none.

@@ -1,6 +1,5 @@
 //! The REST proxy, inside a node or alone.
 
-use std::net::SocketAddr;
 use std::path::Path;
 
 use klamm_config::Listener;
@@ -10,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::listeners;
 use super::settings::{Configurable, read_properties, text};
-use super::thread::Running;
+use super::thread::{Reporter, Running};
 use crate::error::{Context, Error};
 use crate::notices::note;
 
@@ -81,13 +80,14 @@ impl OfNode {
     }
 
     /// Returns once the proxy listens or has failed. Neither depends on the cluster.
-    pub(super) async fn start(mut self, bound: &[(String, SocketAddr)]) -> Running {
+    pub(super) async fn start(mut self, server: &klamm_broker::Server) -> Running {
+        let reporter = Reporter::new("rest", Some(server.observer()));
         let broker = self
             .listener
             .as_ref()
-            .map(|listener| listeners::address_of(listener, bound));
+            .map(|listener| listeners::address_of(listener, server.addresses()));
         let (report, listening) = oneshot::channel();
-        let running = Running::spawn("the REST proxy", move |mut stopped| async move {
+        let running = Running::spawn("the REST proxy", reporter, move |mut stopped| async move {
             if let Some(broker) = broker {
                 self.config
                     .set(BOOTSTRAP_SERVERS, &broker)

@@ -4,10 +4,14 @@ use std::fmt::Display;
 use std::path::Path;
 
 use klamm_config::Layers;
+use klamm_net::Secrets;
 use klamm_text::properties;
+use klamm_text::providers::Providers;
 
 use crate::error::{Context, Error};
 use crate::notices::note;
+
+const PROVIDERS: &str = "config.providers";
 
 /// Names and values. If a name is repeated, the last value counts.
 pub(super) type Settings = Vec<(String, String)>;
@@ -22,6 +26,9 @@ pub trait Configurable {
 
     /// Whether the service has no setting of that name.
     fn is_unknown(error: &Self::Refusal) -> bool;
+
+    /// Takes the source of the settings that come from config providers. Only a service with a login needs it.
+    fn follow_secrets(&mut self, _secrets: Secrets) {}
 
     /// Takes pairs of an environment variable and its setting. An empty variable counts as unset.
     fn set_from_environment(&mut self, variables: &[(&str, &str)]) -> Result<(), Error> {
@@ -41,15 +48,38 @@ pub trait Configurable {
     /// Confluent's service works as it is.
     fn set_from_file(&mut self, path: Option<&Path>) -> Result<(), Error> {
         let Some(path) = path else { return Ok(()) };
-        for property in read_properties(path)? {
+        let properties = read_properties(path)?;
+        let written = || {
+            properties
+                .iter()
+                .map(|property| (&*property.key, &*property.value))
+        };
+        let providers = Providers::new(|name| Some(written().rfind(|(key, _)| *key == name)?.1));
+        let has_providers = written().any(|(key, _)| key == PROVIDERS);
+
+        for property in properties
+            .iter()
+            .filter(|property| !property.key.starts_with(PROVIDERS))
+        {
             let place = format!("{}, line {}", path.display(), property.line);
-            match self.set_one(&property.key, &property.value) {
+            // Without providers, `${a:b}` is part of the value.
+            let resolved = if has_providers {
+                providers
+                    .resolve(&property.value)
+                    .context(|| place.clone())?
+            } else {
+                None
+            };
+            match self.set_one(&property.key, resolved.as_ref().unwrap_or(&property.value)) {
                 Err(error) if Self::is_unknown(&error) => {
                     note(&format!("{place}: {error}; it is ignored"))
                 }
                 result => result.context(|| place)?,
             }
         }
+        self.follow_secrets(Secrets::of_variables(written(), move |text| {
+            providers.resolve(text)
+        }));
         Ok(())
     }
 

@@ -1,10 +1,41 @@
 //! The thread of a service, which keeps it from delaying the broker.
 
+use std::fmt::Display;
 use std::pin::{Pin, pin};
 
+use klamm_broker::Observer;
 use tokio::sync::watch;
 
 use crate::error::{Context, Error};
+
+/// A service's way to tell the node's health checks and metrics whether it works.
+#[derive(Clone)]
+pub(super) struct Reporter {
+    /// The service's name in metrics and findings.
+    service: &'static str,
+    /// `None` beside a development cluster.
+    node: Option<Observer>,
+}
+
+impl Reporter {
+    pub(super) fn new(service: &'static str, node: Option<Observer>) -> Self {
+        Self { service, node }
+    }
+
+    pub(super) fn works(&self) {
+        self.report(None);
+    }
+
+    pub(super) fn fails(&self, error: &dyn Display) {
+        self.report(Some(error.to_string()));
+    }
+
+    fn report(&self, failure: Option<String>) {
+        if let Some(node) = &self.node {
+            node.report_service(self.service, failure);
+        }
+    }
+}
 
 /// A running service. Dropping it asks the service to stop, and does not wait.
 #[derive(Debug)]
@@ -14,12 +45,15 @@ impl Running {
     /// `serve` has to return once its receiver changes. Its failure ends nothing else.
     pub(super) fn spawn<F: Future<Output = Result<(), Error>>>(
         name: &'static str,
+        reporter: Reporter,
         serve: impl FnOnce(watch::Receiver<()>) -> F + Send + 'static,
     ) -> Self {
         let (stop, stopped) = watch::channel(());
+        reporter.works();
         std::thread::spawn(move || {
             if let Err(error) = block_on(pin!(serve(stopped))) {
                 tracing::error!("{error}; the broker goes on without {name}");
+                reporter.fails(&error);
             }
         });
         Self(stop)

@@ -2,15 +2,13 @@
 
 use super::Finding;
 use super::Severity::{Critical, Warning};
+use crate::health::rules;
 use crate::nodes::Condition;
-
-/// The alert `KlammConnectionsNearLimit` has the same threshold.
-const USED_PERCENT_MAX: u64 = 90;
 
 pub(super) fn judge_limit(node: i32, condition: &Condition) -> Option<Finding> {
     let used = condition.connections_used;
     let limit = condition.connections_max;
-    if limit == 0 || used * 100 <= limit * USED_PERCENT_MAX {
+    if !rules::is_near_connection_limit(condition) {
         return None;
     }
 

@@ -11,9 +11,10 @@ use klamm_client::schedule::INBOX_SUFFIX;
 
 use super::Severity::{Critical, Warning};
 use super::{
-    Finding, Patient, Report, connections, growth, log_directories, node_setup, relay, tier,
-    topic_option,
+    Finding, Patient, Report, connections, growth, log_directories, node_setup, relay, services,
+    tier, topic_option,
 };
+use crate::health::rules;
 use crate::nodes::{self, Answers, Certificate, Condition, Disk};
 use crate::time::{format_time, now_ms, shown_duration};
 use crate::units::shown_bytes;
@@ -136,6 +137,7 @@ pub(super) async fn examine(patient: &Patient<'_>) -> Result<Report, Error> {
         report
             .findings
             .extend(checks.iter().filter_map(|check| check(*id, condition)));
+        report.findings.extend(services::judge(*id, condition));
         if patient.picture.nodes().len() > 1 {
             let cluster_id = &patient.picture.cluster.cluster_id;
             report
@@ -243,20 +245,17 @@ pub(super) fn judge_disk(
         );
     }
 
-    // The used share of the disk. An unknown size is 0, and gives no finding.
-    let percent = 100
-        - (u128::from(disk.usable_bytes) * 100)
-            .checked_div(disk.total_bytes.into())?
-            .min(100);
+    let percent = rules::used_percent(disk.total_bytes, disk.usable_bytes)?;
     let full_in_ms = disk
         .full_in()
         .map(|left| i64::try_from(left.as_millis()).unwrap_or(i64::MAX))
         .filter(|ms| *ms < 7 * DAY_MS);
-    let severity = if percent >= 95 || full_in_ms.is_some_and(|ms| ms < 6 * HOUR_MS) {
-        Critical
-    } else {
-        Warning
-    };
+    let severity =
+        if percent >= rules::DISK_PERCENT_MAX || full_in_ms.is_some_and(|ms| ms < 6 * HOUR_MS) {
+            Critical
+        } else {
+            Warning
+        };
 
     let free = shown_bytes(disk.usable_bytes);
     let consequence = "A full disk takes no records.";
@@ -374,7 +373,7 @@ pub(super) fn judge_certificate(
     Some(
         finding
             .because(format!("From {} on, clients and other nodes refuse {subject}.", format_time(*expires_ms)))
-            .step("replace the file of its key store, which the node reads again by itself, and check it there:")
+            .step("replace the key store, or the trust store if that is a root CA; the node reads both again by itself. Check them there:")
             .run(format!("klamm cert check --config server.properties --listener {listener} --server")),
     )
 }

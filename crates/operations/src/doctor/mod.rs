@@ -18,6 +18,7 @@ mod operations;
 mod partitions;
 mod relay;
 mod schedules;
+mod services;
 mod settings;
 mod shares;
 mod skew;
@@ -37,6 +38,7 @@ use klamm_client::unstable::kind_of_code;
 use klamm_client::{Admin, AdminError, ErrorCode, ErrorKind, LogDir, Quorum, RequestError};
 use tokio::time::timeout;
 
+pub use self::services::judge_registry;
 use crate::backups::{self, State};
 use crate::health::{self, Expectations, Picture};
 use crate::names::names;
@@ -83,7 +85,7 @@ pub const CHECKS: [&str; 31] = [
 ];
 
 /// The type of [`CHECKS`] is released, so later checks are listed here.
-const LATER_CHECKS: [&str; 40] = [
+const LATER_CHECKS: [&str; 42] = [
     "group-ahead",
     "broker-draining",
     "broker-maintenance",
@@ -124,6 +126,8 @@ const LATER_CHECKS: [&str; 40] = [
     "node-login-fails",
     "node-formats-itself",
     "log-lines-dropped",
+    "voter-replaced",
+    "service-fails",
 ];
 
 /// Returns the name of every check.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use klamm_client::{LogDir, TopicPartition};
 
 use super::Severity::{Critical, Notice, Warning};
-use super::{Finding, end_of_options, have, names, serving};
-use crate::health::Picture;
+use super::{Finding, end_of_options, have, names, serving, word};
+use crate::health::{Picture, address};
 use crate::units::shown_bytes;
 
 /// The share of displaced leaders at which Kafka's controller used to move them back.
@@ -31,6 +31,9 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
     }
 
     findings.extend(health.voters_behind.iter().map(|id| {
+        if health.replaced_voters.contains(id) {
+            return replaced_voter(picture, *id);
+        }
         Finding::new(
             Warning,
             "voter-behind",
@@ -121,6 +124,22 @@ pub(super) fn judge(picture: &Picture, directories: &BTreeMap<i32, Vec<LogDir>>)
 
     findings.extend(displaced_leaders(picture));
     findings
+}
+
+fn replaced_voter(picture: &Picture, id: i32) -> Finding {
+    let endpoint = picture
+        .quorum
+        .endpoints
+        .get(&id)
+        .and_then(|all| all.first());
+    let endpoint = endpoint.map_or_else(
+        || "HOST:PORT".to_owned(),
+        |(host, port)| address(host, *port),
+    );
+    Finding::new(Warning, "voter-replaced", format!("Voter {id} runs with a new metadata disk, which has no vote"))
+        .because("A voter is identified by its node id and its disk, so the quorum tolerates one failure fewer.")
+        .run(format!("klamm quorum remove-voter {id}"))
+        .run(format!("klamm quorum add-voter {id} --endpoint {}", word(&endpoint)))
 }
 
 /// Returns a sentence for each broker that is missing from the ISRs of these partitions, which are sorted.

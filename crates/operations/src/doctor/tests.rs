@@ -533,6 +533,11 @@ fn the_guide_has_a_paragraph_for_each_alert_and_a_row_for_each_check() {
         .lines()
         .filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     assert_eq!(rows.collect::<Vec<_>>(), super::checks());
+
+    for rule in health::RULES {
+        assert!(alerts.contains(&rule.alert), "{rule:?}");
+        assert!(super::checks().contains(&rule.check), "{rule:?}");
+    }
 }
 
 #[test]

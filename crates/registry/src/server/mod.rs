@@ -105,12 +105,10 @@ impl Server {
         let advertised = sockets
             .iter()
             .find(|socket| socket.scheme == config.inter_instance_scheme);
+        let mut client = AdminConfig::from_properties(config.client())?.client;
+        config.add_secrets(&mut client);
         let election = Election {
-            member: ClassicMember::new(
-                AdminConfig::from_properties(config.client())?.client,
-                &config.group_id,
-                PROTOCOL_TYPE,
-            ),
+            member: ClassicMember::new(client, &config.group_id, PROTOCOL_TYPE),
             identity: advertised.unwrap_or(&sockets[0]).identity(&config),
             session_timeout: config.session_timeout,
             node: node.clone(),

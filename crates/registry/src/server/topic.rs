@@ -37,9 +37,9 @@ impl Topic {
     ) -> Result<Self, ServerError> {
         let name = config.topic.clone();
         let writing = [("acks", "all"), ("linger.ms", "0")];
-        let producer = Producer::new(ProducerConfig::from_properties(
-            config.client().chain(writing),
-        )?)?;
+        let mut writing = ProducerConfig::from_properties(config.client().chain(writing))?;
+        config.add_secrets(&mut writing.client);
+        let producer = Producer::new(writing)?;
         // A topic that a write creates would have the brokers' defaults, whose retention deletes schemas.
         producer.never_create(&name);
 
@@ -53,9 +53,10 @@ impl Topic {
         prepare(&admin, &layout).await?;
 
         // A reset of the offset would silently skip or repeat records, so the replay fails instead.
-        let reading = ConsumerConfig::from_properties(
+        let mut reading = ConsumerConfig::from_properties(
             config.client().chain([("auto.offset.reset", "none")]),
         )?;
+        config.add_secrets(&mut reading.client);
         let mut log = CompactedLog::new(reading, &name)?;
         log.limit_decompressed_bytes(crate::limits::REPLAYED_BATCH_BYTES_MAX);
         let mut state = Replayed {

@@ -31,6 +31,7 @@ use crate::wire::SchemaId;
 pub const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A client of a schema registry. Clones share connections.
@@ -156,6 +157,22 @@ impl Client {
     /// Returns the names of all subjects.
     pub async fn subjects(&self) -> Result<Vec<String>, Error> {
         read(&self.get(&["subjects"], "").await?)
+    }
+
+    /// Returns why no instance of the registry serves a trivial request. A refused login shows that one is running.
+    pub async fn outage(&self) -> Option<String> {
+        match tokio::time::timeout(OUTAGE_TIMEOUT, self.get(&["schemas", "types"], "")).await {
+            Ok(Err(error @ Error::Unreachable(_))) => Some(error.to_string()),
+            // Confluent's error codes are an HTTP status, alone or with two more digits.
+            Ok(Err(
+                error @ Error::Refused {
+                    code: 500..600 | 50_000..60_000,
+                    ..
+                },
+            )) => Some(error.to_string()),
+            Ok(_) => None,
+            Err(_) => Some(format!("no response within {} s", OUTAGE_TIMEOUT.as_secs())),
+        }
     }
 
     /// Returns the version numbers of a subject.

@@ -4,21 +4,29 @@
 //! which search the logs for damage.
 
 use std::io::{self, IsTerminal};
+use std::time::Duration;
 
 use clap::Args;
 use klamm_client::{Admin, TopicPartition};
 use klamm_operations::copies::{self, Survey, WaitingElection};
-use klamm_operations::health::{self, Findings, Picture};
+use klamm_operations::health::{self, Findings, Picture, Scope, Violation};
 use klamm_operations::nodes::{Answer, Disk};
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
+use crate::commands::registry::RegistryAddress;
 use crate::connection::Connection;
 use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 
+/// The status topic may be among the offline partitions.
+const CONNECTORS_TIMEOUT: Duration = Duration::from_secs(5);
+
 const EXAMPLES: &str = "\
 The exit code is 0 for a healthy cluster and 1 for one that is not, or that
-does not answer. A terminal and --json also show the age of the last scrub.
+does not answer. Problems of single nodes and of services, such as a failed
+connector, go to standard error, and affect the exit code only with --strict.
+A terminal and --json also show the age of the last scrub.
 
 Examples:
   klamm cluster health
@@ -32,6 +40,10 @@ pub(crate) struct Health {
     /// At least this many brokers have to serve; a new cluster does not know those that have yet to start
     #[arg(long, value_name = "N")]
     brokers: Option<usize>,
+
+    /// Also exit with 1 for problems of single nodes, connectors and the schema registry
+    #[arg(long)]
+    strict: bool,
 
     /// Print JSON
     #[arg(long)]
@@ -54,8 +66,17 @@ impl Health {
             findings.copies.waiting_elections = elections.unwrap_or_default();
         }
 
-        let problems = findings.problems();
+        self.check_services(&admin, &mut findings).await;
+
+        let (problems, others): (Vec<_>, Vec<_>) = findings
+            .violations()
+            .into_iter()
+            .partition(|violation| self.strict || violation.rule.scope == Scope::Cluster);
+        let problems = Vec::from_iter(problems.iter().map(Violation::to_string));
         note_unchecked_disks(&findings);
+        for violation in others {
+            note(&format!("{violation}; klamm doctor has the details"));
+        }
 
         let mut output = Output::stdout();
         if self.json {
@@ -74,6 +95,19 @@ impl Health {
             Ok(())
         } else {
             Err(Failure::new(problems.join(", ")))
+        }
+    }
+
+    async fn check_services(&self, admin: &Admin, findings: &mut Findings) {
+        let (connectors, registry_error) = tokio::join!(
+            timeout(CONNECTORS_TIMEOUT, health::failed_connectors(admin)),
+            RegistryAddress::outage(&self.connection)
+        );
+        findings.registry_error = registry_error;
+        match connectors {
+            Ok(Ok(failed)) => findings.failed_connectors = failed,
+            Ok(Err(error)) => note(&format!("the connectors were not checked: {error}")),
+            Err(_) => note("the connectors were not checked: reading their statuses timed out"),
         }
     }
 
@@ -139,6 +173,7 @@ fn print(output: &mut Output, findings: &Findings) -> Result<(), Failure> {
         ("expected brokers missing", missing.into_iter().collect()),
         ("fenced brokers", brokers(&findings.fenced)),
         ("voters behind", brokers(&findings.voters_behind)),
+        ("replaced voters", brokers(&findings.replaced_voters)),
         ("offline", partitions(&findings.offline)),
         (
             "below min.insync.replicas",
@@ -180,6 +215,15 @@ fn as_json(findings: &Findings, is_healthy: bool) -> Value {
         .iter()
         .map(|(broker, disk)| json!({ "broker": broker, "path": disk.path, "state": disk.state }));
 
+    let violation = |violation: &Violation| {
+        json!({
+            "check": violation.rule.check,
+            "scope": violation.rule.scope.name(),
+            "count": violation.count,
+            "text": violation.to_string(),
+        })
+    };
+
     json!({
         "healthy": is_healthy,
         "fenced": findings.fenced,
@@ -191,6 +235,9 @@ fn as_json(findings: &Findings, is_healthy: bool) -> Value {
         "under_replicated": list(&findings.under_replicated),
         "disks": Value::from_iter(disks),
         "copies": findings.copies,
+        "replaced_voters": findings.replaced_voters,
+        "failed_connectors": findings.failed_connectors,
+        "violations": Value::from_iter(findings.violations().iter().map(violation)),
         "unchecked_brokers": Value::from_iter(findings.unchecked_brokers.iter().map(|(broker, _)| *broker)),
     })
 }

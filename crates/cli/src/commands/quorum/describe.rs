@@ -140,7 +140,7 @@ fn ago(quorum: &Quorum, at_ms: i64) -> String {
     }
 }
 
-fn as_json(quorum: &Quorum) -> Value {
+pub(crate) fn as_json(quorum: &Quorum) -> Value {
     let replica = |(role, replica): (&str, &QuorumReplica)| {
         let listeners = quorum
             .endpoints

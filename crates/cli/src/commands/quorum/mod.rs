@@ -8,6 +8,7 @@ mod remove_voter;
 use clap::{Args, Subcommand};
 use klamm_client::Admin;
 
+pub(crate) use self::describe::as_json;
 use crate::connection::Connection;
 use crate::terminal::failure::Failure;
 

@@ -1,21 +1,29 @@
 //! `klamm topic describe`.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
-use klamm_client::{Admin, ConfigEntry, ConfigResource, ConfigSource, Partition, Topic};
+use klamm_client::{
+    Admin, ConfigEntry, ConfigResource, ConfigSource, Partition, Reassignment, Topic,
+    TopicPartition,
+};
+use klamm_operations::health::{self, Expectations};
 use serde_json::{Map, Value, json};
+use tokio::time::timeout;
 
 use crate::commands::config::resource::shown_value;
 use crate::commands::topic::tiers::Tiers;
 use crate::connection::Connection;
 use crate::terminal::advice::sort_out;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, note};
 use crate::terminal::nearest::nearest_topic;
 use crate::terminal::output::Output;
 use crate::terminal::table::Table;
 use crate::terminal::topic_patterns::topics_matching;
+
+const MOVES_TIMEOUT: Duration = Duration::from_secs(5);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -50,10 +58,24 @@ pub(crate) struct Describe {
 /// A topic with its own settings.
 type Described = (Arc<Topic>, Vec<ConfigEntry>);
 
+/// Returns the reassignments in progress. They need DESCRIBE on the cluster and an active controller, and this command
+/// must work without either.
+async fn moves(admin: &Admin) -> BTreeMap<TopicPartition, Reassignment> {
+    let listed = timeout(MOVES_TIMEOUT, admin.list_partition_reassignments(None)).await;
+    listed.ok().and_then(Result::ok).unwrap_or_else(|| {
+        note("cannot list the reassignments, so partitions that are being moved count as under-replicated");
+        BTreeMap::new()
+    })
+}
+
 impl Describe {
     pub(crate) async fn run(&self) -> Result<(), Failure> {
         let admin = self.connection.admin()?;
         let (topics, missing) = self.topics(&admin).await?;
+        let mut expectations = Expectations::default();
+        if self.under_replicated && topics.iter().any(|topic| health::lacks_replicas(topic)) {
+            expectations.moves = moves(&admin).await;
+        }
         let described = with_settings(&admin, topics).await?;
         let tiered: Vec<_> = described
             .iter()
@@ -67,12 +89,12 @@ impl Describe {
             output.json(
                 &described
                     .iter()
-                    .map(|topic| self.as_json(topic, &tiers))
+                    .map(|topic| self.as_json(topic, &tiers, &expectations))
                     .collect(),
             )?;
         } else {
             for topic in &described {
-                self.print(&mut output, topic, &tiers)?;
+                self.print(&mut output, topic, &tiers, &expectations)?;
             }
         }
         output.flush()?;
@@ -105,8 +127,11 @@ impl Describe {
         Ok((found.into_iter().map(|(_, topic)| topic).collect(), missing))
     }
 
-    fn is_wanted(&self, partition: &Partition) -> bool {
-        (!self.under_replicated || partition.isr.len() < partition.replicas.len())
+    fn is_wanted(&self, topic: &Topic, partition: &Partition, expectations: &Expectations) -> bool {
+        (!self.under_replicated
+            || expectations
+                .faults(&topic.name, partition)
+                .is_under_replicated)
             && (!self.unavailable || partition.leader.is_none())
     }
 
@@ -129,6 +154,7 @@ impl Describe {
         output: &mut Output,
         described @ (topic, settings): &Described,
         tiers: &Tiers,
+        expectations: &Expectations,
     ) -> Result<(), Failure> {
         let mut table = Table::new(&[
             ">PARTITION",
@@ -141,7 +167,7 @@ impl Describe {
         let wanted: Vec<&Partition> = topic
             .partitions
             .iter()
-            .filter(|partition| self.is_wanted(partition))
+            .filter(|partition| self.is_wanted(topic, partition, expectations))
             .collect();
         if wanted.is_empty() && self.is_filtered() {
             return Ok(());
@@ -177,11 +203,16 @@ impl Describe {
         }
     }
 
-    fn as_json(&self, described @ (topic, settings): &Described, tiers: &Tiers) -> Value {
+    fn as_json(
+        &self,
+        described @ (topic, settings): &Described,
+        tiers: &Tiers,
+        expectations: &Expectations,
+    ) -> Value {
         let partitions = topic
             .partitions
             .iter()
-            .filter(|partition| self.is_wanted(partition));
+            .filter(|partition| self.is_wanted(topic, partition, expectations));
         let settings = settings
             .iter()
             .map(|entry| (entry.name.clone(), entry.value.clone().into()));

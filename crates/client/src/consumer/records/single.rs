@@ -139,6 +139,12 @@ impl ConsumerRecord {
     }
 }
 
+/// Returns the records of a batch as single ones, which share its memory.
+pub fn split_batch(batch: Records) -> Result<Vec<ConsumerRecord>, RecordError> {
+    let mut unread = Unread::new(batch)?;
+    Ok(std::iter::from_fn(|| unread.take(/* version */ 0)).collect())
+}
+
 impl fmt::Debug for ConsumerRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(

@@ -32,6 +32,7 @@ use super::fetch::{FetchFailure, fetch_failure};
 use crate::close_error::CloseError;
 use crate::cluster::{Cluster, Metadata, Topics};
 use crate::config::{ConfigError, ConsumerConfig};
+use crate::connection::traffic::ClientKind;
 use crate::connection::{self, Response};
 use crate::{RequestError, TopicPartition};
 
@@ -120,7 +121,7 @@ impl ShareConsumer {
             .clone()
             .ok_or(ConfigError::Missing { name: "group.id" })?;
 
-        let cluster = Cluster::with_network(config.client.clone(), network);
+        let cluster = Cluster::with_network(config.client.clone(), network, ClientKind::Consumer);
         Ok(Self {
             membership: Membership::start(Arc::clone(&cluster), group.clone(), member_id),
             cluster,

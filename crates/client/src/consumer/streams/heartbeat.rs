@@ -36,7 +36,7 @@ pub(super) async fn run(link: Arc<Link>) {
             if heartbeats.leave().await {
                 link.membership.lock().must_leave = false
             } else {
-                tokio::time::sleep(backoff.next()).await
+                tokio::time::sleep(backoff.next_pause()).await
             }
             continue;
         }
@@ -50,7 +50,7 @@ pub(super) async fn run(link: Arc<Link>) {
                 backoff.reset();
                 pause
             }
-            Err(error) if heartbeats.survives(&error) => backoff.next(),
+            Err(error) if heartbeats.survives(&error) => backoff.next_pause(),
             Err(error) => {
                 link.membership.lock().tell(StreamsNews::Refused(error));
                 return link.news.notify_one();

@@ -129,7 +129,7 @@ fn a_loss_is_named_until_it_is_accepted() {
     ];
     assert_has(&get(metrics, "/metrics"), &counted);
     until("the overview names the loss", || {
-        containing(get(console, "/"), "1 partition with lost offsets")
+        containing(get(console, "/"), "1 partition has lost offsets")
     });
     assert_has(&get(console, "/brokers"), &["15 to 15", "Last scrub"]);
 

@@ -1,5 +1,8 @@
 //! `klamm doctor`.
 
+mod bundle;
+
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -8,6 +11,7 @@ use klamm_operations::doctor::{self, Finding, Options, Report, Severity};
 use klamm_operations::time::parse_duration;
 use serde_json::{Value, json};
 
+use crate::commands::registry::RegistryAddress;
 use crate::connection::Connection;
 use crate::runtime::noting_delay;
 use crate::terminal::count::counted;
@@ -26,7 +30,9 @@ Examples:
   klamm doctor
   # watch disks and groups for a while; Apache Kafka remembers neither
   klamm doctor --sample 1m
-  klamm doctor --max-lag 30s --skip single-replica --json";
+  klamm doctor --max-lag 30s --skip single-replica --json
+  # collect the cluster's state for a bug report
+  klamm doctor --bundle";
 
 /// Find problems and risks, with the commands that fix them
 #[derive(Args, Debug)]
@@ -48,6 +54,10 @@ pub(crate) struct Doctor {
     #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = PossibleValuesParser::new(doctor::checks()), hide_possible_values = true)]
     skip: Vec<String>,
 
+    /// Also write an archive for a bug report, without secrets or records [default: klamm-bundle.tar.gz]
+    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "klamm-bundle.tar.gz")]
+    bundle: Option<PathBuf>,
+
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -66,6 +76,13 @@ impl Doctor {
 
         let mut report =
             noting_delay(async { Ok(doctor::examine(&admin, &options).await?) }).await?;
+        if let Some(error) = RegistryAddress::outage(&self.connection).await {
+            report.findings.push(doctor::judge_registry(&error));
+            report.findings.sort_by_key(|finding| finding.severity);
+        }
+        if let Some(path) = &self.bundle {
+            noting_delay(bundle::write(&admin, &report, path)).await?;
+        }
         report
             .findings
             .retain(|finding| !self.skip.iter().any(|check| check == finding.check));

@@ -1,0 +1,133 @@
+//! Settings whose values are kept elsewhere and can be rotated, such as a password from a config provider.
+
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+/// Values by the name of their setting.
+type Values = BTreeMap<String, String>;
+type Read = dyn Fn() -> Result<Values, String> + Send + Sync;
+
+/// The values that a program started with, and a way to read them again.
+/// [`SecuritySettings::follow`](crate::SecuritySettings::follow) makes a client use the current ones. Only clones are
+/// equal.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct Secrets(Arc<Source>);
+
+struct Source {
+    initial: Values,
+    /// `SecuritySettings` was released as unwind safe, and a function does not say whether it is.
+    read: AssertUnwindSafe<Box<Read>>,
+}
+
+impl Secrets {
+    /// `read` may wait for the disk.
+    pub fn new(
+        initial: Values,
+        read: impl Fn() -> Result<Values, String> + Send + Sync + 'static,
+    ) -> Self {
+        let read = AssertUnwindSafe(Box::new(read) as Box<Read>);
+        Self(Arc::new(Source { initial, read }))
+    }
+
+    /// Takes the TLS and SASL settings that contain variables. `resolve` returns `None` for a text without any. A
+    /// setting that cannot be resolved now is left out. Waits for the disk.
+    pub fn of_variables<'s, E: ToString>(
+        written: impl IntoIterator<Item = (&'s str, &'s str)>,
+        resolve: impl Fn(&str) -> Result<Option<String>, E> + Send + Sync + 'static,
+    ) -> Self {
+        let mut initial = Values::new();
+        let mut texts = Values::new();
+        for (name, text) in written {
+            let is_security = name.contains("sasl.") || name.contains("ssl.");
+            if is_security && let Ok(Some(value)) = resolve(text) {
+                initial.insert(name.to_owned(), value);
+                texts.insert(name.to_owned(), text.to_owned());
+            }
+        }
+
+        Self::new(initial, move || {
+            let current = |(name, text): (&String, &String)| {
+                let value = resolve(text).map_err(|error| error.to_string())?;
+                Ok((name.clone(), value.unwrap_or_default()))
+            };
+            texts.iter().map(current).collect()
+        })
+    }
+
+    pub(crate) fn initial(&self) -> &Values {
+        &self.0.initial
+    }
+
+    pub(crate) fn read(&self) -> Result<Values, String> {
+        (self.0.read.0)()
+    }
+}
+
+impl PartialEq for Secrets {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Secrets {}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use super::*;
+    use crate::SecuritySettings;
+
+    const PASSWORD: &str = "sasl.password";
+
+    /// Returns a password that can be changed, and the secrets that read it. An empty one cannot be read.
+    fn rotating() -> (Arc<Mutex<&'static str>>, Secrets) {
+        let password = Arc::new(Mutex::new("first"));
+        let stored = password.clone();
+        let secrets =
+            Secrets::of_variables([("producer.sasl.password", "${file:x:y}")], move |_| {
+                match *stored.lock().unwrap() {
+                    "" => Err("the file is missing"),
+                    value => Ok(Some(value.to_owned())),
+                }
+            });
+        (password, secrets)
+    }
+
+    #[test]
+    fn a_followed_setting_gets_the_current_value() {
+        let (password, secrets) = rotating();
+        let mut settings = SecuritySettings::from_iter([(PASSWORD, "first")]);
+        settings.follow(&secrets, "producer.");
+
+        *password.lock().unwrap() = "second";
+        assert_eq!(settings.current().unwrap().get(PASSWORD), Some("second"));
+        *password.lock().unwrap() = "";
+        assert_eq!(
+            settings.current().unwrap_err().reason,
+            "the file is missing"
+        );
+    }
+
+    #[test]
+    fn a_login_of_someone_else_never_gets_the_secret() {
+        let (password, secrets) = rotating();
+        let mut overridden = SecuritySettings::from_iter([(PASSWORD, "own")]);
+        overridden.follow(&secrets, "producer.");
+        let mut other_client = SecuritySettings::from_iter([(PASSWORD, "first")]);
+        other_client.follow(&secrets, "consumer.");
+        let mut caller = SecuritySettings::from_iter([(PASSWORD, "first")]);
+        caller.follow(&secrets, "producer.");
+        caller.set(PASSWORD, "first");
+
+        *password.lock().unwrap() = "second";
+        for settings in [overridden, other_client, caller] {
+            assert_eq!(
+                settings.current().unwrap().get(PASSWORD),
+                settings.get(PASSWORD)
+            );
+        }
+    }
+}
