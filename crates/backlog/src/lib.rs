@@ -6,6 +6,7 @@
 //! are not re-exported may change.
 
 pub mod age;
+pub mod dead_letters;
 pub mod error;
 pub mod offsets;
 pub mod schedules;

@@ -16,11 +16,11 @@ use crate::{Error, Operation};
 /// Kafka's limit on the length of a topic name.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 
-const FETCH_BYTES: i32 = 4 << 20;
+pub(crate) const FETCH_BYTES: i32 = 4 << 20;
 /// The size of a fetch for a few offsets, which would otherwise bring megabytes from beyond them.
 const SMALL_FETCH_BYTES: i32 = FETCH_BYTES / 64;
 /// With this epoch, the leader does not compare the fetch's epoch with its own.
-const ANY_LEADER_EPOCH: i32 = -1;
+pub(crate) const ANY_LEADER_EPOCH: i32 = -1;
 /// The first look at the end of a partition covers this many offsets. Aborted transactions may need
 /// more.
 const TAIL_OFFSETS: i64 = 16;

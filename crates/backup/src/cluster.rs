@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use klamm_client::unstable::{Fetch, FetchFrom};
+use klamm_client::unstable::{Fetch, FetchFrom, LedPartition, list_ranges};
 use klamm_client::{Admin, ErrorCode, Topic, TopicPartition, Uuid};
+use klamm_protocol::messages::DescribeConfigsRequest;
 use klamm_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use klamm_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use klamm_protocol::messages::{DescribeConfigsRequest, ListOffsetsRequest};
 use klamm_records::{AnyBatch, any_batches};
 use tokio::time::{Instant, sleep};
 
@@ -24,9 +23,6 @@ use crate::{ClusterError, Error};
 /// DescribeConfigs' codes for a topic, and for a value that a topic sets itself.
 const TOPIC_RESOURCE: i8 = 2;
 pub(crate) const TOPIC_SOURCE: i8 = 1;
-/// ListOffsets' codes for the two ends of a log.
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
 
 /// A partition with its leader.
 #[derive(Debug, Clone)]
@@ -108,21 +104,21 @@ pub(crate) async fn ranges(
     }
 
     let asked = by_leader.iter().map(async |(leader, indexes)| {
-        let led: Vec<_> = indexes.iter().map(|at| partitions[*at]).collect();
-        // A start that was read after the end could lie beyond it.
-        let starts = list_offsets(admin, *leader, &led, EARLIEST).await?;
-        let ends = list_offsets(admin, *leader, &led, LATEST).await?;
-        Ok::<_, ClusterError>(starts.into_iter().zip(ends))
+        let led = indexes.iter().map(|at| LedPartition {
+            name: &partitions[*at].name,
+            leader_epoch: partitions[*at].leader_epoch,
+        });
+        let led: Vec<_> = led.collect();
+        let connection = admin.connection(Some(*leader)).await?;
+        Ok::<_, ClusterError>(list_ranges(&connection, &led, COMMIT_TIMEOUT_MS).await?)
     });
 
     let mut ranges = vec![Err(ClusterError::not_ready("it has no leader")); partitions.len()];
     for (indexes, answers) in by_leader.values().zip(join_all(asked).await) {
         match answers {
             Ok(answers) => {
-                for (at, (start, end)) in indexes.iter().zip(answers) {
-                    ranges[*at] = start
-                        .and_then(|start| Ok(start..end?))
-                        .map_err(ClusterError::of_leader);
+                for (at, range) in indexes.iter().zip(answers) {
+                    ranges[*at] = range.map_err(ClusterError::of_leader);
                 }
             }
             Err(error) => {
@@ -133,60 +129,6 @@ pub(crate) async fn ranges(
         }
     }
     ranges
-}
-
-/// Returns the offset or the error of each partition, in their order. It asks as a consumer that reads uncommitted
-/// records, so `LATEST` gives the high watermark.
-async fn list_offsets(
-    admin: &Admin,
-    leader: i32,
-    partitions: &[&Led],
-    timestamp: i64,
-) -> Result<Vec<Result<i64, ErrorCode>>, ClusterError> {
-    let topics = partitions
-        .chunk_by(|a, b| a.name.topic == b.name.topic)
-        .map(|run| {
-            let partitions = run.iter().map(|led| ListOffsetsPartition {
-                partition_index: led.name.partition,
-                current_leader_epoch: led.leader_epoch,
-                timestamp,
-            });
-            ListOffsetsTopic {
-                name: (&*run[0].name.topic).into(),
-                partitions: partitions.collect(),
-            }
-        });
-    let topics = topics.collect();
-    let request = ListOffsetsRequest {
-        replica_id: -1,
-        isolation_level: 0,
-        topics,
-        timeout_ms: COMMIT_TIMEOUT_MS,
-    };
-
-    let response = admin.connection(Some(leader)).await?.call(&request).await?;
-    let mut listed = BTreeMap::new();
-    for topic in &response.topics {
-        listed.extend(
-            topic
-                .partitions
-                .iter()
-                .map(|partition| ((&*topic.name, partition.partition_index), partition)),
-        );
-    }
-
-    let answer = |led: &&Led| {
-        let found = listed
-            .get(&(&*led.name.topic, led.name.partition))
-            .ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
-        found.error_code.check()?;
-        if found.offset < 0 {
-            Err(ErrorCode::OFFSET_NOT_AVAILABLE)
-        } else {
-            Ok(found.offset)
-        }
-    };
-    Ok(partitions.iter().map(answer).collect())
 }
 
 /// Returns a fetch without a session, which also reads aborted and open transactions.

@@ -73,6 +73,8 @@ impl Drill {
             settings: settings.into(),
             replication_factor: Some(1),
             is_only_topics: true,
+            // Nobody consumes from the node of a drill.
+            allows_duplicates: true,
             ..RestoreOptions::default()
         };
 

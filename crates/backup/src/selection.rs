@@ -60,6 +60,12 @@ impl Selection {
         }
     }
 
+    /// Returns the selection without the registry's topic.
+    pub(crate) fn without_schemas(mut self) -> Self {
+        self.excluded.push(Name::Exact(SCHEMAS_TOPIC.to_owned()));
+        self
+    }
+
     /// Whether the topic is selected. A pattern that takes too long on a name keeps the topic in.
     pub(crate) fn has(&self, topic: &str) -> bool {
         let is_included = self.is_whole_cluster()

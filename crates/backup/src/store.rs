@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
+use klamm_client::unstable::Backoff;
 use klamm_remote::StoreLocation;
 use object_store::path::Path;
 use object_store::{
@@ -454,7 +455,7 @@ impl Store {
         attempt: impl Fn(Client) -> F,
     ) -> Result<Option<T>, Error> {
         let mut first_failure = None;
-        let mut pause = RETRY_PAUSE_MIN;
+        let mut backoff = Backoff::new(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
         let mut has_reopened = false;
         // A client with checksums. Other requests get it only once the store has accepted its write.
         let mut on_trial: Option<Client> = None;
@@ -509,11 +510,11 @@ impl Store {
             }
 
             // Only the first retry is logged.
+            let pause = backoff.next_pause();
             if pause == RETRY_PAUSE_MIN {
                 tracing::warn!("{text}; trying again");
             }
             sleep(pause).await;
-            pause = (pause * 2).min(RETRY_PAUSE_MAX);
         }
     }
 

@@ -50,7 +50,7 @@ use crate::commands::trash::TrashCommand;
 use crate::commands::user::UserCommand;
 use crate::gate;
 use crate::terminal::failure::Failure;
-use crate::terminal::help;
+use crate::terminal::{help, other_tools};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -102,8 +102,14 @@ impl Cli {
     /// that is the result.
     pub(crate) fn read(arguments: Vec<OsString>) -> Result<Self, Failure> {
         let mut definition = Self::definition();
-        let matches = definition.try_get_matches_from_mut(arguments);
-        let mut matches = matches.unwrap_or_else(|error| error.exit());
+        let matches = definition.try_get_matches_from_mut(&arguments);
+        let mut matches = matches.unwrap_or_else(|error| {
+            let words = arguments
+                .iter()
+                .skip(1)
+                .map(|word| word.to_string_lossy().into_owned());
+            other_tools::with_equivalent(error, &words.collect::<Vec<_>>()).exit()
+        });
         gate::admit(&definition, &matches)?;
         Ok(Self::from_arg_matches_mut(&mut matches).unwrap_or_else(|error| error.exit()))
     }

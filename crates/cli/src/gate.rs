@@ -64,7 +64,7 @@ pub(crate) fn admit(mut command: &Command, mut matches: &ArgMatches) -> Result<(
 
 /// Returns the chosen profile, if it has a bearing on this command.
 fn profile_for(row: &Row, flag: Option<&str>, changes: bool) -> Result<Option<Profile>, Failure> {
-    let Some(name) = choice::profile_name(flag) else {
+    let Some(name) = choice::profile_name(flag)? else {
         return Ok(None);
     };
     let path = row.path;

@@ -16,7 +16,6 @@ mod address;
 mod cluster;
 mod config;
 mod connect;
-mod dead_letter;
 mod error;
 mod http;
 mod limits;

@@ -8,18 +8,19 @@
 //! A *copy* is the topic in the target cluster that mirrors a topic of the source cluster. Its *role* is a topic
 //! setting that says who may write. A *promotion* makes it writable.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::future::pending;
 
 use klamm_client::{
-    Acl, AclFilter, AclOperation, AclResourceType, AdminError, ErrorCode, PatternFilter,
-    PatternType, Permission,
+    AclFilter, AclOperation, AclResourceType, AdminError, ErrorCode, PatternFilter, PatternType,
+    Permission,
 };
+use klamm_operations::definitions::{AclEntry, acls};
 use tokio::time::sleep;
 
 use super::Mirror;
 use super::error::{Context, Error};
-use super::limits::ACLS_MAX;
 use super::site::Site;
 
 impl Mirror {
@@ -52,19 +53,22 @@ impl Mirror {
             permission: Some(Permission::Deny),
             ..AclFilter::default()
         };
-        let denials = match site.admin.describe_acls(&filter).await {
+        let denials = match acls::read(&site.admin, &filter).await {
             // The right to see ACLs is optional, and the periodic copy reports its lack.
-            Err(error) if is_refused(&error, ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => Vec::new(),
-            Err(error) if is_refused(&error, ErrorCode::SECURITY_DISABLED) => Vec::new(),
-            described => described.context(site.name())?,
+            Err(klamm_operations::Error::Admin(AdminError::Refused { refusal, .. }))
+                if refusal.code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED =>
+            {
+                None
+            }
+            read => read.context(site.name())?,
         };
 
-        let of_reading = denials
+        let of_reading = [AclOperation::Read.name(), AclOperation::All.name()];
+        let denials = denials
             .iter()
-            .filter(|acl| matches!(acl.operation, AclOperation::Read | AclOperation::All));
-        let denials: Vec<_> = of_reading
-            .map(|acl| literal(acl, AclResourceType::Topic, to))
-            .collect();
+            .flatten()
+            .filter(|acl| of_reading.contains(&&*acl.operation));
+        let denials = denials.map(|acl| acls::literal(acl, to)).collect();
 
         let failed = || {
             let site = self.target.name();
@@ -72,26 +76,17 @@ impl Mirror {
                 "{site} must take the denials of {to} first, unless sync.topic.acls.enabled is false"
             )
         };
-        // A target without an authorizer enforces nothing. It may say so for the request or for each ACL.
-        for acls in denials.chunks(ACLS_MAX) {
-            let created = match self.target.admin.create_acls(acls).await {
-                Err(error) if is_refused(&error, ErrorCode::SECURITY_DISABLED) => return Ok(()),
-                created => created.context(failed())?,
-            };
-            let mut refusals = created.into_iter().filter_map(|(_, outcome)| outcome.err());
-            if let Some(refusal) =
-                refusals.find(|refusal| refusal.code != ErrorCode::SECURITY_DISABLED)
-            {
-                return Err(refusal).context(failed());
-            }
+        match acls::add_missing(&self.target.admin, &denials, &BTreeSet::new()).await {
+            // A target without an authorizer enforces nothing.
+            Err(error) if acls::is_without_authorizer(&error) => Ok(()),
+            created => created.context(failed()),
         }
-        Ok(())
     }
 
     /// Creates the ACLs that the target lacks, and deletes none. It does nothing unless both clusters have an
     /// authorizer.
     pub(super) async fn copy_acls(&self) -> Result<(), Error> {
-        let (Some(acls), Some(present)) =
+        let (Some(originals), Some(present)) =
             (all_acls(&self.source).await?, all_acls(&self.target).await?)
         else {
             return Ok(());
@@ -119,59 +114,28 @@ impl Mirror {
             .iter()
             .filter(|group| group.name != "*")
             .map(|group| (AclResourceType::Group, group.name.as_str()));
-        let wanted = topics
-            .chain(groups)
-            .flat_map(|(kind, name)| acls.iter().filter_map(move |acl| narrowed(acl, kind, name)));
-        let (denied, allowed): (Vec<_>, Vec<_>) = wanted
-            .filter(|acl| !present.contains(acl))
-            .partition(|acl| acl.permission == Permission::Deny);
-
-        for acls in denied.chunks(ACLS_MAX).chain(allowed.chunks(ACLS_MAX)) {
-            let created = self
-                .target
-                .admin
-                .create_acls(acls)
-                .await
-                .context(self.target.name())?;
-            created
-                .into_iter()
-                .try_for_each(|(_, outcome)| outcome)
-                .context(self.target.name())?;
-        }
-        Ok(())
+        let wanted = topics.chain(groups).flat_map(|(kind, name)| {
+            originals
+                .iter()
+                .filter_map(move |acl| narrowed(acl, kind, name))
+        });
+        let wanted = wanted.collect();
+        acls::add_missing(&self.target.admin, &wanted, &present)
+            .await
+            .context(self.target.name())
     }
 }
 
 /// Returns an ACL as a literal one for this resource, if it is to be copied for it.
-fn narrowed(acl: &Acl, kind: AclResourceType, name: &str) -> Option<Acl> {
-    let pattern = &*acl.resource_name;
-    let denies = acl.permission == Permission::Deny;
-    let applies = if acl.pattern_type == PatternType::Literal {
-        pattern == name || denies && pattern == "*"
-    } else {
-        denies && name.starts_with(pattern)
-    };
-    (acl.resource_type == kind && applies).then(|| literal(acl, kind, name))
-}
-
-fn literal(acl: &Acl, kind: AclResourceType, name: &str) -> Acl {
-    Acl::new(
-        acl.permission,
-        acl.principal.clone(),
-        &acl.host,
-        acl.operation,
-        (kind, PatternType::Literal, name),
-    )
-}
-
-fn is_refused(error: &AdminError, code: ErrorCode) -> bool {
-    matches!(error, AdminError::Refused { refusal, .. } if refusal.code == code)
+fn narrowed(acl: &AclEntry, kind: AclResourceType, name: &str) -> Option<AclEntry> {
+    let is_literal = acl.pattern_type == PatternType::Literal.name() && acl.name == name;
+    let is_copied = acls::applies(acl, kind.name(), name) && (is_literal || acl.denies());
+    is_copied.then(|| acls::literal(acl, name))
 }
 
 /// `None` if the cluster has no authorizer.
-async fn all_acls(site: &Site) -> Result<Option<Vec<Acl>>, Error> {
-    match site.admin.describe_acls(&AclFilter::default()).await {
-        Err(error) if is_refused(&error, ErrorCode::SECURITY_DISABLED) => Ok(None),
-        described => described.map(Some).context(site.name()),
-    }
+async fn all_acls(site: &Site) -> Result<Option<BTreeSet<AclEntry>>, Error> {
+    acls::read(&site.admin, &AclFilter::default())
+        .await
+        .context(site.name())
 }

@@ -32,8 +32,6 @@ pub(super) const APPENDS_IN_FLIGHT_MAX: usize = 4;
 pub(super) const CONCURRENCY_MAX: usize = 32;
 /// Offsets at the end of a copy that are compared with the source before copying resumes.
 pub(super) const COMPARED_OFFSETS: i64 = 16;
-/// ACLs in one request.
-pub(super) const ACLS_MAX: usize = 1000;
 /// Markers in one append of a promotion.
 pub(super) const MARKERS_MAX: usize = 10_000;
 

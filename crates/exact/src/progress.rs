@@ -9,6 +9,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use klamm_client::unstable::Backoff;
 use klamm_client::{GroupOffset, TopicPartition};
 use klamm_metadata::mirror_progress::{GROUP_PREFIX, Recorded, SILENCE_MS_MAX};
 use parking_lot::Mutex;
@@ -233,8 +234,8 @@ impl Progress {
 
             standing.is_verified = false;
             standing.seen.detach();
-            let backoff = RETRY_PAUSE_MIN * (1 << standing.failures.min(10));
-            standing.retry_at = Some(Instant::now() + backoff.min(RETRY_PAUSE_MAX));
+            let backoff = Backoff::new(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
+            standing.retry_at = Some(Instant::now() + backoff.pause_after(standing.failures));
 
             standing.failures = standing.failures.saturating_add(1);
             if standing.failures > QUIET_FAILURES {

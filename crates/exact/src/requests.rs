@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use klamm_client::unstable::{FetchFrom, SentWrites, Write, fetch_one, send_mirror_writes};
+pub(super) use klamm_client::unstable::Bound;
+use klamm_client::unstable::{
+    FetchFrom, LedPartition, SentWrites, Write, fetch_one, list_bounds, list_ranges,
+    send_mirror_writes,
+};
 use klamm_client::{BrokerConnection, TopicPartition};
 use klamm_protocol::ErrorCode;
+use klamm_protocol::messages::DescribeProducersRequest;
 use klamm_protocol::messages::describe_producers_request::TopicRequest;
 use klamm_protocol::messages::describe_producers_response::ProducerState;
-use klamm_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use klamm_protocol::messages::{DescribeProducersRequest, ListOffsetsRequest};
 use klamm_records::{Compression, MirrorAction, MirrorWrite};
 
 use super::batches;
@@ -20,25 +23,13 @@ use super::site::{Answers, PartitionView, Site, all_of};
 /// An answer for each partition, unless the request failed as a whole.
 pub(super) type Each<T> = Result<Vec<Result<T, Error>>, Error>;
 
-/// ListOffsets' codes for the two ends of a log.
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
-/// The replica id of a client that is no broker.
-const CONSUMER_REPLICA_ID: i32 = -1;
-
-/// An offset that ListOffsets looks up.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Bound {
-    LogStart,
-    HighWatermark,
-    LastStable,
-}
-
 impl Site {
     /// Looks up an offset of partitions with any leaders.
     pub(super) async fn bounds(&self, views: &[PartitionView], bound: Bound) -> Answers<i64> {
         self.ask_leaders(views, async |leader, led| {
-            self.list_offsets(leader, led, bound).await
+            let listed =
+                list_bounds(leader, &led_partitions(led), bound, self.commit_timeout_ms).await;
+            Ok(self.explained(listed.context(self.name())?))
         })
         .await
     }
@@ -54,75 +45,19 @@ impl Site {
         )
     }
 
-    async fn list_offsets(
-        &self,
-        leader: &BrokerConnection,
-        views: &[PartitionView],
-        bound: Bound,
-    ) -> Each<i64> {
-        let timestamp = if bound == Bound::LogStart {
-            EARLIEST
-        } else {
-            LATEST
-        };
-        let partitions = views.iter().map(|view| {
-            let partition_index = view.name.partition;
-            let current_leader_epoch = view.leader_epoch;
-            (
-                view,
-                ListOffsetsPartition {
-                    partition_index,
-                    current_leader_epoch,
-                    timestamp,
-                },
-            )
-        });
-        let request = ListOffsetsRequest {
-            replica_id: CONSUMER_REPLICA_ID,
-            // Level 1 is `read_committed`, for which the latest offset is the last stable one.
-            isolation_level: i8::from(bound == Bound::LastStable),
-            topics: by_topic(partitions, |view, partitions| ListOffsetsTopic {
-                name: view.name.topic.to_string().into(),
-                partitions,
-            }),
-            timeout_ms: self.commit_timeout_ms,
-        };
-
-        let response = leader.call(&request).await.context(self.name())?;
-        let mut listed = BTreeMap::new();
-        for topic in &response.topics {
-            listed.extend(
-                topic
-                    .partitions
-                    .iter()
-                    .map(|partition| ((&*topic.name, partition.partition_index), partition)),
-            );
-        }
-
-        let answer = |view: &PartitionView| {
-            let found = listed
-                .get(&(&*view.name.topic, view.name.partition))
-                .ok_or_else(|| self.silent())?;
-            self.check(found.error_code).map(|()| found.offset)
-        };
-        Ok(views.iter().map(answer).collect())
-    }
-
     /// Returns the offsets from the log start to the high watermark.
     pub(super) async fn ranges(
         &self,
         leader: &BrokerConnection,
         views: &[PartitionView],
     ) -> Each<Range<i64>> {
-        let starts = self.list_offsets(leader, views, Bound::LogStart).await?;
-        let ends = self
-            .list_offsets(leader, views, Bound::HighWatermark)
-            .await?;
-        Ok(starts
-            .into_iter()
-            .zip(ends)
-            .map(|(start, end)| Ok(start?..end?))
-            .collect())
+        let listed = list_ranges(leader, &led_partitions(views), self.commit_timeout_ms).await;
+        Ok(self.explained(listed.context(self.name())?))
+    }
+
+    fn explained<T>(&self, outcomes: Vec<Result<T, ErrorCode>>) -> Vec<Result<T, Error>> {
+        let explain = |outcome: Result<T, ErrorCode>| outcome.map_err(|code| self.refusal(code));
+        outcomes.into_iter().map(explain).collect()
     }
 
     /// Returns whole batches from the one that holds `offset` on; none at the high watermark.
@@ -251,6 +186,14 @@ impl Site {
             self.name()
         ))
     }
+}
+
+fn led_partitions(views: &[PartitionView]) -> Vec<LedPartition<'_>> {
+    let led = views.iter().map(|view| LedPartition {
+        name: &view.name,
+        leader_epoch: view.leader_epoch,
+    });
+    led.collect()
 }
 
 fn uncompressed(view: &PartitionView, action: MirrorAction<'_>) -> Vec<u8> {

@@ -1,11 +1,12 @@
 //! A parsed filter, and its verdict on a record.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use klamm_text::pattern::{MatchError, Pattern};
 
 use crate::number::Number;
-use crate::{Json, Path, Record, moment};
+use crate::{Json, Path, Record, binary_integer, evident_integer, moment};
 
 type Verdict = Result<bool, MatchError>;
 
@@ -70,7 +71,16 @@ impl Condition {
             Self::Any(conditions) => any(conditions, |condition| condition.holds(record)),
             Self::Not(condition) => Ok(!condition.holds(record)?),
             Self::Field(path, test) => {
-                let found = record.select(path);
+                let mut found = record.select(path);
+                // Readable text may be an integer too, but that reading is only safe where a number is asked for
+                // exactly.
+                let integer = match test {
+                    Test::IsOneOf(_) | Test::IsNoneOf(_) => record.integer(path, binary_integer),
+                    Test::Is(..) => record.integer(path, evident_integer),
+                    Test::Exists | Test::Contains(_) | Test::Matches(_) => None,
+                };
+                found.extend(integer.map(Cow::Owned));
+
                 match test {
                     Test::Exists => Ok(!found.is_empty()),
                     Test::IsOneOf(literals) if found.is_empty() => {

@@ -14,6 +14,7 @@
 
 mod census;
 mod condition;
+mod integer;
 mod limits;
 mod moment;
 mod number;
@@ -26,6 +27,7 @@ pub use klamm_formats::json::Json;
 
 pub use self::census::Census;
 pub use self::condition::Filter;
+pub use self::integer::{binary_integer, evident_integer};
 pub use self::number::significant_digits;
 pub use self::path::{Part, Path};
 pub use self::record::Record;

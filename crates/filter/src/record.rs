@@ -96,6 +96,18 @@ impl<'r> Record<'r> {
         found.into_iter().map(Cow::Borrowed).collect()
     }
 
+    /// Returns the number that `read` finds in a whole key or value that is not JSON.
+    pub(crate) fn integer(&self, path: &Path, read: fn(&[u8]) -> Option<i64>) -> Option<Json<'r>> {
+        let bytes = match path.part {
+            Part::Key if path.steps.is_empty() => self.key.bytes?,
+            Part::Value if path.steps.is_empty() => self.value.bytes?,
+            _ => return None,
+        };
+        let number = read(bytes)?;
+        let is_json = str::from_utf8(bytes).ok().and_then(Json::parse).is_some();
+        (!is_json).then(|| Json::Number(number.to_string().into()))
+    }
+
     /// Returns whether the path leads into a key or value that has no fields, because it is not JSON.
     pub(crate) fn is_opaque_for(&self, path: &Path) -> bool {
         let start = if path.part == Part::Key {

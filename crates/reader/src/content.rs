@@ -1,7 +1,7 @@
 //! Keys and values as people read them: decoded, as text, or as bytes.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use klamm_filter::{Json, Record};
+use klamm_filter::{Json, Record, binary_integer, evident_integer};
 use serde_json::json;
 
 use crate::Envelope;
@@ -61,10 +61,41 @@ impl<'r> Content<'r> {
 
     /// Returns the number that Kafka's integer or long serializer would have written as these bytes.
     pub fn integer(&self) -> Option<i64> {
-        let Self::Bytes(bytes, _) = *self else {
-            return None;
+        evident_integer(self.undecoded()?)
+    }
+
+    /// Whether this is the binary integer that a user has typed as a decimal number.
+    pub fn is_integer(&self, typed: &str) -> bool {
+        let number = self.undecoded().and_then(binary_integer);
+        number.is_some_and(|number| typed.parse() == Ok(number))
+    }
+
+    /// Whether a user who has typed this text means this key. Binary keys are typed in hex or as their integer.
+    pub fn is_typed_as(&self, typed: &str) -> bool {
+        let is_json = |json: &str| json == typed || json.trim_matches('"') == typed;
+        let is_hex = |bytes: &[u8]| {
+            let digits = bytes.iter().map(|byte| format!("{byte:02x}"));
+            let typed: String = typed.split_whitespace().collect();
+            bytes.len() * 2 == typed.len()
+                && digits.collect::<String>().eq_ignore_ascii_case(&typed)
         };
-        binary_integer(bytes)
+        self.is_integer(typed)
+            || match self {
+                Self::Decoded(json) => is_json(json),
+                Self::Enveloped(envelope) => {
+                    is_json(envelope.payload()) || envelope.stored() == typed
+                }
+                Self::Bytes(bytes, _) => is_hex(bytes),
+                _ => self.bytes() == Some(typed.as_bytes()),
+            }
+    }
+
+    fn undecoded(&self) -> Option<&'r [u8]> {
+        match *self {
+            Self::Bytes(bytes, _) => Some(bytes),
+            Self::Text(text) => Some(text.as_bytes()),
+            _ => None,
+        }
     }
 
     /// Returns the reason if the data names a schema and could not be decoded with it. A binary
@@ -108,12 +139,4 @@ impl<'r> Content<'r> {
 pub fn fields<'c>(key: &'c Content<'_>, value: &'c Content<'_>) -> Record<'c> {
     Record::new(key.bytes(), value.bytes())
         .with_envelopes(key.envelope_bytes(), value.envelope_bytes())
-}
-
-/// Returns the number that Kafka's serializers for integers and longs write as these bytes.
-pub fn binary_integer(bytes: &[u8]) -> Option<i64> {
-    let short = bytes
-        .try_into()
-        .map(|bytes| i32::from_be_bytes(bytes).into());
-    bytes.try_into().map(i64::from_be_bytes).or(short).ok()
 }

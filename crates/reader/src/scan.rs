@@ -59,28 +59,45 @@ impl Scan {
         consumer: &mut Consumer,
     ) -> Result<Option<(Records, i64)>, ConsumeError> {
         while !self.is_done() {
-            let (partition, position, records) = match consumer.next().await? {
-                Event::Records(records) => (
-                    records.partition().clone(),
-                    records.next_offset(),
-                    Some(records),
-                ),
-                Event::EndOfPartition { partition, offset } => (partition, offset, None),
-                _ => continue,
-            };
-            let Some(&end) = self.ends.get(&partition) else {
-                continue;
-            };
-
-            if position >= end {
-                self.ends.remove(&partition);
-                consumer.pause(&[partition])?;
-            }
-            if let Some(records) = records {
-                return Ok(Some((records, end)));
+            if let Some(batch) = self.step(consumer).await? {
+                return Ok(Some(batch));
             }
         }
         Ok(None)
+    }
+
+    /// Whether a partition's range is not read to its end yet.
+    pub fn is_reading(&self, partition: &TopicPartition) -> bool {
+        self.ends.contains_key(partition)
+    }
+
+    /// Like [`Self::next`], but waits for only one event. `None` if that has no records, though it may have ended a
+    /// partition.
+    ///
+    /// # Errors
+    /// The consumer cannot read.
+    pub async fn step(
+        &mut self,
+        consumer: &mut Consumer,
+    ) -> Result<Option<(Records, i64)>, ConsumeError> {
+        let (partition, position, records) = match consumer.next().await? {
+            Event::Records(records) => (
+                records.partition().clone(),
+                records.next_offset(),
+                Some(records),
+            ),
+            Event::EndOfPartition { partition, offset } => (partition, offset, None),
+            _ => return Ok(None),
+        };
+        let Some(&end) = self.ends.get(&partition) else {
+            return Ok(None);
+        };
+
+        if position >= end {
+            self.ends.remove(&partition);
+            consumer.pause(&[partition])?;
+        }
+        Ok(records.map(|records| (records, end)))
     }
 }
 

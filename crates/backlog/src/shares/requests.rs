@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use klamm_client::unstable::Backoff;
 use klamm_client::unstable::offers;
 use klamm_client::{
     Admin, AdminError, BrokerConnection, ErrorCode, IsolationLevel, OffsetSpec, Refusal,
@@ -28,7 +29,7 @@ use crate::{Error, Operation};
 
 /// How often a request is sent while leaders or coordinators move. The pause doubles each time.
 const ATTEMPTS_MAX: u32 = 5;
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::MAX);
 
 /// The delivery states on the wire.
 const AVAILABLE: i8 = 0;
@@ -153,7 +154,7 @@ async fn waits_after(error: &Error, attempt: &mut u32) -> bool {
         return false;
     }
 
-    sleep(FIRST_PAUSE * (1 << *attempt)).await;
+    sleep(BACKOFF.pause_after(*attempt)).await;
     *attempt += 1;
     true
 }

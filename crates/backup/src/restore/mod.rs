@@ -58,6 +58,10 @@ pub struct RestoreOptions {
     pub is_only_topics: bool,
     /// Whether a transaction may be restored in only some of its partitions.
     pub allows_torn_transactions: bool,
+    /// Whether a topic is restored although its retention will delete all of its records at once.
+    pub allows_data_loss: bool,
+    /// Whether share groups are restored although they will get finished records again.
+    pub allows_duplicates: bool,
     /// Whether users and ACLs that the cluster has deleted since the backup are restored.
     pub revives_rights: bool,
     /// Whether the ids of schemas are neither compared nor imported.
@@ -187,6 +191,15 @@ impl Restore {
             };
 
             let has_schemas = source.topics.contains_key(SCHEMAS_TOPIC);
+            // A registry creates its topic when it starts, so a rebuilt cluster has one already. Its schemas are then
+            // imported, as if the user had excluded the topic.
+            let has_own_registry =
+                present.contains_key(SCHEMAS_TOPIC) && !states.contains_key(SCHEMAS_TOPIC);
+            let mut options = options.clone();
+            if has_own_registry && options.selection.is_whole_cluster() {
+                options.selection = options.selection.without_schemas();
+            }
+            let options = &options;
             let restores_schemas = has_schemas
                 && options.selection.has(SCHEMAS_TOPIC)
                 && !options.renames.contains_key(SCHEMAS_TOPIC);
@@ -207,7 +220,17 @@ impl Restore {
                     .get(SCHEMAS_TOPIC)
                     .filter(|_| !is_own)
                     .map(|topic| cluster::partitions_of(topic));
-                schemas::plan(&admin, &store, &source, topic, options, &mut plan).await?
+                // Schemas are imported before the first topic is created, so later runs find them in place.
+                let is_first_restore = !states
+                    .values()
+                    .any(|state| state.peer_cluster_id == RESTORE_PEER);
+                let registry = schemas::TargetRegistry {
+                    topic,
+                    may_be_rebuilt: options.selection.is_whole_cluster()
+                        && !goes_on
+                        && is_first_restore,
+                };
+                schemas::plan(&admin, &store, &source, registry, options, &mut plan).await?
             };
             let (selection, imports) = match arrival {
                 Arrival::WithTopic => (options.selection.clone().with_schemas(), Vec::new()),
@@ -273,7 +296,9 @@ impl Restore {
             }
 
             for (name, (state, spans)) in topics {
-                let target = restore.target(&name, state, spans, moment, brokers, options);
+                let is_begun = states.contains_key(options.renames.get(&name).unwrap_or(&name));
+                let target =
+                    restore.target(&name, (state, spans), is_begun, moment, brokers, options);
                 let state = states.get(&target.topic.name);
                 let exists = present.contains_key(&*target.topic.name);
                 restore.add_target(name, target, state, exists);
@@ -352,12 +377,12 @@ impl Restore {
     }
 
     /// Returns the topic to create for a topic of the backup, and adds its warnings and obstacles
-    /// to the plan.
+    /// to the plan. `is_begun` says that an earlier run has created it, and so has accepted its retention.
     fn target(
         &mut self,
         name: &str,
-        state: TopicState,
-        spans: Vec<Span>,
+        (state, spans): (TopicState, Vec<Span>),
+        is_begun: bool,
         moment: Moment,
         brokers: i16,
         options: &RestoreOptions,
@@ -405,11 +430,23 @@ impl Restore {
                 .any(|oldest| (0..now_ms().saturating_sub(ms)).contains(&oldest))
         };
         if setting("cleanup.policy").is_some_and(|policy| policy.contains("delete"))
-            && retention_ms.is_some_and(is_old)
+            && let Some(retention_ms) = retention_ms.filter(|ms| is_old(*ms))
         {
-            warnings.push(format!(
-                "retention will delete old records of {name} at once; --set retention.ms=-1 keeps them"
-            ));
+            // Nearly every topic has records at the edge of its retention, which the old cluster would have deleted by
+            // now too. A topic that would be left empty is not what anybody restores.
+            let newest_ms = spans.iter().filter_map(|span| span.newest_ms).max();
+            let is_emptied = newest_ms
+                .is_some_and(|ms| (0..now_ms().saturating_sub(retention_ms)).contains(&ms));
+            if is_emptied && !options.allows_data_loss && !is_begun {
+                obstacles.push(format!(
+                    "retention would delete all records of {name} at once; add --set retention.ms=-1 to keep them, \
+                     or --allow-data-loss"
+                ));
+            } else {
+                warnings.push(format!(
+                    "retention will delete old records of {name} at once; --set retention.ms=-1 keeps them"
+                ));
+            }
         }
 
         if options.replication_factor.is_none() && state.replicas > brokers {

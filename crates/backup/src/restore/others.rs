@@ -63,10 +63,17 @@ impl Restore {
                     .warnings
                     .push(format!("group {name} has members, and gets no offsets")),
                 _ => {
-                    // The plan warns if a share group will get finished records again.
-                    self.plan
-                        .warnings
-                        .extend(group.repeats(&name, takes_ranges));
+                    // A point of an early release does not say whether any records would be repeated.
+                    match group.repeats(&name, takes_ranges) {
+                        Some(repeats)
+                            if group.unnamed_finished.is_some() && !options.allows_duplicates =>
+                        {
+                            self.plan
+                                .obstacles
+                                .push(format!("{repeats}; add --allow-duplicates"))
+                        }
+                        repeats => self.plan.warnings.extend(repeats),
+                    }
                     self.groups.insert(name, group);
                 }
             }

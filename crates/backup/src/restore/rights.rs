@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use klamm_operations::definitions::AclEntry;
+use klamm_operations::definitions::{AclEntry, acls};
 
 use super::{Plan, Step};
 use crate::cluster::abridged;
@@ -35,7 +35,7 @@ pub(super) fn wanted(
         {
             // The topic needs no ACL of its own if this one also covers the new name, and is restored or present.
             if !(applies(acl, &topic.name) && (is_whole || present.is_some())) {
-                wanted.insert(on_topic(acl, &topic.name));
+                wanted.insert(acls::literal(acl, &topic.name));
             }
         }
 
@@ -44,9 +44,8 @@ pub(super) fn wanted(
             && topic.step != Step::Done
         {
             let deleted = stored.difference(present);
-            let denials =
-                deleted.filter(|acl| acl.permission == "DENY" && applies(acl, &topic.source));
-            wanted.extend(denials.map(|acl| on_topic(acl, &topic.name)));
+            let denials = deleted.filter(|acl| acl.denies() && applies(acl, &topic.source));
+            wanted.extend(denials.map(|acl| acls::literal(acl, &topic.name)));
         }
 
         let only_new = present
@@ -55,7 +54,7 @@ pub(super) fn wanted(
             .filter(|acl| applies(acl, &topic.name) && !applies(acl, &topic.source));
         // Rights on the new name alone open the records to more users, so the plan warns of them. Those in `wanted`
         // are the source's own, which an earlier run of this restore has added.
-        let foreign = only_new.filter(|acl| acl.permission == "ALLOW" && !wanted.contains(acl));
+        let foreign = only_new.filter(|acl| !acl.denies() && !wanted.contains(acl));
         widening.extend(foreign.map(|acl| {
             format!(
                 "{} has a right that {} lacks: {acl}",
@@ -80,20 +79,8 @@ pub(super) fn wanted(
     wanted
 }
 
-fn on_topic(acl: &AclEntry, topic: &str) -> AclEntry {
-    AclEntry {
-        name: topic.to_owned(),
-        pattern_type: "LITERAL".to_owned(),
-        ..acl.clone()
-    }
-}
-
 fn applies(acl: &AclEntry, topic: &str) -> bool {
-    acl.resource_type == "TOPIC"
-        && match &*acl.pattern_type {
-            "PREFIXED" => topic.starts_with(&acl.name),
-            _ => acl.name == topic || acl.name == "*",
-        }
+    acls::applies(acl, "TOPIC", topic)
 }
 
 #[cfg(test)]

@@ -1,14 +1,18 @@
 //! Plans the schemas that the restored topics depend on.
 //!
 //! A record names its schema by an id, and each registry gives out its own. So the ids of the backup must mean the same
-//! in the cluster, or be imported, before a record is restored.
+//! in the cluster, or be imported, before a record is restored. The settings of the registry and its subjects come
+//! with them, but never replace one that the cluster has.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::TryStreamExt;
 use klamm_client::Admin;
-use klamm_operations::definitions::{self, Cluster, Definitions, Schemas, Version, is_same_schema};
+use klamm_operations::definitions::registry::{self, COMPATIBILITY, MODE};
+use klamm_operations::definitions::{
+    self, Cluster, Definitions, Schemas, Settings, Version, is_same_schema,
+};
 use klamm_records::{AnyBatch, DecompressLimits, any_batches};
 use klamm_registry::unstable::{Replayed, StoredVersion, subject};
 
@@ -27,17 +31,31 @@ pub(super) enum Arrival {
     Imports(Vec<definitions::Change>),
 }
 
-/// Plans for a restore whose selection lacks the registry's topic. `present` has the partitions of that topic in the
-/// cluster.
+/// What is known of the cluster's registry.
+pub(super) struct TargetRegistry {
+    /// The partitions of its topic, if the cluster has that.
+    pub(super) topic: Option<Vec<Led>>,
+    /// Whether a whole cluster is being restored for the first time. A registry without other schemas then gets all
+    /// that the backup has, including its global settings.
+    pub(super) may_be_rebuilt: bool,
+}
+
+/// The level that a registry shows if none was set.
+const DEFAULT_LEVEL: &str = "BACKWARD";
+/// The mode that a subject has while a version is imported. An interrupted import leaves it behind.
+const IMPORT: &str = "IMPORT";
+
+/// Plans for a restore whose selection lacks the registry's topic.
 pub(super) async fn plan(
     admin: &Admin,
     store: &Store,
     source: &Source,
-    present: Option<Vec<Led>>,
+    target: TargetRegistry,
     options: &RestoreOptions,
     plan: &mut Plan,
 ) -> Result<Arrival, Error> {
     let nothing = Arrival::Imports(Vec::new());
+    let present = target.topic;
     if !source.topics.contains_key(SCHEMAS_TOPIC) {
         let warning = format!(
             "the backup has no topic {SCHEMAS_TOPIC}, so schema ids are not compared with this cluster's"
@@ -55,8 +73,10 @@ pub(super) async fn plan(
         .map(String::as_str)
         .filter(|name| !options.selection.has(name))
         .collect();
-    let needed = needed(of_backup(store, source).await?, &left_out);
-    if needed.is_empty() {
+    let backup = of_backup(store, source).await?;
+    let needed = needed(backup.versions(), &left_out);
+    let stored = with_settings(as_schemas(&needed), &backup);
+    if needed.is_empty() && (!target.may_be_rebuilt || stored == Schemas::default()) {
         return Ok(nothing);
     }
 
@@ -65,7 +85,7 @@ pub(super) async fn plan(
         (Some(registry), _) => {
             // `read_like` reads only the parts that are `Some` in its pattern.
             let like = Definitions {
-                schemas: Some(as_schemas(&needed)),
+                schemas: Some(stored.clone()),
                 ..Definitions::default()
             };
             let cluster = Cluster {
@@ -78,13 +98,13 @@ pub(super) async fn plan(
         (None, Some(partitions)) => {
             const ADVICE: &str =
                 "the schema ids cannot be compared; add --registry or --no-schemas: ";
-            let versions = of_cluster(admin, &partitions)
+            let replayed = of_cluster(admin, &partitions)
                 .await
                 .map_err(|error| match error {
                     Error::Cluster(error) => Error::Cluster(error.after(ADVICE)),
                     other => Error::Refused(format!("{ADVICE}{other}")),
                 })?;
-            as_schemas(&versions)
+            with_settings(as_schemas(&replayed.versions()), &replayed)
         }
         // `with_schemas` selects the registry's topic unless the user has excluded it.
         (None, None) if options.selection.clone().with_schemas().has(SCHEMAS_TOPIC) => {
@@ -99,11 +119,36 @@ pub(super) async fn plan(
         }
     };
 
-    let (changes, obstacles) = imports(&needed, have);
-    plan.obstacles.extend(abridged(obstacles));
+    let missing = match missing(&needed, &have) {
+        Ok(missing) => missing,
+        Err(conflicts) => {
+            plan.obstacles.extend(abridged(conflicts));
+            return Ok(nothing);
+        }
+    };
+    let mut want = if target.may_be_rebuilt && is_part_of(&have, &stored) {
+        stored.clone()
+    } else {
+        additions(with_references(missing, &needed), &stored, &have)
+    };
+    keep_present_settings(&mut want, &have);
+    plan.warnings
+        .extend(abridged(lost_settings(&stored, &want, &have)));
+
+    let [have, want] = [have, want].map(|schemas| Definitions {
+        schemas: Some(schemas),
+        ..Definitions::default()
+    });
+    let definitions::Plan {
+        changes, obstacles, ..
+    } = definitions::Plan::between(&have, &want, &definitions::Options::default());
+    let obstacles = obstacles
+        .iter()
+        .map(|reason| format!("a schema cannot be imported ({reason}); see --no-schemas"));
+    plan.obstacles.extend(abridged(obstacles.collect()));
     if options.registry.is_none() && !changes.is_empty() {
         plan.obstacles.push(format!(
-            "this cluster's registry lacks schemas of the topics, such as `{}`; add --registry URL to import them with \
+            "this cluster's registry lacks schemas or settings of the backup, such as `{}`; add --registry URL to import them with \
              their ids, or --no-schemas",
             changes[0]
         ));
@@ -153,8 +198,11 @@ fn with_references<'v>(
     found.into_values().collect()
 }
 
-/// Returns the changes that give a registry the ids that it lacks, and a sentence for each that it cannot get.
-fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>, Vec<String>) {
+/// Returns the versions whose ids a registry lacks. The error has a sentence for each id that means another schema there.
+fn missing<'v>(
+    needed: &'v [StoredVersion],
+    have: &Schemas,
+) -> Result<Vec<&'v StoredVersion>, Vec<String>> {
     // An id is unique only within a context of the registry.
     let mut ids = BTreeMap::new();
     for (name, present) in &have.subjects {
@@ -180,18 +228,43 @@ fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>
             )),
         }
     }
-    if !obstacles.is_empty() {
-        return (Vec::new(), obstacles);
+    if obstacles.is_empty() {
+        Ok(missing)
+    } else {
+        Err(obstacles)
     }
+}
 
-    let mut want = as_schemas(with_references(missing, needed));
-    // A restore only adds, so the registry's settings and deletion marks stay as they are.
+/// Whether a registry has no version that the backup lacks, as when it is new or an import was interrupted.
+fn is_part_of(have: &Schemas, stored: &Schemas) -> bool {
+    have.subjects.iter().all(|(name, subject)| {
+        let versions = stored
+            .subjects
+            .get(name)
+            .map_or(&[][..], |stored| &stored.versions);
+        let is_stored = |own: &Version| {
+            versions
+                .iter()
+                .any(|stored| (stored.version, stored.id) == (own.version, own.id))
+        };
+        subject.versions.iter().all(is_stored)
+    })
+}
+
+/// Returns what a registry that is in use gets: these versions, and the settings of the subjects that are new to it.
+fn additions(versions: Vec<&StoredVersion>, stored: &Schemas, have: &Schemas) -> Schemas {
+    let mut want = as_schemas(versions);
     for (name, wanted) in &mut want.subjects {
-        // A new subject has nothing to keep.
-        let Some(present) = have.subjects.get(name) else {
+        let present = have
+            .subjects
+            .get(name)
+            .filter(|present| !present.versions.is_empty());
+        let Some(present) = present else {
+            wanted.settings.clone_from(&stored.subjects[name].settings);
             continue;
         };
-        wanted.settings.clone_from(&present.settings);
+
+        // A restore only adds, so the registry's deletion marks stay as they are.
         for version in &mut wanted.versions {
             let same = present
                 .versions
@@ -200,17 +273,77 @@ fn imports(needed: &[StoredVersion], have: Schemas) -> (Vec<definitions::Change>
             version.is_deleted = same.map_or(version.is_deleted, |same| same.is_deleted);
         }
     }
+    want
+}
 
-    let [have, want] = [have, want].map(|schemas| Definitions {
-        schemas: Some(schemas),
-        ..Definitions::default()
+fn keep_present_settings(want: &mut Schemas, have: &Schemas) {
+    let is_default = |name: &str, value: &str| name == COMPATIBILITY && value == DEFAULT_LEVEL;
+    want.settings.retain(|name, _| {
+        have.settings
+            .get(name)
+            .is_none_or(|own| is_default(name, own))
     });
-    let plan = definitions::Plan::between(&have, &want, &definitions::Options::default());
-    let obstacles = plan
-        .obstacles
-        .iter()
-        .map(|reason| format!("a schema cannot be imported ({reason}); see --no-schemas"));
-    (plan.changes, obstacles.collect())
+
+    for (name, wanted) in &mut want.subjects {
+        let Some(present) = have.subjects.get(name) else {
+            continue;
+        };
+        let mut own = present.settings.clone();
+        own.retain(|name, value| name != MODE || value != IMPORT);
+        wanted.settings.extend(own);
+    }
+}
+
+/// Returns a sentence for each setting of the backup that the registry will not have.
+fn lost_settings(stored: &Schemas, want: &Schemas, have: &Schemas) -> Vec<String> {
+    let mut sentences = Vec::new();
+    let mut compare = |owner: &str, stored: &Settings, result: &Settings| {
+        for (name, value) in stored
+            .iter()
+            .filter(|(name, value)| result.get(*name) != Some(value))
+        {
+            let own = result
+                .get(name)
+                .map_or(format!("no {name}"), |own| format!("{name}={own}"));
+            sentences.push(format!(
+                "{owner} has {own} here, and does not get the backup's {name}={value}"
+            ));
+        }
+    };
+
+    let mut global = Settings::from([(COMPATIBILITY.to_owned(), DEFAULT_LEVEL.to_owned())]);
+    global.extend(have.settings.clone());
+    global.extend(want.settings.clone());
+    compare("the registry", &stored.settings, &global);
+
+    for (name, subject) in &stored.subjects {
+        let result = want.subjects.get(name).or(have.subjects.get(name));
+        // The subject of a topic that is left out has only its settings here, and is not restored.
+        if result.is_some() || !subject.versions.is_empty() {
+            let none = Settings::new();
+            compare(
+                &format!("subject {name}"),
+                &subject.settings,
+                result.map_or(&none, |result| &result.settings),
+            );
+        }
+    }
+    sentences
+}
+
+fn with_settings(mut schemas: Schemas, replayed: &Replayed) -> Schemas {
+    for (subject, stored) in replayed.settings() {
+        let settings = match &*subject {
+            "" => &mut schemas.settings,
+            _ => &mut schemas.subjects.entry(subject).or_default().settings,
+        };
+        settings.extend(registry::settings_in(&stored));
+    }
+    // Definitions leave out the default mode.
+    schemas
+        .settings
+        .retain(|name, value| name != MODE || value != "READWRITE");
+    schemas
 }
 
 fn as_schemas<'v>(versions: impl IntoIterator<Item = &'v StoredVersion>) -> Schemas {
@@ -239,7 +372,7 @@ fn as_schemas<'v>(versions: impl IntoIterator<Item = &'v StoredVersion>) -> Sche
     schemas
 }
 
-async fn of_backup(store: &Store, source: &Source) -> Result<Vec<StoredVersion>, Error> {
+async fn of_backup(store: &Store, source: &Source) -> Result<Replayed, Error> {
     let (_, spans) = &source.topics[SCHEMAS_TOPIC];
     let spans: Vec<_> = spans.iter().collect();
     let needed: Vec<_> = spans
@@ -259,17 +392,17 @@ async fn of_backup(store: &Store, source: &Source) -> Result<Vec<StoredVersion>,
             }
         }
     }
-    Ok(replayed.versions())
+    Ok(replayed)
 }
 
-async fn of_cluster(admin: &Admin, partitions: &[Led]) -> Result<Vec<StoredVersion>, Error> {
+async fn of_cluster(admin: &Admin, partitions: &[Led]) -> Result<Replayed, Error> {
     let ranges = cluster::ranges(admin, &Vec::from_iter(partitions)).await;
     let mut replayed = Replayed::default();
     for (led, offsets) in partitions.iter().zip(ranges) {
         let offsets = offsets.map_err(|error| error.after(format!("{}: ", led.name)))?;
         cluster::read(admin, led, offsets, |batch| replay(&mut replayed, batch)).await?;
     }
-    Ok(replayed.versions())
+    Ok(replayed)
 }
 
 fn replay(replayed: &mut Replayed, batch: &AnyBatch<'_>) -> Result<(), Error> {

@@ -56,6 +56,7 @@ pub(super) struct Span {
     pub(super) segments: Vec<Segment>,
     pub(super) bytes: u64,
     pub(super) oldest_ms: Option<i64>,
+    pub(super) newest_ms: Option<i64>,
     /// The oldest and the newest timestamp of the records that were written between the two points.
     pub(super) between_ms: Option<(i64, i64)>,
     /// A sentence that says what is missing, and names the object, if the span is incomplete.
@@ -268,6 +269,9 @@ pub(super) async fn measure(
                     span.bytes += u64::from(extent.bytes);
                     span.oldest_ms = Some(span.oldest_ms.unwrap_or(i64::MAX).min(extent.oldest_ms));
                     // An extent without bytes stands for offsets that compaction has removed, and has no timestamps.
+                    if extent.bytes > 0 {
+                        span.newest_ms = span.newest_ms.max(Some(extent.newest_ms));
+                    }
                     if stage > 0 && extent.bytes > 0 {
                         let (oldest_ms, newest_ms) =
                             span.between_ms.unwrap_or((i64::MAX, i64::MIN));

@@ -12,11 +12,15 @@ pub(crate) const PROFILE_VARIABLE: &str = "KLAMM_PROFILE";
 
 static CHOSEN: OnceLock<Connection> = OnceLock::new();
 
-/// Returns the name of the profile that `--profile` or the variable chooses. An empty flag chooses none.
-pub(crate) fn profile_name(flag: Option<&str>) -> Option<String> {
-    match flag {
-        Some(name) => Some(name.to_owned()).filter(|name| !name.is_empty()),
-        None => variable(PROFILE_VARIABLE),
+/// Returns the name of the profile that `--profile`, the variable or `klamm profile use` chooses, in this order. An
+/// empty flag chooses none.
+pub(crate) fn profile_name(flag: Option<&str>) -> Result<Option<String>, Failure> {
+    match (flag, variable(PROFILE_VARIABLE)) {
+        (Some(name), _) => Ok(Some(name.to_owned()).filter(|name| !name.is_empty())),
+        (None, Some(name)) => Ok(Some(name)),
+        // A shell that specifies brokers has made a more recent choice than the stored one.
+        (None, None) if variable(BOOTSTRAP_VARIABLE).is_some() => Ok(None),
+        (None, None) => Profile::default_name(),
     }
 }
 

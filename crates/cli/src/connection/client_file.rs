@@ -10,6 +10,7 @@ use klamm_text::properties::{self, Property as Line};
 use klamm_text::providers::Providers;
 use klamm_text::{encoding, spelling};
 
+use crate::connection::kcat_file;
 use crate::connection::property::{Origin, Properties, Property};
 use crate::terminal::failure::{Context, Failure};
 
@@ -33,8 +34,29 @@ impl std::fmt::Debug for ClientFile {
 }
 
 impl ClientFile {
-    /// `option` is how the user has named the file.
+    /// Reads a user's file, which may be Java's or kcat's. `option` is how the user has named it.
     pub(super) fn read(path: &Path, option: &str) -> Result<Self, Failure> {
+        Self::read_once(path, option, |shown, bytes| {
+            match kcat_file::parse(path, bytes) {
+                Some(lines) => Ok(Self {
+                    shown,
+                    lines: lines.into(),
+                }),
+                None => Self::parse(shown, bytes),
+            }
+        })
+    }
+
+    /// Reads a profile, which always has Java's syntax.
+    pub(super) fn read_profile(path: &Path) -> Result<Self, Failure> {
+        Self::read_once(path, "the profile", Self::parse)
+    }
+
+    fn read_once(
+        path: &Path,
+        option: &str,
+        parse: impl FnOnce(String, &[u8]) -> Result<Self, Failure>,
+    ) -> Result<Self, Failure> {
         let mut read = READ.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(file) = read.get(path) {
             return Ok(file.clone());
@@ -42,7 +64,7 @@ impl ClientFile {
 
         let shown = path.display().to_string();
         let bytes = std::fs::read(path).context(|| format!("cannot read {option} {shown}"))?;
-        let file = Self::parse(shown, &bytes)?;
+        let file = parse(shown, &bytes)?;
         read.insert(path.to_owned(), file.clone());
         Ok(file)
     }

@@ -30,7 +30,7 @@ pub(crate) struct Draft {
 impl Draft {
     /// Begins with the settings of a stored profile, even if they are wrong.
     pub(crate) fn of_stored(name: &str) -> Result<Self, Failure> {
-        let file = ClientFile::read(&Profile::existing_path(name)?, "the profile")?;
+        let file = ClientFile::read_profile(&Profile::existing_path(name)?)?;
         let lines = file.lines().iter();
         Ok(Self {
             settings: lines

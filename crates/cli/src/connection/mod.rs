@@ -6,6 +6,7 @@
 pub(crate) mod choice;
 mod client_file;
 mod draft;
+mod kcat_file;
 pub(crate) mod missing_login;
 mod profile;
 mod property;

@@ -1,7 +1,8 @@
 //! A profile: the addresses of one cluster with its login, in a file that only its user can read.
 //!
 //! The file is `profiles/NAME.properties` in Klamm's configuration folder. It has Kafka's client settings, those of
-//! Confluent's serializers for the registry, and four of Klamm's own.
+//! Confluent's serializers for the registry, and four of Klamm's own. The file `profiles/default` has the name of the
+//! profile that `klamm profile use` has chosen.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -11,12 +12,14 @@ use klamm_text::spelling;
 
 use super::client_file::ClientFile;
 use super::service::{self, Service, WORKER_TOKEN};
+use crate::files::{self, OWNER_ONLY};
 use crate::terminal::failure::{Context, Failure, note};
 
 pub(crate) const READ_ONLY: &str = "klamm.read.only";
 /// The variable that names Klamm's configuration folder.
 const FOLDER_VARIABLE: &str = "KLAMM_CONFIG_DIR";
 const EXTENSION: &str = ".properties";
+const DEFAULT_FILE: &str = "default";
 const NAME_BYTES_MAX: usize = 64;
 
 /// A stored profile.
@@ -42,7 +45,7 @@ impl Profile {
                 path.display()
             ));
         }
-        Self::of_file(name, ClientFile::read(&path, "the profile")?)
+        Self::of_file(name, ClientFile::read_profile(&path)?)
     }
 
     pub(super) fn of_file(name: &str, file: ClientFile) -> Result<Self, Failure> {
@@ -95,6 +98,33 @@ impl Profile {
             .collect();
         names.sort();
         Ok(names)
+    }
+
+    /// Returns the name that `klamm profile use` has stored. A file that cannot be read is an error, since the command
+    /// would otherwise go to another cluster.
+    pub(crate) fn default_name() -> Result<Option<String>, Failure> {
+        let Some(path) = folder()
+            .ok()
+            .map(|folder| folder.join(DEFAULT_FILE))
+            .filter(|path| path.exists())
+        else {
+            return Ok(None);
+        };
+        let text = klamm_text::encoding::read_file(&path)
+            .context(|| format!("cannot read {}", path.display()))?;
+        Ok(Some(text.trim().to_owned()).filter(|name| !name.is_empty()))
+    }
+
+    /// Stores the name of the default profile, or removes it.
+    pub(crate) fn set_default(name: Option<&str>) -> Result<(), Failure> {
+        let path = folder()?.join(DEFAULT_FILE);
+        match name {
+            Some(name) => files::write(&path, OWNER_ONLY, &format!("{name}\n")),
+            None if path.exists() => {
+                fs::remove_file(&path).context(|| format!("cannot delete {}", path.display()))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Returns the file of the profile with this name, whether it exists or not.

@@ -91,6 +91,12 @@ pub(super) fn wrong_setting(error: ConfigError, properties: &[Property]) -> Fail
         .rev()
         .find(|property| property.name == name);
     Failure::new(match (made, &error) {
+        // The client's own reason names a function to call.
+        (Some(made), ConfigError::Invalid { .. }) if name == "partitioner" => {
+            format!(
+                "{made}: remove this setting, and use klamm produce --partitioner crc32 for librdkafka's default"
+            )
+        }
         (Some(made), ConfigError::Invalid { reason, .. }) => format!("{made}: {reason}"),
         (Some(made), _) => format!("{made}: {error}"),
         (None, _) => error.to_string(),

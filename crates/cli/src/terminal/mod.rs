@@ -10,6 +10,7 @@ pub(crate) mod failure;
 pub(crate) mod help;
 pub(crate) mod leading_options;
 pub(crate) mod nearest;
+pub(crate) mod other_tools;
 pub(crate) mod output;
 pub(crate) mod plan_file;
 pub(crate) mod printable;

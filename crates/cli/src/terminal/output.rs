@@ -7,15 +7,19 @@
 use std::io::{self, BufWriter, IsTerminal, LineWriter, Write};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use rustix::fs::FileType;
 use serde_json::Value;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
+use tokio::time::{Instant, timeout};
 
 use crate::terminal::failure::Failure;
 use crate::terminal::printable::{printable_json, printable_lines};
 
 const PIPE_BUFFER_BYTES: usize = 256 * 1024;
+const PIPE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 static OUTLIVES_READER: AtomicBool = AtomicBool::new(false);
 
@@ -102,6 +106,27 @@ pub(crate) async fn stdout_closed() {
         return;
     }
     std::future::pending().await
+}
+
+/// Waits until the reader of a pipe has taken all that was flushed to standard output, but not beyond the deadline.
+/// Fails if the reader closes the pipe first. It returns at once for other outputs, and on systems that do not tell.
+pub(crate) async fn stdout_taken(deadline: Instant) -> Result<(), Failure> {
+    let stat = rustix::fs::fstat(io::stdout());
+    if !stat.is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo) {
+        return Ok(());
+    }
+
+    let is_taken = || !matches!(rustix::io::ioctl_fionread(io::stdout()), Ok(1..));
+    let began = Instant::now();
+    while !is_taken() && Instant::now() < deadline {
+        // Nothing signals an empty pipe. A quick reader needs far less than a timer's shortest wait.
+        if began.elapsed() < PIPE_POLL_INTERVAL {
+            std::thread::yield_now();
+        } else if timeout(PIPE_POLL_INTERVAL, stdout_closed()).await.is_ok() && !is_taken() {
+            return Err(Failure::OutputClosed);
+        }
+    }
+    Ok(())
 }
 
 impl Write for Output {

@@ -1,5 +1,7 @@
 //! Text tables: columns as wide as their widest cell, two spaces apart, no trailing blanks.
 
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
 use crate::terminal::printable::printable;
 
 /// How the cells of a column are aligned.
@@ -43,18 +45,14 @@ impl Table {
             .collect()
     }
 
-    /// Renders the table with its lines cut at `width` characters, for tables whose first columns
+    /// Renders the table with its lines cut at `width` columns of a terminal, for tables whose first columns
     /// matter most.
     pub(crate) fn render_within(&self, width: usize) -> String {
-        let cut = |line: &str| match line.char_indices().nth(width) {
-            Some(_) => line
-                .chars()
-                .take(width.saturating_sub(1))
-                .chain(['…', '\n'])
-                .collect(),
-            None => format!("{line}\n"),
-        };
-        self.render().lines().map(cut).collect()
+        let rendered = self.render();
+        rendered
+            .lines()
+            .map(|line| cut(line, width) + "\n")
+            .collect()
     }
 
     /// Leaves out these columns, one after the other, until the table fits into `width` characters.
@@ -97,7 +95,7 @@ impl Table {
             .map(|column| {
                 self.rows
                     .iter()
-                    .map(|row| row[column].chars().count())
+                    .map(|row| row[column].width())
                     .max()
                     .unwrap_or(0)
             })
@@ -111,7 +109,7 @@ impl Table {
             .zip(&self.columns)
             .map(|((cell, &width), align)| {
                 // `format!` cannot pad this, since it panics at a width above 65,535.
-                let padding = " ".repeat(width - cell.chars().count());
+                let padding = " ".repeat(width - cell.width());
                 match align {
                     Align::Left => format!("{cell}{padding}"),
                     Align::Right => format!("{padding}{cell}"),
@@ -119,6 +117,20 @@ impl Table {
             });
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     }
+}
+
+/// Shortens a line to `width` columns, the last of which then shows that it was cut.
+fn cut(line: &str, width: usize) -> String {
+    if line.width() <= width {
+        return line.to_owned();
+    }
+
+    let mut used = 0;
+    let fitting = line.chars().take_while(|character| {
+        used += character.width().unwrap_or(0);
+        used < width
+    });
+    fitting.chain(['…']).collect()
 }
 
 fn align_of(name: &str) -> Align {
@@ -144,6 +156,18 @@ mod tests {
                         größer              12\n\
                         a\\n\\x1b[1m           1\n";
         assert_eq!(table.render(), expected);
+    }
+
+    #[test]
+    fn wide_and_combining_characters_keep_the_columns_aligned() {
+        let mut table = Table::new(&["USER", "RATE"]);
+        table.row(["山田太郎".into(), "1".into()]);
+        table.row(["e\u{301}".into(), "2".into()]);
+        assert_eq!(
+            table.render(),
+            "USER      RATE\n山田太郎  1\ne\u{301}         2\n"
+        );
+        assert_eq!(table.render_within(6), "USER …\n山田…\ne\u{301}    …\n");
     }
 
     #[test]

@@ -131,13 +131,6 @@ impl GroupSample {
         }
     }
 
-    /// Returns the partitions that have a lag, each with its lag.
-    pub(super) fn lagging(&self) -> impl Iterator<Item = (&TopicPartition, i64)> {
-        self.marks
-            .iter()
-            .filter_map(|(name, mark)| Some((name, mark.position.lag.filter(|lag| *lag > 0)?)))
-    }
-
     pub(crate) fn behind_in(&self, partition: &TopicPartition) -> Option<i64> {
         self.marks.get(partition)?.position.behind_ms
     }

@@ -32,8 +32,6 @@ pub(crate) struct Series {
     pub(crate) points: Vec<(i64, f64)>,
     /// Points that were not sampled but worked out. All lie before the first of [`Self::points`].
     pub(crate) past: Vec<(i64, f64)>,
-    /// Says what the points of the past stand for.
-    pub(crate) past_note: &'static str,
     /// When a figure last covered only some of the partitions.
     pub(crate) partial_at_ms: Option<i64>,
 }
@@ -128,7 +126,7 @@ impl History {
     }
 
     /// Marks the series of lags and ages for which this sample lacks partitions.
-    pub(super) fn note_partial(&mut self, sample: &Sample, now_ms: i64) {
+    fn note_partial(&mut self, sample: &Sample, now_ms: i64) {
         if sample.group_count > Some(sample.groups.len()) {
             self.lag.partial_at_ms = Some(now_ms);
         }
@@ -191,14 +189,13 @@ impl Series {
         first.or(self.points.first()).map(|(time_ms, _)| *time_ms)
     }
 
-    pub(super) fn set_past(&mut self, mut past: Vec<(i64, f64)>, note: &'static str) {
+    pub(super) fn set_past(&mut self, mut past: Vec<(i64, f64)>) {
         past.retain(|(time_ms, _)| {
             self.points
                 .first()
                 .is_none_or(|(first_ms, _)| time_ms < first_ms)
         });
         self.past = past;
-        self.past_note = note;
     }
 
     /// A full series merges its two closest points. The newest point always stays as it was measured.

@@ -56,7 +56,7 @@ pub(crate) struct View {
     /// The connections of slow facts.
     pub(crate) background: Admin,
     /// Calls about all partitions have their own connections, so that pages do not queue behind them.
-    bulk: Admin,
+    pub(crate) bulk: Admin,
     /// The list of all topics, and when it expires.
     topics: tokio::sync::Mutex<Option<(Topics, Instant)>>,
     latest: watch::Sender<Arc<Sample>>,

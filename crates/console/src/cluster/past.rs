@@ -2,7 +2,10 @@
 //!
 //! The console has no login of its own, so it cannot sample for a user who is absent. But
 //! ListOffsets tells where each log ended at an earlier time, and it does so with the user's own
-//! rights. That gives the rates of topics, and the part of a group's lag that is still unread.
+//! rights. That gives the rates of topics.
+//!
+//! A group's lag has no such past. The cluster keeps only its present offsets, and the records that are unread now
+//! would draw a rise from zero even for a steady consumer.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -12,21 +15,17 @@ use klamm_operations::offsets::look_up;
 use klamm_operations::time::now_ms;
 use tokio::time::timeout;
 
-use super::groups::GroupSample;
-use super::history::{History, Series};
+use super::history::History;
 use super::{Sample, View};
 use crate::limits::{CALL_TIMEOUT, HISTORY, PAST_PARTITIONS_MAX, PAST_RETRIES_MAX, PAST_STEPS};
 use crate::problem::Result;
 
 const STEP_MS: i64 = HISTORY.as_millis() as i64 / PAST_STEPS as i64;
-const OF_STORED: &str = "from the timestamps of the stored records";
-const OF_UNREAD: &str = "only the records that are still unread";
 
-/// The topics and groups whose past was asked for.
+/// The topics whose past was asked for.
 #[derive(Default)]
 pub(super) struct Asked {
     topics: HashSet<Arc<str>>,
-    groups: HashSet<String>,
     /// The retries since the last look-up that succeeded.
     retries: usize,
 }
@@ -35,7 +34,6 @@ pub(super) struct Asked {
 #[derive(Default)]
 struct Plan<'s> {
     topics: Vec<(&'s Arc<str>, Vec<TopicPartition>)>,
-    groups: Vec<(&'s String, &'s GroupSample)>,
     partitions: BTreeSet<TopicPartition>,
 }
 
@@ -45,10 +43,10 @@ struct Later {
     records: BTreeMap<TopicPartition, Vec<i64>>,
 }
 
-/// Gives a past to all topics and groups of a small cluster, and in a large one to those that pages have shown.
+/// Gives a past to all topics of a small cluster, and in a large one to those that pages have shown.
 pub(super) async fn fill(view: &View, sample: &Sample) {
     let plan = Plan::new(&mut view.history.lock(), sample);
-    if plan.topics.is_empty() && plan.groups.is_empty() {
+    if plan.topics.is_empty() {
         return;
     }
 
@@ -67,45 +65,18 @@ pub(super) async fn fill(view: &View, sample: &Sample) {
             .topics
             .entry(name.to_string())
             .or_default()
-            .set_past(later.rates(partitions), OF_STORED);
+            .set_past(later.rates(partitions));
     }
-    // The cluster's total gets a past only from a plan with all topics, and its lag below only from one with all
-    // groups.
+    // The cluster's total gets a past only from a plan with all topics.
     if plan.topics.len() == sample.topics.len() {
         history
             .records
-            .set_past(later.rates(&Vec::from_iter(plan.partitions)), OF_STORED);
+            .set_past(later.rates(&Vec::from_iter(plan.partitions)));
     }
-
-    // Only unread records tell of a group's past. A group that has none may have lagged a minute ago, so a line at
-    // zero would be wrong.
-    let lagging: Vec<_> = plan
-        .groups
-        .iter()
-        .filter(|(id, _)| sample.lag(id) > Some(0))
-        .collect();
-    for (id, group) in &lagging {
-        history
-            .groups
-            .entry((*id).clone())
-            .or_default()
-            .set_past(later.unread(&[group]), OF_UNREAD);
-        // `delays` is the chart of the age of a group's oldest unread record. `behind` returns today's age, and whether
-        // it covers all partitions. A record of age 0 has no past to draw.
-        if let Some((behind_ms @ 1.., _)) = group.behind() {
-            let series: &mut Series = history.delays.entry((*id).clone()).or_default();
-            series.set_past(later.ages(behind_ms), OF_UNREAD);
-        }
-    }
-    if !lagging.is_empty() && plan.groups.len() == sample.groups.len() {
-        let groups: Vec<_> = lagging.iter().map(|(_, group)| *group).collect();
-        history.lag.set_past(later.unread(&groups), OF_UNREAD);
-    }
-    history.note_partial(sample, now_ms());
 }
 
 impl Asked {
-    /// Lets the next sample ask for the plan's topics and groups again, unless the retries are used up.
+    /// Lets the next sample ask for the plan's topics again, unless the retries are used up.
     fn note_failure(&mut self, plan: &Plan<'_>) {
         if self.retries == PAST_RETRIES_MAX {
             return;
@@ -115,14 +86,11 @@ impl Asked {
         for (name, _) in &plan.topics {
             self.topics.remove(*name);
         }
-        for (id, _) in &plan.groups {
-            self.groups.remove(*id);
-        }
     }
 }
 
 impl<'s> Plan<'s> {
-    /// Chooses the topics and groups to look up now, and notes them as asked for. The rest waits for a later
+    /// Chooses the topics to look up now, and notes them as asked for. The rest waits for a later
     /// sample.
     fn new(history: &mut History, sample: &'s Sample) -> Self {
         let shown = history.shown();
@@ -132,7 +100,6 @@ impl<'s> Plan<'s> {
             |name: &str| sample.partition_count <= PAST_PARTITIONS_MAX || shown.contains(name);
         // Names that are gone are forgotten, which bounds these sets.
         asked.topics.retain(|name| sample.topics.contains_key(name));
-        asked.groups.retain(|id| sample.groups.contains_key(id));
 
         for (name, topic) in sample.topics.iter().filter(|(name, _)| is_wanted(name)) {
             if asked.topics.contains(name) {
@@ -149,13 +116,6 @@ impl<'s> Plan<'s> {
             }
         }
 
-        for (id, group) in sample.groups.iter().filter(|(id, _)| is_wanted(id)) {
-            let partitions = || Vec::from_iter(group.lagging().map(|(name, _)| name.clone()));
-            if !asked.groups.contains(id) && plan.admits(sample, &partitions()) {
-                asked.groups.insert(id.clone());
-                plan.groups.push((id, group));
-            }
-        }
         plan
     }
 
@@ -228,28 +188,6 @@ impl Later {
             )
         };
         (1..=PAST_STEPS).map(rate).collect()
-    }
-
-    /// Returns how many of the records that these groups have not read yet existed at each time.
-    fn unread(&self, groups: &[&GroupSample]) -> Vec<(i64, f64)> {
-        let unread = |step: usize| {
-            let lags = groups.iter().flat_map(|group| group.lagging());
-            (
-                self.times_ms[step],
-                lags.map(|(name, lag)| (lag - self.count(name, step)).max(0) as f64)
-                    .sum(),
-            )
-        };
-        (0..=PAST_STEPS).map(unread).collect()
-    }
-
-    /// Returns the age at each time of a record that has this age now.
-    fn ages(&self, age_ms: i64) -> Vec<(i64, f64)> {
-        let written_ms = self.times_ms[PAST_STEPS] - age_ms;
-        self.times_ms
-            .iter()
-            .map(|time_ms| (*time_ms, (time_ms - written_ms).max(0) as f64))
-            .collect()
     }
 }
 

@@ -1,11 +1,11 @@
 //! Hides the fields that rules name, wherever they are in a key, a value or a header.
 
+use klamm_backlog::dead_letters;
 use klamm_filter::Json;
 use klamm_serdes::{KEY_HEADER, VALUE_HEADER};
 
 use super::rules::{Field, PAYLOAD, plain};
 use super::{Described, MASKED, Mask, Wrapping, opaque};
-use crate::dead_letter;
 use crate::limits::{EMBEDDED_JSON_DEPTH_MAX, WAY_NAMES_MAX};
 
 /// A mask, ready for one part of one record.
@@ -50,7 +50,8 @@ impl<'m> Cover<'m> {
     }
 
     pub(crate) fn shows_header(&self, name: &str) -> bool {
-        let is_harmless = [KEY_HEADER, VALUE_HEADER].contains(&name) || dead_letter::is_place(name);
+        let is_harmless =
+            [KEY_HEADER, VALUE_HEADER].contains(&name) || dead_letters::is_place(name);
         is_harmless
             || self.mask.0.iter().all(|rule| rule.shows_header(name)) && !self.hides_names([name])
     }

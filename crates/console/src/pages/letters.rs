@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use klamm_backlog::dead_letters::{self, CopySearch, LetterId};
 use klamm_client::unstable::is_incomplete_dead_letter;
 use klamm_client::{Header, Record, Topic};
 use maud::{Markup, html};
@@ -16,10 +17,9 @@ use tokio::time::Instant;
 use super::resend::{self, Sender, Value};
 use super::{browser, done};
 use crate::address::{Fields, path};
-use crate::dead_letter;
 use crate::limits::{BULK_LETTERS_MAX, BULK_TIME, PAGE_ROWS, PREVIEW_BYTES, SEARCH_TIME};
 use crate::problem::{Problem, Result};
-use crate::records::{Content, CopySearch, Found, Picker, Reader, Row, Seen, record_at, search};
+use crate::records::{Content, Found, Picker, Reader, Row, Seen, find_copies, record_at, search};
 use crate::text::{self, count, cut, plural};
 use crate::view::content::preview;
 use crate::view::table::Column::{Long, Short};
@@ -27,7 +27,7 @@ use crate::view::table::{cells, table};
 use crate::view::time::{ago, stamp};
 use crate::view::{Tone, badge, empty, form};
 use crate::visit::Visit;
-use crate::visit::receipts::{LetterId, Receipt, SENT_FROM};
+use crate::visit::receipts::Receipt;
 
 /// The ends of the headers with an error's message: Connect's, Spring's, and that of Streams and share groups.
 const MESSAGE_HEADERS: [&str; 3] = ["exception.message", "exception-message", "errors.message"];
@@ -74,7 +74,7 @@ pub(super) async fn list(
     .await?;
     let (details, copies) = details(visit, name, &found.rows).await?;
     // The search adds its receipts before the rows look them up. It is not whole if it may have missed a copy.
-    let is_whole = copies.run(visit).await;
+    let is_whole = find_copies(visit, &copies).await;
 
     let receipt = |row: &Row| {
         visit
@@ -195,14 +195,14 @@ pub(super) async fn sent_notice(
     partition: i32,
     record: &Record<'_>,
 ) -> Option<Markup> {
-    let origin = dead_letter::origin(record)?;
+    let origin = dead_letters::origin(record)?;
     let receipts = &visit.console.receipts;
     let letter = LetterId::new(topic, partition, record.offset, record.timestamp);
     // The search may also confirm a receipt that is unconfirmed.
     if !matches!(receipts.get(&letter), Some(Receipt::Sent { .. })) {
         let mut copies = CopySearch::default();
         copies.add(letter.clone(), &origin);
-        copies.run(visit).await;
+        find_copies(visit, &copies).await;
     }
 
     Some(match receipts.get(&letter)? {
@@ -285,12 +285,9 @@ async fn details(
         // The reader applies the visitor's masks, since an error may quote the record.
         details.error = error(&reader.read(place.partition, &record).await);
         details.is_incomplete = is_incomplete_dead_letter(record.headers);
-        details.has_failed_again = record
-            .headers
-            .clone()
-            .any(|header| header.key == SENT_FROM.as_bytes());
+        details.has_failed_again = LetterId::of_copy(&record).is_some();
 
-        let Some(origin) = dead_letter::origin(&record) else {
+        let Some(origin) = dead_letters::origin(&record) else {
             continue;
         };
         details.origin = Some((origin.topic.to_owned(), origin_link(&origin)));
@@ -333,7 +330,7 @@ async fn send_one(
         || Problem::invalid("The record's headers do not name the topic that it came from.");
     let target = resend::target(
         visit,
-        dead_letter::origin(&record).ok_or_else(unnamed)?.topic,
+        dead_letters::origin(&record).ok_or_else(unnamed)?.topic,
     )
     .await?;
     Ok(sender
@@ -419,7 +416,7 @@ fn copy_address(topic: &str, partition: i32, offset: Option<i64>) -> String {
     )
 }
 
-pub(super) fn origin_link(origin: &dead_letter::Origin<'_>) -> Markup {
+pub(super) fn origin_link(origin: &dead_letters::Origin<'_>) -> Markup {
     let Some((partition, offset)) = origin.partition.zip(origin.offset) else {
         return crate::view::link("topics", origin.topic);
     };
@@ -433,7 +430,7 @@ fn error(seen: &Seen<'_>) -> Markup {
     let header = |ends: &[&str]| {
         let is_wanted = |key: &[u8]| {
             ends.iter().any(|end| key.ends_with(end.as_bytes()))
-                && dead_letter::is_context(&Header { key, value: None })
+                && dead_letters::is_context(&Header { key, value: None })
         };
         seen.headers
             .iter()

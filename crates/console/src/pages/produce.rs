@@ -1,7 +1,8 @@
 //! Produces one record from a form. Bytes without a schema would stop the consumers of a topic that has one,
 //! so the form writes them there only after the user has confirmed it.
 
-use klamm_client::{Delivered, Header, Producer, ProducerConfig, ProducerRecord};
+use klamm_client::{Delivered, Header, Producer, ProducerConfig, ProducerRecord, Topic};
+use klamm_reader::Placement;
 use klamm_serdes::{Error, Serializer};
 use maud::{Markup, html};
 use serde_json::value::RawValue;
@@ -126,7 +127,7 @@ pub(super) async fn has_schema(visit: &Visit, topic: &str, part: &str) -> bool {
 
 pub(super) async fn send(visit: &Visit, topic: &str) -> Result<String> {
     // A producer would create a missing topic.
-    visit.cluster.topic(topic).await?;
+    let described = visit.cluster.topic(topic).await?;
 
     let key = if visit.fields.has("key") {
         encode(visit, topic, "key").await?
@@ -140,7 +141,10 @@ pub(super) async fn send(visit: &Visit, topic: &str) -> Result<String> {
             value: Some(value.as_bytes()),
         })
         .collect();
-    let partition = visit.fields.number("partition")?;
+    let partition = match visit.fields.number("partition")? {
+        Some(index) => Some(index),
+        None => partition_of(visit, &described, key.as_deref()).await,
+    };
 
     let record = ProducerRecord {
         topic,
@@ -153,6 +157,18 @@ pub(super) async fn send(visit: &Visit, topic: &str) -> Result<String> {
     let producer = producer(visit)?;
     let delivered = producer.send(record).await?.await?;
     Ok(address_of_written(visit, topic, delivered).await)
+}
+
+/// Returns the partition in which the topic's producers put a key. `None` leaves it to Java's partitioner, if the
+/// topic does not show theirs.
+pub(super) async fn partition_of(visit: &Visit, topic: &Topic, key: Option<&[u8]>) -> Option<i32> {
+    let key = key?;
+    let placement = Placement::sample(&visit.cluster.admin, topic).await.ok()?;
+    Some(
+        placement
+            .partitioner()?
+            .partition(key, topic.partitions.len() as i32),
+    )
 }
 
 /// Returns the address of the page that shows a new record.

@@ -5,6 +5,7 @@
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
+use klamm_backlog::dead_letters;
 use klamm_client::{Record, Records, TopicPartition};
 use klamm_filter::Json;
 use klamm_reader::Change;
@@ -13,7 +14,6 @@ use maud::{Markup, html};
 
 use super::{browser, letters, schemas};
 use crate::address::path;
-use crate::dead_letter;
 use crate::limits::SHOWN_BYTES_MAX;
 use crate::masks::Mask;
 use crate::problem::{Problem, Result, no_such_page};
@@ -64,7 +64,7 @@ pub(super) async fn show(
 
     // Only a dead letter has an origin: its headers name the topic in which it failed. `sent` is the notice that it
     // was sent back there.
-    let origin = dead_letter::origin(&record);
+    let origin = dead_letters::origin(&record);
     let state = uncommitted(visit, &batch, record.offset).await?;
     let sent = letters::sent_notice(visit, topic, name.partition, &record).await;
     let send = html! {

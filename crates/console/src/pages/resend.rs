@@ -7,6 +7,7 @@
 //! A dead letter's origin is the topic and partition that its headers name. Its receipt is the console's note that
 //! it was sent back. `visit.record` adds a detail to the audit line of the change.
 
+use klamm_backlog::dead_letters::{self, LetterId};
 use klamm_client::unstable::is_incomplete_dead_letter;
 use klamm_client::{AclOperation, Delivered, Header, Producer, ProducerRecord, Record, Topic};
 use klamm_serdes::VALUE_HEADER;
@@ -15,7 +16,6 @@ use maud::{Markup, html};
 use super::record::{first, place, uncommitted_notice};
 use super::{browser, letters, produce};
 use crate::address::Fields;
-use crate::dead_letter;
 use crate::limits::SHOWN_BYTES_MAX;
 use crate::masks::Mask;
 use crate::problem::{Need, Problem, Result};
@@ -23,7 +23,7 @@ use crate::records::{Content, Reader, read_at, uncommitted};
 use crate::text::hex;
 use crate::view::{Page, form, json};
 use crate::visit::Visit;
-use crate::visit::receipts::{LetterId, Receipt, SENT_FROM};
+use crate::visit::receipts::Receipt;
 
 /// The box that confirms sending a record that is not committed, or a dead letter for a second time.
 const ANYWAY: &str = "anyway";
@@ -54,7 +54,7 @@ pub(super) async fn show(
     let record = first(&batch);
     check_intact(&record)?;
     let index = batch.partition().partition;
-    let origin = dead_letter::origin(&record);
+    let origin = dead_letters::origin(&record);
     let title = if origin.is_some() {
         "Send a dead letter back"
     } else {
@@ -197,10 +197,16 @@ impl<'v> Sender<'v> {
 
         // A dead letter counts as sent back only if it goes to its origin. Any other copy keeps the headers that
         // name the origin, and with them the origin's masks.
-        let origin = dead_letter::origin(record).filter(|origin| origin.topic == &*target.name);
+        let origin = dead_letters::origin(record).filter(|origin| origin.topic == &*target.name);
         let mask = self.check_masks(record, &target.name, origin.is_none())?;
 
-        let mut headers: Vec<Header<'_>> = record.headers.collect();
+        let letter = origin
+            .is_some()
+            .then(|| LetterId::new(self.topic, partition, record.offset, record.timestamp));
+        let mut headers: Vec<Header<'_>> = match &letter {
+            Some(letter) => dead_letters::headers_of_copy(record, letter),
+            None => record.headers.collect(),
+        };
         let value = match &value {
             Value::Same => record.value,
             Value::Edited(_) if !mask.is_empty() => return Err(masked_edit()),
@@ -211,29 +217,18 @@ impl<'v> Sender<'v> {
             }
         };
 
-        let letter = origin
-            .is_some()
-            .then(|| LetterId::new(self.topic, partition, record.offset, record.timestamp));
-        // The copy loses the headers of the error. It names its letter in `SENT_FROM`, by which a search finds out
-        // later that the letter was sent back.
-        if let Some(LetterId(id)) = &letter {
-            headers.retain(|header| {
-                !dead_letter::is_context(header) && header.key != SENT_FROM.as_bytes()
-            });
-            headers.push(Header {
-                key: SENT_FROM.as_bytes(),
-                value: Some(id.as_bytes()),
-            });
-        }
-
         // A letter returns to its original partition, and a copy within a topic stays in its own. Otherwise, or if
-        // the target lacks that partition, the producer chooses.
+        // the target lacks that partition, the key decides.
         let own = (*target.name == *self.topic).then_some(partition);
         let partition = origin.map_or(own, |origin| origin.partition);
+        let partition =
+            match partition.filter(|index| (0..target.partitions.len() as i32).contains(index)) {
+                Some(index) => Some(index),
+                None => produce::partition_of(self.visit, target, record.key).await,
+            };
         let copy = ProducerRecord {
             topic: &target.name,
-            partition: partition
-                .filter(|index| (0..target.partitions.len() as i32).contains(index)),
+            partition,
             timestamp_ms: None,
             key: record.key,
             value,

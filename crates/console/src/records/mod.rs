@@ -27,7 +27,7 @@ pub(crate) use self::query::{columns, partitions};
 pub(crate) use self::reader::{Reader, Seen};
 pub(crate) use self::row::{Layout, OPERATION, Row};
 pub(crate) use self::search::{Found, search};
-pub(crate) use self::sent::CopySearch;
+pub(crate) use self::sent::find_copies;
 pub(crate) use self::sight::Sight;
 pub(crate) use self::tail::{News, Tail};
 use crate::limits::{DECOMPRESSED_BYTES_MAX, FETCH_BYTES_MAX};

@@ -1,5 +1,7 @@
 //! The text of a search, which is found in any case. The time grows only with the length of the record.
 
+use klamm_reader::Content;
+
 /// A text in small letters.
 pub(super) struct Phrase(String);
 
@@ -16,6 +18,11 @@ impl Phrase {
                 .utf8_chunks()
                 .any(|chunk| self.is_in_text(chunk.valid())),
         }
+    }
+
+    /// Whether the content is a binary integer, and this phrase is its number.
+    pub(super) fn is_number_of(&self, content: &Content<'_>) -> bool {
+        content.is_integer(&self.0)
     }
 
     fn is_in_text(&self, text: &str) -> bool {

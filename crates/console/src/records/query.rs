@@ -7,13 +7,12 @@ use klamm_reader::{Boundary, Ranges};
 use super::phrase::Phrase;
 use super::reader::is_masked_at;
 use super::terms::Terms;
-use super::{Content, Reader, Row, Seen};
+use super::{Reader, Row, Seen};
 use crate::address::Fields;
 use crate::cluster::Offsets;
 use crate::limits::{COLUMNS_MAX, READ_RECORDS_DEFAULT, SEARCH_PARTITIONS_MAX};
 use crate::masks::{MASKED, Mask};
 use crate::problem::{Problem, Result};
-use crate::text::hex;
 use crate::view::time;
 use crate::visit::Visit;
 
@@ -169,8 +168,12 @@ impl Query {
             .flatten();
         self.key
             .as_ref()
-            .is_none_or(|wanted| is_key(&seen.key, wanted))
-            && (self.texts.iter()).all(|text| parts.clone().any(|part| text.is_in(part)))
+            .is_none_or(|wanted| seen.key.is_typed_as(wanted))
+            && (self.texts.iter()).all(|text| {
+                text.is_number_of(&seen.key)
+                    || text.is_number_of(&seen.value)
+                    || parts.clone().any(|part| text.is_in(part))
+            })
             && self.filter.as_ref().is_none_or(|filter| {
                 let fields = seen.fields();
                 // A field can be masked in only some records: by a tag in their schema, or if decoding fails.
@@ -267,21 +270,6 @@ pub(crate) fn columns(fields: &Fields) -> Result<Vec<Path>> {
         Err(error) => Err(Problem::invalid(format!(
             "The columns are not understood {error}."
         ))),
-    }
-}
-
-/// Returns whether a visitor means this key. Binary keys are typed in hex or as their integer.
-fn is_key(key: &Content<'_>, typed: &str) -> bool {
-    let is_json = |json: &str| json == typed || json.trim_matches('"') == typed;
-    match key {
-        Content::Decoded(json) => is_json(json),
-        Content::Enveloped(envelope) => is_json(envelope.payload()) || envelope.stored() == typed,
-        Content::Bytes(bytes, _) => {
-            key.integer()
-                .is_some_and(|number| typed.parse() == Ok(number))
-                || bytes.len() <= typed.len() && hex(bytes).eq_ignore_ascii_case(typed)
-        }
-        _ => key.bytes() == Some(typed.as_bytes()),
     }
 }
 

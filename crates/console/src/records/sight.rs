@@ -5,13 +5,13 @@
 
 use std::collections::BTreeSet;
 
+use klamm_backlog::dead_letters;
 use klamm_client::schedule::INBOX_SUFFIX;
 use klamm_client::{AclFilter, AclOperation, AclResourceType, AdminError, PatternFilter, Record};
 use tokio::time::Instant;
 
 use super::inboxes;
 use crate::connect::Feeds;
-use crate::dead_letter;
 use crate::limits::RIGHTS_LIFE;
 use crate::masks::Mask;
 use crate::problem::Result;
@@ -194,7 +194,7 @@ impl Sight {
             // whose name they begin.
             open.extend(topic.rfind(INBOX_SUFFIX).map(|end| &topic[..end]));
             // Spring names its topics of retries and dead letters after their source.
-            open.extend(dead_letter::origin_by_name(topic));
+            open.extend(dead_letters::origin_by_name(topic));
         }
 
         Mask(
@@ -211,7 +211,7 @@ impl Sight {
         let mut mask = of_topic.clone();
         if mask.0.len() < rules.0.len() {
             for rule in
-                dead_letter::origins(record).flat_map(|origin| self.reaching(rules, origin).0)
+                dead_letters::origins(record).flat_map(|origin| self.reaching(rules, origin).0)
             {
                 if !mask.0.contains(&rule) {
                     mask.0.push(rule);

@@ -51,7 +51,7 @@ pub(crate) fn chart(
                     }
                 }
                 div.times { (clock_stamp(span.start)) span { (clock_stamp(span.end)) " " span.zone { "UTC" } } }
-                @if !past.is_empty() { small { "Dashed: " (series.past_note) } }
+                @if !past.is_empty() { small { "Dashed: from the timestamps of the stored records" } }
                 @if is_partial { small { "Some points lack partitions, and may be too low." } }
             } @else {
                 p { (absent) }

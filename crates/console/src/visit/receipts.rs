@@ -1,21 +1,14 @@
 //! The dead letters that are known to have been sent back.
 //!
 //! The console stores nothing, so this memory ends with it. Each copy also names its letter in the header
-//! [`SENT_FROM`], by which another console, or this one after a restart, finds it again.
+//! `klamm.sent.from`, by which another console, or this one after a restart, finds it again.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
 
+use klamm_backlog::dead_letters::LetterId;
 use parking_lot::Mutex;
 
 use crate::limits::RECEIPTS_MAX;
-
-/// The header of a copy whose value is the [`LetterId`] of its dead letter.
-pub(crate) const SENT_FROM: &str = "klamm.sent.from";
-
-/// `TOPIC/PARTITION/OFFSET@TIMESTAMP`. The timestamp tells apart the records of a topic that was made again.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct LetterId(pub(crate) Arc<str>);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Receipt {
@@ -37,12 +30,6 @@ struct Memory {
     /// `None` after a refusal. The entry stays, so that `order` has each letter once.
     by_letter: HashMap<LetterId, Option<Receipt>>,
     order: VecDeque<LetterId>,
-}
-
-impl LetterId {
-    pub(crate) fn new(topic: &str, partition: i32, offset: i64, timestamp_ms: i64) -> Self {
-        Self(format!("{topic}/{partition}/{offset}@{timestamp_ms}").into())
-    }
 }
 
 impl Receipts {

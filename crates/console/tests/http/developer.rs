@@ -333,15 +333,17 @@ async fn charts_begin_before_the_first_visit_and_deleted_records_are_no_lag() {
         .unwrap();
 
     let newcomer = Visitor::of(open_config(site.broker.bootstrap_servers()));
-    let group = newcomer.watch("/groups/slow", "still unread").await;
+    let group = newcomer.watch("/groups/slow", "<polyline").await;
     let group = group
         .has("<dt>Lag</dt><dd>120</dd>")
         .has("has missed 10 records");
     let lags = group.find(r#"<title data-at="\d+">(\d+) at"#);
-    // The chart begins one step before the records, and not with half an hour of zeros.
-    let zeros = lags.iter().take_while(|lag| *lag == "0").count();
-    assert!(zeros <= 1 && lags.len() > 15, "{lags:?}");
-    assert!(lags[zeros..].iter().all(|lag| lag == "120"), "{lags:?}");
+    // The group's earlier offsets are unknown, so its chart has only sampled points.
+    assert!(
+        !lags.is_empty() && lags.iter().all(|lag| lag == "120"),
+        "{lags:?}"
+    );
+    group.lacks("Dashed");
     let topic = newcomer
         .watch("/topics/t/partitions", "stored records")
         .await;

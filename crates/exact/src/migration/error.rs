@@ -39,6 +39,12 @@ pub enum Error {
     /// These groups have members in the old cluster.
     #[error("these groups have members: {}", .0.join(", "))]
     ActiveGroups(Vec<String>),
+    /// Share groups would get finished records again. The text lists them.
+    #[error("{0}")]
+    RepeatedRecords(String),
+    /// Topics would stay behind in the old cluster. The text lists them.
+    #[error("{0}")]
+    TopicsLeftBehind(String),
     /// The two sides have this many differences.
     #[error("the comparison found {0} difference{plural}", plural = if *.0 == 1 { "" } else { "s" })]
     Differences(usize),

@@ -18,6 +18,10 @@ use crate::{MirrorRole, Promotion};
 pub struct SwitchOptions {
     /// Goes on although groups have members in the old cluster.
     pub ignores_members: bool,
+    /// Goes on although share groups would get finished records again.
+    pub allows_duplicates: bool,
+    /// Goes on although topics stay behind in the old cluster.
+    pub allows_data_loss: bool,
     /// How long each step is tried, such as the wait for open transactions.
     pub timeout: Duration,
     /// Compares only this many of the last offsets of each partition.
@@ -75,6 +79,20 @@ impl<'m> Switch<'m> {
             }
             // A copy is outdated if its topic was deleted in the old cluster.
             both.refuse_outdated_copies().await?;
+
+            // The plan only warns of these, since they can be cured while the copying runs.
+            let finding = |check: &str| {
+                let mut findings = outlook.report.findings.iter();
+                findings
+                    .find(|finding| finding.check == check)
+                    .map(|finding| finding.what.clone())
+            };
+            if let Some(what) = finding("share-groups").filter(|_| !options.allows_duplicates) {
+                return Err(Error::RepeatedRecords(what));
+            }
+            if let Some(what) = finding("hidden-topics").filter(|_| !options.allows_data_loss) {
+                return Err(Error::TopicsLeftBehind(what));
+            }
 
             let active = outlook.old.active_groups();
             if !active.is_empty() && !options.ignores_members {

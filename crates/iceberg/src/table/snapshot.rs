@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
+use klamm_client::unstable::Backoff;
 use klamm_connect_api::Error;
 use serde_json::json;
 
@@ -17,8 +18,7 @@ use crate::limits::{COMMIT_TIME_MAX, MANIFEST_FILES};
 pub(crate) const SWEPT: &str = "klamm.swept-before-ms";
 
 /// The bounds of the first pause between two attempts, and of all later ones.
-const FIRST_PAUSE_MS_MAX: u64 = 20;
-const PAUSE_MS_MAX: u64 = 1000;
+const PAUSE_BOUNDS: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 /// The difference between a snapshot and its parent.
 #[derive(Clone)]
@@ -232,7 +232,7 @@ impl Table {
         draft.write_manifests(self)?;
 
         let began = Instant::now();
-        let mut pause_max_ms = FIRST_PAUSE_MS_MAX;
+        let mut pause_bounds = PAUSE_BOUNDS;
         loop {
             self.refresh()?;
             // A proxy may have repeated the last attempt, and passed on the refusal of the repeat.
@@ -269,10 +269,10 @@ impl Table {
             }
 
             // A random, growing pause keeps competing writers from colliding again.
+            let pause_max_ms = pause_bounds.next_pause().as_millis() as u64;
             self.target
                 .waiter
                 .sleep(Duration::from_millis(crate::random() % pause_max_ms))?;
-            pause_max_ms = (pause_max_ms * 2).min(PAUSE_MS_MAX);
         }
     }
 

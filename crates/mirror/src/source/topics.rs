@@ -1,13 +1,14 @@
 //! Creates and grows remote topics, and copies their settings and ACLs. No topic or ACL is ever deleted.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_client::{
-    Acl, AclFilter, AclOperation, AclResourceType, Admin, AdminError, AlterConfig, ConfigChange,
-    ConfigEntry, ConfigResource, ConfigSource, ErrorCode, NewPartitions, NewTopic, PatternFilter,
-    PatternType, Permission, Refusal,
+    AclFilter, AclOperation, AclResourceType, Admin, AlterConfig, ConfigChange, ConfigEntry,
+    ConfigResource, ConfigSource, ErrorCode, NewPartitions, NewTopic, PatternFilter, PatternType,
+    Refusal,
 };
 use klamm_connect::{Context, Error};
+use klamm_operations::definitions::{AclEntry, acls};
 
 use crate::connector::{first_of, replication_factor};
 use crate::limits::TOPICS_PER_REQUEST;
@@ -226,76 +227,49 @@ impl Topics {
         first_of(&problems)
     }
 
-    /// Creates the remote ACLs that the target lacks. It does nothing unless both clusters have an authorizer. A
-    /// refused ACL does not stop the others.
+    /// Creates the remote ACLs that the target lacks. It does nothing unless both clusters have an authorizer.
     pub(super) async fn sync_acls(&self) -> Result<(), Error> {
-        let Some(acls) = self.acls(Side::Source).await? else {
+        let Some(originals) = self.acls(Side::Source).await? else {
             return Ok(());
         };
         let Some(present) = self.acls(Side::Target).await? else {
             return Ok(());
         };
 
-        // All these ACLs are literal ones on topics, so the remaining fields tell them apart.
-        let identity = |acl: &Acl| {
-            (
-                acl.resource_name.clone(),
-                acl.principal.to_string(),
-                acl.host.clone(),
-                acl.operation.code(),
-                acl.permission.code(),
-            )
-        };
-        let mut known: HashSet<_> = present.iter().map(identity).collect();
-        let mut missing = Vec::new();
-        for acl in acls {
-            if let Some(remote) = self.remote_acl(acl)
-                && known.insert(identity(&remote))
-            {
-                missing.push(remote);
-            }
-        }
-
-        let mut problems = Vec::new();
-        let failed = self.cannot("create ACLs", Side::Target);
-        for chunk in missing.chunks(TOPICS_PER_REQUEST) {
-            for (acl, outcome) in self.target.create_acls(chunk).await.context(&failed)? {
-                if let Err(refusal) = outcome {
-                    problems.push(format!("topic {}: {failed}: {refusal}", acl.resource_name));
-                }
-            }
-        }
-        first_of(&problems)
+        let wanted = originals
+            .iter()
+            .filter_map(|acl| self.remote_acl(acl))
+            .collect();
+        let added = acls::add_missing(&self.target, &wanted, &present).await;
+        added.context(self.cannot("create ACLs", Side::Target))
     }
 
     /// Returns an ACL as the target gets it, if at all. Only the mirror may write to a remote
     /// topic.
-    fn remote_acl(&self, mut acl: Acl) -> Option<Acl> {
-        acl.operation = match (acl.permission, acl.operation) {
-            _ if self.flow.topic_refusal(&acl.resource_name).is_some() => return None,
-            (Permission::Allow, AclOperation::Write) => return None,
-            (Permission::Allow, AclOperation::All) => AclOperation::Read,
-            (_, operation) => operation,
-        };
-        acl.resource_name = self.flow.remote_topic(&acl.resource_name).into();
-        Some(acl)
+    fn remote_acl(&self, acl: &AclEntry) -> Option<AclEntry> {
+        if self.flow.topic_refusal(&acl.name).is_some() {
+            return None;
+        }
+
+        let mut remote = acls::literal(acl, &self.flow.remote_topic(&acl.name));
+        match AclOperation::from_name(&acl.operation) {
+            _ if acl.denies() => {}
+            Some(AclOperation::Write) => return None,
+            Some(AclOperation::All) => remote.operation = AclOperation::Read.name().to_owned(),
+            _ => {}
+        }
+        Some(remote)
     }
 
     /// Returns the ACLs of single topics; `None` if the cluster has no authorizer.
-    async fn acls(&self, side: Side) -> Result<Option<Vec<Acl>>, Error> {
+    async fn acls(&self, side: Side) -> Result<Option<BTreeSet<AclEntry>>, Error> {
         let filter = AclFilter {
             resource_type: Some(AclResourceType::Topic),
             pattern: PatternFilter::Only(PatternType::Literal),
             ..AclFilter::default()
         };
-        match self.admin(side).describe_acls(&filter).await {
-            Err(AdminError::Refused { refusal, .. })
-                if refusal.code == ErrorCode::SECURITY_DISABLED =>
-            {
-                Ok(None)
-            }
-            listed => listed.map(Some).context(self.cannot("list ACLs", side)),
-        }
+        let listed = acls::read(self.admin(side), &filter).await;
+        listed.context(self.cannot("list ACLs", side))
     }
 
     /// Without the `current` settings, which need a permission of their own, all settings count as different.

@@ -6,20 +6,16 @@ use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use klamm_backlog::error::all;
-use klamm_client::{
-    Acl, AclFilter, AlterConfig, ConfigChange, ErrorCode, NewPartitions, NewTopic, Outcomes,
-    Refusal,
-};
+use klamm_client::{AlterConfig, ConfigChange, NewPartitions, NewTopic, Outcomes};
 
+use super::acls::{self, ACLS_MAX};
 use super::change::name_of;
-use super::{AclEntry, Change, Cluster, Difference, Plan, has_rules, registry};
+use super::{Change, Cluster, Difference, Plan, has_rules, registry};
 use crate::shown::{Replicas, by_every_broker};
 use crate::{Error, Operation};
 
 /// The topics or resources of one request. A controller takes 10,000 records at once.
 const CHANGES_MAX: usize = 20;
-/// The first ACL of a cluster may take away the right to create the others, so they travel together.
-const ACLS_MAX: usize = 5_000;
 
 impl Plan {
     /// Makes the changes in their order, and calls `done` for each. It stops at the first request that fails.
@@ -99,7 +95,7 @@ pub(super) async fn make(
     let mut topics = Vec::new();
     let mut partitions = BTreeMap::new();
     let mut names = Vec::new();
-    let mut acls = Vec::new();
+    let mut entries = Vec::new();
     for change in batch {
         match change {
             Change::Settings(resource, differences) => {
@@ -121,7 +117,7 @@ pub(super) async fn make(
                 );
             }
             Change::DeleteTopic(name) => names.push(name.clone()),
-            Change::CreateAcl(entry) | Change::DeleteAcl(entry) => acls.push(acl(entry)?),
+            Change::CreateAcl(entry) | Change::DeleteAcl(entry) => entries.push(entry),
             // A change of quotas or of the registry is alone in its batch, so there is nothing to collect.
             _ => {}
         }
@@ -140,13 +136,8 @@ pub(super) async fn make(
         ),
         _ if validate_only => Ok(()),
         Change::DeleteTopic(_) => done(admin.delete_topics(names).await?, topic),
-        Change::CreateAcl(_) => done(admin.create_acls(&acls).await?, |acl| {
-            format!("ACL {}", AclEntry::from(acl))
-        }),
-        Change::DeleteAcl(_) => {
-            let filters: Vec<_> = acls.iter().map(AclFilter::from).collect();
-            done(admin.delete_acls(&filters).await?, |_| "an ACL".to_owned())
-        }
+        Change::CreateAcl(_) => acls::create(admin, &entries).await,
+        Change::DeleteAcl(_) => acls::delete(admin, &entries).await,
         Change::Quotas(entity, differences) => {
             // `None` removes the quota.
             let value = |difference: &Difference| {
@@ -208,16 +199,6 @@ pub(super) fn alterations(differences: &[Difference]) -> Vec<AlterConfig> {
             .map_or(ConfigChange::Delete, ConfigChange::Set),
     };
     differences.iter().map(alteration).collect()
-}
-
-fn acl(entry: &AclEntry) -> Result<Acl, Error> {
-    let refusal = Refusal {
-        code: ErrorCode::INVALID_REQUEST,
-        message: Some("it has a name that Kafka does not know".to_owned()),
-    };
-    entry
-        .to_acl()
-        .ok_or_else(|| Error::Refused(vec![(format!("ACL {entry}"), refusal)]))
 }
 
 /// Fails if an item of a request was refused. `name` describes an item for the error.

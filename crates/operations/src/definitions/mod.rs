@@ -10,12 +10,15 @@
 //! - Rules for topics are defaults of all brokers. A file has them as a part of its own, and only that part prunes them.
 //! - An interrupted plan is continued by making and applying it again.
 
+#[doc(hidden)]
+pub mod acls;
 mod apply;
 mod change;
 mod file;
 mod plan;
 mod read;
-mod registry;
+#[doc(hidden)]
+pub mod registry;
 mod rule_plan;
 mod schema_plan;
 #[cfg(test)]
@@ -180,7 +183,8 @@ impl AclEntry {
         ))
     }
 
-    fn denies(&self) -> bool {
+    /// Whether it is a denial.
+    pub fn denies(&self) -> bool {
         self.permission == Permission::Deny.name()
     }
 

@@ -4,17 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_backlog::error::all;
 use klamm_client::{
-    AclFilter, Admin, AdminError, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, Refusal,
-    RequestError, ResourceType,
+    AclFilter, Admin, ConfigEntry, ConfigResource, ConfigSource, ErrorCode, Refusal, RequestError,
+    ResourceType,
 };
 use klamm_metadata::broker_modes::{DRAINING, MAINTENANCE};
 use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_protocol::messages::ListConfigResourcesRequest;
 
 use super::change::name_of;
-use super::{
-    ALL_BROKERS, AclEntry, Cluster, Definitions, Quota, Settings, TopicDefinition, registry,
-};
+use super::{ALL_BROKERS, Cluster, Definitions, Quota, Settings, TopicDefinition, acls, registry};
 use crate::topic_rules::layouts;
 use crate::{Error, Operation};
 
@@ -75,7 +73,7 @@ impl Definitions {
                     Some(listed(admin, ResourceType::ClientMetrics, &mut read.unread).await?);
             }
             if like.acls.is_some() {
-                read.acls = acls(admin).await?;
+                read.acls = acls::read(admin, &AclFilter::default()).await?;
             }
             if like.quotas.is_some() {
                 read.quotas = Some(quotas(admin).await?);
@@ -246,17 +244,6 @@ fn is_own(resource: &ConfigResource, entry: &ConfigEntry) -> bool {
             ResourceType::ClientMetrics => ConfigSource::ClientMetrics,
             ResourceType::Group => ConfigSource::Group,
         }
-}
-
-async fn acls(admin: &Admin) -> Result<Option<BTreeSet<AclEntry>>, Error> {
-    match admin.describe_acls(&AclFilter::default()).await {
-        Err(AdminError::Refused { refusal, .. })
-            if refusal.code == ErrorCode::SECURITY_DISABLED =>
-        {
-            Ok(None)
-        }
-        acls => Ok(Some(acls?.iter().map(AclEntry::from).collect())),
-    }
 }
 
 async fn quotas(admin: &Admin) -> Result<Vec<Quota>, Error> {

@@ -8,11 +8,14 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use klamm_serdes::{Client, Error, Registered, Schema};
 use serde_json::{Value, json};
 
+use super::plan::differences;
 use super::schema_plan::context;
 use super::{Change, Difference, Schemas, Settings, Subject, Version};
 
-pub(super) const MODE: &str = "mode";
-pub(super) const COMPATIBILITY: &str = "compatibility";
+/// The name of the mode among the settings of a subject.
+pub const MODE: &str = "mode";
+/// The name of the compatibility level among them.
+pub const COMPATIBILITY: &str = "compatibility";
 pub(super) const READ_WRITE: &str = "READWRITE";
 /// The context whose settings apply to every context that has none.
 pub(super) const GLOBAL_CONTEXT: &str = ":.__GLOBAL:";
@@ -125,30 +128,43 @@ pub(super) async fn context_modes(client: &Client, changes: &[Change]) -> Result
     Ok(modes)
 }
 
-async fn settings(client: &Client, subject: &str) -> Result<Settings, Error> {
+/// Returns the config and the mode that a subject has itself.
+pub async fn settings(client: &Client, subject: &str) -> Result<Settings, Error> {
     let mut settings = Settings::new();
     for kind in ["config", MODE] {
-        let answer = get(client, &path(kind, subject), "").await?;
-        for (name, value) in answer
-            .as_object()
-            .into_iter()
-            .flatten()
-            .filter(|(_, value)| !value.is_null())
-        {
-            let name = if name == "compatibilityLevel" {
-                COMPATIBILITY
-            } else {
-                name
-            };
-            settings.insert(
-                name.to_owned(),
-                value
-                    .as_str()
-                    .map_or_else(|| value.to_string(), str::to_owned),
-            );
-        }
+        settings.extend(settings_in(&get(client, &path(kind, subject), "").await?));
     }
     Ok(settings)
+}
+
+/// Returns the settings in a config or a mode, as a registry shows or stores it.
+pub fn settings_in(object: &Value) -> Settings {
+    let mut settings = Settings::new();
+    for (name, value) in object.as_object().into_iter().flatten() {
+        let name = if name == "compatibilityLevel" {
+            COMPATIBILITY
+        } else {
+            name
+        };
+        let text = match value {
+            Value::Null => continue,
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        settings.insert(name.to_owned(), text);
+    }
+    settings
+}
+
+/// Changes a subject's settings from `have` to `want`.
+pub async fn replace_settings(
+    client: &Client,
+    subject: &str,
+    have: &Settings,
+    want: &Settings,
+) -> Result<(), Error> {
+    let differences = differences(have, want, |_, old, new| old == new);
+    change_settings(client, subject, &differences).await
 }
 
 async fn versions(client: &Client, subject: &str) -> Result<Vec<Version>, Error> {

@@ -10,16 +10,18 @@ use std::time::Duration;
 
 use klamm_backlog::error::all;
 use klamm_backlog::topics::{check_together, find_topic, partitions_of};
+use klamm_client::unstable::{offers, try_creation};
 use klamm_client::{
     Admin, AlterConfig, ConfigChange, ConfigResource, ErrorCode, IsolationLevel, NewPartitions,
     NewTopic, OffsetSpec,
 };
 use klamm_config::setting::Scope;
 use klamm_config::table;
+use klamm_protocol::ApiKey;
 use tokio::time::sleep;
 
 use super::Queue;
-use super::queue::{LETTER_TOPIC, Settings, own_settings};
+use super::queue::{CLEANUP_POLICY, LETTER_TOPIC, Settings, own_settings};
 use crate::offsets::look_up;
 use crate::schedules::{self, NewInbox};
 use crate::shares::{self, Carried, Destination};
@@ -66,6 +68,8 @@ pub struct NewQueue {
     pub has_inbox: bool,
     /// Settings of its group and of its topic, which their names tell apart. They override the safe ones.
     pub settings: BTreeMap<String, String>,
+    /// Whether its topic may be compacted, which deletes unfinished jobs that share a key.
+    pub allows_compaction: bool,
 }
 
 impl NewQueue {
@@ -77,6 +81,7 @@ impl NewQueue {
             replication_factor: None,
             has_inbox: false,
             settings: Settings::new(),
+            allows_compaction: false,
         }
     }
 
@@ -86,6 +91,13 @@ impl NewQueue {
             Some(_) => Scope::Group,
             None => Scope::Topic,
         }
+    }
+
+    /// Whether its own settings make its topic a compacted one.
+    pub(crate) fn asks_for_compaction(&self) -> bool {
+        self.settings
+            .get(CLEANUP_POLICY)
+            .is_some_and(|policy| policy.contains("compact"))
     }
 
     /// Returns all its topics.
@@ -195,9 +207,19 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewQueue) -> Operation<'a, Vec<Stri
         // The brokers check the group's settings first, so that a wrong one leaves no topic behind.
         let mut changes = new.group_settings(present.clone());
         changes.retain(|name, value| present.get(name) != Some(value));
-        set(admin, &group, &changes, /* only_checks */ true).await?;
+        if let Err(error) = set(admin, &group, &changes, /* only_checks */ true).await {
+            return Err(explained(admin, error).await);
+        }
 
         let jobs = resulting_jobs(admin, new).await?;
+        if !new.allows_compaction
+            && would_be_compacted(admin, new, &jobs, existing.is_some()).await?
+        {
+            return Err(Error::Obstacles(vec![format!(
+                "the topic {name} would be compacted, which deletes unfinished jobs that share a key; add \
+                 --config {CLEANUP_POLICY}=delete, or accept that with --allow-data-loss"
+            )]));
+        }
         let mut topics = new.topics_with(jobs.clone());
         // The cluster's rules for topics must accept all topics before the first is created. An inbox that exists keeps
         // its own number of partitions, so its topics are left out of that dry run.
@@ -239,6 +261,41 @@ pub fn create<'a>(admin: &'a Admin, new: &'a NewQueue) -> Operation<'a, Vec<Stri
         }
         Ok(done)
     })
+}
+
+/// Replaces Apache Kafka's rejection of a setting that it does not know with the real reason.
+async fn explained(admin: &Admin, error: Error) -> Error {
+    let is_of_setting = matches!(&error, Error::Refused(items)
+        if items.iter().all(|(_, refusal)| refusal.code == ErrorCode::INVALID_CONFIG));
+    match admin.connection(None).await {
+        Ok(broker) if is_of_setting && !offers(&broker, ApiKey::AlterShareState) => {
+            Error::Obstacles(vec![format!(
+                "queues require Klamm 0.3 or later on the brokers; on Apache Kafka, use a plain share group ({error})"
+            )])
+        }
+        _ => error,
+    }
+}
+
+/// A topic without a policy of its own has that of the brokers.
+async fn would_be_compacted(
+    admin: &Admin,
+    new: &NewQueue,
+    jobs: &NewTopic,
+    exists: bool,
+) -> Result<bool, Error> {
+    if new.settings.contains_key(CLEANUP_POLICY) {
+        return Ok(new.asks_for_compaction());
+    }
+    if exists {
+        return new.queue.is_compacted(admin).await;
+    }
+
+    // A topic that cannot be created is reported by the step that tries it.
+    let settings = try_creation(admin, jobs).await?.unwrap_or_default();
+    Ok(settings
+        .get(CLEANUP_POLICY)
+        .is_some_and(|policy| policy.contains("compact")))
 }
 
 /// Returns the topic of the jobs as it will be. One that exists keeps its shape and its other settings.

@@ -42,6 +42,13 @@ pub fn describe<'a>(admin: &'a Admin, queue: &'a Queue, now_ms: i64) -> Operatio
         let topic = queue.find(admin).await?;
         let states = states(admin, queue, &topic).await?;
         let mut problems = problems_of(&states);
+        if queue.is_compacted(admin).await? {
+            problems.push(format!(
+                "its topic is compacted, which deletes unfinished jobs that share a key; `klamm queue create {} \
+                 --config cleanup.policy=delete` stops that",
+                queue.name()
+            ));
+        }
 
         // One partition whose age is unknown makes the oldest age unknown.
         let mut ready_age_ms = Some(0);

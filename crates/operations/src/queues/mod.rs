@@ -11,7 +11,9 @@
 mod create;
 mod delete;
 mod describe;
+mod peek;
 mod queue;
+mod redrive;
 mod retry;
 
 pub use self::create::{NewQueue, create, grow};
@@ -19,5 +21,7 @@ pub use self::create::{NewQueue, create, grow};
 pub use self::delete::DEV_SCHEDULER_CLIENT_ID;
 pub use self::delete::Deletion;
 pub use self::describe::{Jobs, describe};
+pub use self::peek::{PeekedJob, peek, peek_dead_letters};
 pub use self::queue::{Queue, list};
-pub use self::retry::{Returned, end_waits, return_dead_letters};
+pub use self::redrive::{Redrive, Returned, return_dead_letters};
+pub use self::retry::end_waits;

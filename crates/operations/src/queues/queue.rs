@@ -16,6 +16,7 @@ use crate::{Error, Operation, shares};
 pub(super) type Settings = BTreeMap<String, String>;
 
 pub(super) const LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 const LETTER_PREFIX: &str = "dlq.";
 
 /// A topic whose share group of the same name writes its dead letters to `dlq.NAME`.
@@ -64,6 +65,20 @@ impl Queue {
     pub(crate) async fn is_defined(&self, admin: &Admin) -> Result<bool, Error> {
         let settings = own_settings(admin, ConfigResource::group(&self.0)).await?;
         Ok(settings.get(LETTER_TOPIC) == Some(&self.dead_letters()))
+    }
+
+    /// Whether its topic is compacted. It is false if the user may not see the topic's settings.
+    pub(super) async fn is_compacted(&self, admin: &Admin) -> Result<bool, Error> {
+        let described = admin
+            .describe_configs(&[ConfigResource::topic(&self.0)], false)
+            .await?;
+        let mut entries = described
+            .into_iter()
+            .flat_map(|(_, entries)| entries.unwrap_or_default());
+        let policy = entries
+            .find(|entry| entry.name == CLEANUP_POLICY)
+            .and_then(|entry| entry.value);
+        Ok(policy.is_some_and(|policy| policy.contains("compact")))
     }
 
     /// An ordinary topic may have the inbox's name, so its changelogs decide.

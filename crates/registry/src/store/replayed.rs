@@ -1,7 +1,9 @@
 //! The schemas that the records of a registry's topic replay to, for a program that runs no registry.
 
 use klamm_serdes::Schema;
+use serde_json::Value;
 
+use super::record::Setting;
 use super::{Index, Store, UnknownRecord};
 
 /// A registry's content after the records so far.
@@ -32,6 +34,21 @@ impl Replayed {
         timestamp_ms: i64,
     ) -> Result<(), UnknownRecord> {
         self.0.apply(key, value, timestamp_ms)
+    }
+
+    /// Returns each stored config and mode with its subject, as `GET /config` and `GET /mode` show it. The empty
+    /// subject is the registry itself.
+    pub fn settings(&self) -> Vec<(String, Value)> {
+        let stored = [Setting::Config, Setting::Mode].map(|setting| self.0.settings(setting));
+        let shown = stored.into_iter().flatten().map(|(subject, value)| {
+            // A record's value repeats its subject.
+            let mut value = value.clone();
+            if let Value::Object(members) = &mut value {
+                members.shift_remove("subject");
+            }
+            (subject.to_owned(), value)
+        });
+        shown.collect()
     }
 
     /// Returns all versions, by subject and number.

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use klamm_client::unstable::Backoff;
+
 use super::stream::KStream;
 use crate::error::BoxError;
 use crate::operators::{AsyncCalls, AsyncMap, CallFn};
@@ -40,14 +42,13 @@ impl Retries {
     where
         F: Future<Output = Result<R, BoxError>>,
     {
-        let mut pause = self.first_pause.min(self.pause_max);
+        let mut backoff = Backoff::new(self.first_pause.min(self.pause_max), self.pause_max);
         for _ in 0..self.count {
             match attempt().await {
                 Ok(result) => return Ok(result),
                 Err(error) => tracing::debug!(%error, "an async call failed; trying again"),
             }
-            tokio::time::sleep(pause).await;
-            pause = pause.saturating_mul(2).min(self.pause_max);
+            tokio::time::sleep(backoff.next_pause()).await;
         }
         attempt().await
     }

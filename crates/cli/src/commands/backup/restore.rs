@@ -82,6 +82,14 @@ pub(crate) struct Restore {
     #[arg(long)]
     allow_torn_transactions: bool,
 
+    /// Restore a topic although its retention will delete all of its records at once
+    #[arg(long)]
+    allow_data_loss: bool,
+
+    /// Restore share groups although they will receive finished records again
+    #[arg(long)]
+    allow_duplicates: bool,
+
     #[command(flatten)]
     registry: RegistryAddress,
 
@@ -171,6 +179,8 @@ impl Restore {
         options.revives_rights = self.old_rights;
         options.skips_schemas = self.no_schemas;
         options.allows_torn_transactions = self.allow_torn_transactions;
+        options.allows_data_loss = self.allow_data_loss;
+        options.allows_duplicates = self.allow_duplicates;
         // Without a named registry, the cluster's schemas are read from the registry's topic.
         if self.registry.is_named() {
             options.registry = Some(self.registry.client()?);

@@ -102,7 +102,10 @@ async fn names(typed: &Typed, wanted: Names) -> Result<Vec<String>, Failure> {
 /// Chooses the cluster that the command line names, and returns a connection to it.
 fn cluster(typed: &Typed) -> Result<Connection, Failure> {
     let flag = typed.value("profile");
-    let profile = choice::profile_name(flag.as_deref()).map(|name| Profile::named(&name));
+    let profile = choice::profile_name(flag.as_deref())
+        .ok()
+        .flatten()
+        .map(|name| Profile::named(&name));
     let options = Connection::for_a_moment(
         typed.value("bootstrap-server"),
         typed.value("command-config"),

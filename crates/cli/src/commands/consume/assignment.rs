@@ -60,12 +60,13 @@ pub(super) struct Starts {
     pub(super) counted_ends: Option<BTreeMap<TopicPartition, i64>>,
 }
 
-/// Returns where to begin in each partition.
+/// Returns where to begin in each partition. A number of records is counted back from `until`.
 pub(super) async fn starts(
     admin: &Admin,
     config: &ConsumerConfig,
     partitions: &[TopicPartition],
     position: Position,
+    until: Boundary,
 ) -> Result<Starts, Failure> {
     let same = |start| {
         let starts = partitions
@@ -88,7 +89,7 @@ pub(super) async fn starts(
             };
             ranges(admin, &whole_log, partitions, position, Boundary::End).await?
         }
-        _ => ranges(admin, config, partitions, position, Boundary::End).await?,
+        _ => ranges(admin, config, partitions, position, until).await?,
     };
 
     let mut starts = Vec::new();

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use klamm_client::{Consumer, TopicPartition};
+use klamm_filter::evident_integer;
 use klamm_reader::{Ranges, Scan};
 
 use crate::commands::consume::printer::Printer;
@@ -17,14 +18,17 @@ use crate::terminal::progress_line::ProgressLine;
 const TABLE_BYTES_MAX: usize = 2 << 30;
 const ENTRY_BYTES: usize = 200;
 
-/// The last record of each key. Tombstones stay in it, since a key may have older records in a
-/// partition that is read later.
+/// The last record of each key in each partition. Tombstones stay in it, since a key may have older records in
+/// another partition.
 #[derive(Default)]
 struct Table {
-    entries: HashMap<(Arc<str>, Vec<u8>), Entry>,
+    entries: HashMap<TableKey, Vec<Entry>>,
     bytes: usize,
     keyless: u64,
 }
+
+/// A topic and a key.
+type TableKey = (Arc<str>, Vec<u8>);
 
 struct Entry {
     partition: i32,
@@ -42,12 +46,11 @@ pub(super) async fn print(
     mut printer: Printer,
 ) -> Result<(), Failure> {
     let table = read(&mut consumer, ranges).await?;
-    let mut entries = Vec::from_iter(
-        table
-            .entries
-            .iter()
-            .filter(|(_, entry)| entry.value.is_some()),
-    );
+    let latest = table
+        .entries
+        .iter()
+        .filter_map(|(key, entries)| Some((key, newest(entries)?)));
+    let mut entries: Vec<_> = latest.filter(|(_, entry)| entry.value.is_some()).collect();
     entries.sort_unstable_by_key(|((topic, _), entry)| (topic, entry.partition, entry.offset));
 
     for ((topic, key), entry) in entries {
@@ -64,7 +67,17 @@ pub(super) async fn print(
             counted(table.keyless, "record")
         ));
     }
+    if let Some(warning) = table.split_keys() {
+        note(&warning);
+    }
     Ok(())
+}
+
+/// Only time orders the records of different partitions. Of two with the same time, that of the higher partition counts.
+fn newest(entries: &[Entry]) -> Option<&Entry> {
+    entries
+        .iter()
+        .max_by_key(|entry| (entry.timestamp_ms, entry.partition))
 }
 
 async fn read(consumer: &mut Consumer, ranges: &Ranges) -> Result<Table, Failure> {
@@ -104,17 +117,49 @@ impl Table {
         };
         let name = (partition.topic.clone(), key.to_vec());
 
-        // A key lies in two partitions once their number has grown. Only time orders those records.
-        if let Some(known) = self.entries.get(&name) {
-            if known.partition != record.partition && known.timestamp_ms > record.timestamp_ms {
-                return;
-            }
-            self.bytes -= key.len() + known.size();
+        let entries = self
+            .entries
+            .entry(name)
+            .or_insert_with(|| Vec::with_capacity(1));
+        if let Some(at) = entries
+            .iter()
+            .position(|known| known.partition == record.partition)
+        {
+            self.bytes -= key.len() + entries.swap_remove(at).size();
         }
 
         let entry = Entry::new(record);
         self.bytes += key.len() + entry.size();
-        self.entries.insert(name, entry);
+        entries.push(entry);
+    }
+
+    /// Returns a warning if a key is in several partitions, and one of them has a value for it that is not shown.
+    fn split_keys(&self) -> Option<String> {
+        let hides_value = |entries: &[Entry]| {
+            let shown = newest(entries).map(|entry| entry.partition);
+            entries
+                .iter()
+                .any(|entry| Some(entry.partition) != shown && entry.value.is_some())
+        };
+        let split: Vec<_> = self
+            .entries
+            .iter()
+            .filter(|(_, entries)| hides_value(entries))
+            .collect();
+        let ((topic, key), entries) = split.iter().min_by_key(|(key, _)| key)?;
+
+        let mut partitions: Vec<_> = entries.iter().map(|entry| entry.partition).collect();
+        partitions.sort_unstable();
+        let shown_key = evident_integer(key).map_or_else(
+            || String::from_utf8_lossy(key).into_owned(),
+            |number| number.to_string(),
+        );
+        Some(format!(
+            "warning: found {} in several partitions, such as {shown_key} in partitions {partitions:?} of {topic}. The \
+             newest record counts here, but compaction keeps the value in each partition, so a deleted key can come back. \
+             Delete an old value with a tombstone in its own partition (klamm produce --partition)",
+            counted(split.len() as u64, "key")
+        ))
     }
 }
 

@@ -47,6 +47,7 @@ Examples:
   klamm consume users --latest
   # of the last two hours
   klamm consume greetings --from 2h --format '%p:%o %k = %s\\n'
+  klamm consume orders --from 2h --until 1h
   klamm consume orders --from 2026-03-31T18:00:00Z --json | jq .value
   # a terminal gets decoded records, and a pipe with --decode
   klamm consume orders -e --decode | jq .amount
@@ -98,7 +99,7 @@ pub(crate) struct Consume {
 #[command(next_help_heading = "Which records")]
 struct RangeArgs {
     /// Begin at: beginning, end, an offset, -N for the last N records of each partition, or a time as 2h, a
-    /// datetime or @ with ms since 1970 [default: end, and with --until-end beginning]
+    /// datetime or @ with ms since 1970 [default: end, and with --until-end or --until beginning]
     #[arg(
         short = 'o',
         long,
@@ -115,6 +116,10 @@ struct RangeArgs {
     /// Stop at the end, as it was at the start
     #[arg(short = 'e', long)]
     until_end: bool,
+
+    /// Stop before this offset or time, or at the present end if that comes first
+    #[arg(long, value_name = "WHERE", value_parser = Position::parse_boundary)]
+    until: Option<Boundary>,
 
     /// Read the committed records to the end, and print only the last of each key, with the key; a key
     /// whose last value is null is left out
@@ -143,7 +148,7 @@ struct RangeArgs {
     #[arg(
         long,
         value_name = "GROUP",
-        conflicts_with_all = ["group", "partitions", "from", "from_beginning", "until_end", "read_committed"]
+        conflicts_with_all = ["group", "partitions", "from", "from_beginning", "until_end", "until", "read_committed"]
     )]
     share: Option<String>,
 
@@ -217,14 +222,15 @@ impl Consume {
         let partitions = assignment::partitions(&admin, &topics, self.range.partitions.as_deref());
         let partitions = noting_delay(partitions).await?;
         let position = self.range.position();
+        let until = self.range.until.unwrap_or(Boundary::End);
+        position.check_before(until)?;
         if self.range.latest {
-            let ranges =
-                assignment::ranges(&admin, &config, &partitions, position, Boundary::End).await?;
+            let ranges = assignment::ranges(&admin, &config, &partitions, position, until).await?;
             assignment::note_open_transactions(&admin, &partitions).await?;
             return latest::print(consumer, &ranges, printer).await;
         }
 
-        if self.range.until_end && self.range.read_committed {
+        if self.range.has_end() && self.range.read_committed {
             assignment::note_open_transactions(&admin, &partitions).await?;
         }
 
@@ -234,7 +240,14 @@ impl Consume {
                 .await
                 .map(|()| None)?,
             None => Some(
-                noting_delay(assignment::starts(&admin, &config, &partitions, position)).await?,
+                noting_delay(assignment::starts(
+                    &admin,
+                    &config,
+                    &partitions,
+                    position,
+                    until,
+                ))
+                .await?,
             ),
         };
 
@@ -244,7 +257,7 @@ impl Consume {
             .as_ref()
             .and_then(|starts| starts.counted_ends.clone())
         {
-            Some(ends) => self.range.until_end.then(|| Progress::towards(ends)),
+            Some(ends) => self.range.has_end().then(|| Progress::towards(ends)),
             None => {
                 self.range
                     .progress(&admin, &partitions, config.isolation_level)
@@ -317,7 +330,7 @@ impl RangeArgs {
     }
 
     fn has_end(&self) -> bool {
-        self.until_end || self.latest
+        self.until_end || self.until.is_some() || self.latest
     }
 
     /// Returns the line that says what the command waits for while no record comes.
@@ -341,7 +354,7 @@ impl RangeArgs {
     fn settings(&self, now_ms: i64) -> Result<Vec<(&'static str, String)>, Failure> {
         let mut settings = vec![
             ("allow.auto.create.topics", "false".to_owned()),
-            ("enable.partition.eof", self.until_end.to_string()),
+            ("enable.partition.eof", self.has_end().to_string()),
         ];
         if self.read_committed || self.latest {
             settings.push(("isolation.level", "read_committed".to_owned()));
@@ -365,13 +378,25 @@ impl RangeArgs {
         partitions: &[TopicPartition],
         isolation_level: IsolationLevel,
     ) -> Result<Option<Progress>, Failure> {
-        if self.until_end {
-            Ok(Some(Progress::towards(
-                assignment::ends(admin, partitions, isolation_level).await?,
-            )))
-        } else {
-            Ok(None)
-        }
+        let ends = match self.until {
+            Some(until) => {
+                let ranges = klamm_reader::ranges(
+                    admin,
+                    partitions,
+                    isolation_level,
+                    Boundary::Beginning,
+                    until,
+                )
+                .await?;
+                ranges
+                    .into_iter()
+                    .map(|(partition, range)| (partition, range.end))
+                    .collect()
+            }
+            None if self.until_end => assignment::ends(admin, partitions, isolation_level).await?,
+            None => return Ok(None),
+        };
+        Ok(Some(Progress::towards(ends)))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use klamm_reader::Boundary;
 
+use crate::terminal::failure::Failure;
 use crate::terminal::quantities::time_unless_number;
 
 /// Where to begin in every partition.
@@ -37,6 +38,21 @@ impl Position {
     pub(crate) fn parse_boundary(text: &str) -> Result<Boundary, String> {
         let boundary = Self::parse(text).ok().and_then(Self::boundary);
         boundary.ok_or_else(|| "give an offset, or a time as 2h or 2026-03-31T18:00:00Z".to_owned())
+    }
+
+    /// Fails if this start is after the end that `--until` gives.
+    pub(crate) fn check_before(self, until: Boundary) -> Result<(), Failure> {
+        match (self, until) {
+            (Self::Time(first), Boundary::Time(last))
+            | (Self::Offset(first), Boundary::Offset(last))
+                if first > last =>
+            {
+                Err(Failure::usage(
+                    "--from must be earlier than --until; swap them",
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// `None` for a number of records.

@@ -17,7 +17,7 @@ use crate::terminal::progress_line::ProgressLine;
 /// How a record is written.
 pub(crate) enum Style {
     Text(Format),
-    /// The same, with a change event as its operation and its columns.
+    /// The same, with a change event as its operation and its columns, and a binary integer key as its number.
     Summary(Format),
     /// JSON lines whose keys and values are strings.
     Json,
@@ -226,8 +226,11 @@ impl Printer {
             (Style::Summary(format), Some(decoded)) => {
                 let change = change::line(&decoded.value);
                 let value = change.as_deref().map(str::as_bytes).or(record.value);
+                let number = decoded.key.integer().map(|number| number.to_string());
+                let key = number.as_deref().map(str::as_bytes).or(record.key);
                 format.write(
                     &Consumed {
+                        key,
                         value,
                         ..record.clone()
                     },

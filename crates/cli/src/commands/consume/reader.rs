@@ -207,6 +207,13 @@ impl Reader {
                     .map_err(failure)?;
             }
         }
+
+        // After `--until` the partition may have many more records, which other partitions would wait behind.
+        if end.is_some_and(|end| printed_to >= end) && printed_to < records.next_offset() {
+            self.consumer
+                .pause(std::slice::from_ref(partition))
+                .map_err(failure)?;
+        }
         Ok(())
     }
 }

@@ -8,11 +8,18 @@ use tokio::time::Instant;
 
 use crate::commands::consume::printer::Printer;
 use crate::commands::consume::reader::{failure, idle};
+use crate::commands::consume::record::{Consumed, damaged};
 use crate::runtime::DELAY_NOTED;
 use crate::signals::asked_to_stop;
 use crate::terminal::failure::{Context, Failure};
-use crate::terminal::output::stdout_closed;
+use crate::terminal::output::{stdout_closed, stdout_taken};
 use crate::terminal::progress_line::ProgressLine;
+
+/// The longest wait of a failed member for its group.
+const LEAVING_PATIENCE: Duration = Duration::from_secs(5);
+/// How long the records of one fetch wait for the reader of a pipe, in all. Their locks must not expire, and a parent
+/// process may read only after this one has exited.
+const READER_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Prints records, and accepts them once they are written out. Then it leaves the group.
 pub(super) async fn read(
@@ -20,12 +27,20 @@ pub(super) async fn read(
     mut printer: Printer,
     timeout: Option<Duration>,
 ) -> Result<(), Failure> {
-    read_until_done(&mut consumer, &mut printer, timeout).await?;
-    printer.finish()?;
-    consumer
-        .close()
-        .await
-        .context(|| "not all records could be acknowledged".to_owned())
+    let outcome = read_until_done(&mut consumer, &mut printer, timeout).await;
+    if let Err(failure) = outcome.and_then(|()| printer.finish()) {
+        // The member would otherwise stay in its group until its session expires.
+        let closed = consumer.close_within(LEAVING_PATIENCE).await;
+        return match (failure, closed) {
+            (Failure::OutputClosed, Err(error)) => Err(error).context(not_acknowledged),
+            (failure, _) => Err(failure),
+        };
+    }
+    consumer.close().await.context(not_acknowledged)
+}
+
+fn not_acknowledged() -> String {
+    "not all records could be acknowledged".to_owned()
 }
 
 async fn read_until_done(
@@ -76,21 +91,31 @@ async fn say_when_quiet(printer: &mut Printer, waiting: &mut ProgressLine) {
     std::future::pending().await
 }
 
-/// Prints records, and releases to the group those that are no longer wanted.
+/// Prints records one by one, and accepts each once the output's reader has taken it. All others are released.
 async fn print(
     consumer: &mut ShareConsumer,
     printer: &mut Printer,
     records: &ShareRecords,
 ) -> Result<(), Failure> {
+    // The client accepts a record by default, which must not happen to those after a failure.
+    for record in records.batches().iter().flatten().flatten() {
+        consumer.acknowledge(record.offset, Acknowledgement::Release);
+    }
+
+    let deadline = Instant::now() + READER_PATIENCE;
     for batch in records.batches() {
-        let printed_to = printer.print(batch, None).await?;
-        for record in batch
-            .iter()
-            .flatten()
-            .filter(|record| record.offset >= printed_to)
-        {
-            consumer.acknowledge(record.offset, Acknowledgement::Release);
+        for record in batch {
+            if !printer.wants_more() {
+                return Ok(());
+            }
+            let record = record.map_err(|error| damaged(batch, &error))?;
+            printer.print_one(&Consumed::new(batch, &record)).await?;
+            printer.flush()?;
+
+            // A pipe takes thousands of records that `head -1` will never read.
+            stdout_taken(deadline).await?;
+            consumer.acknowledge(record.offset, Acknowledgement::Accept);
         }
     }
-    printer.flush()
+    Ok(())
 }

@@ -42,6 +42,13 @@ pub(super) fn failure(error: Error, new_servers: &str) -> Failure {
             "these groups have members; stop them first, or add --ignore-members:{}",
             listed(groups)
         ),
+        Error::RepeatedRecords(_) => format!(
+            "{error}; stop the producers and let these groups finish all their records, or add --allow-duplicates"
+        ),
+        Error::TopicsLeftBehind(_) => format!(
+            "{error}; a migration does not copy such topics. Add --allow-data-loss to switch without them, and copy \
+             those that you need with `klamm topic copy`"
+        ),
         Error::GaveUp(reason) => return gave_up(failure(*reason, new_servers)),
         Error::Unsettled(problems) => format!(
             "the new cluster takes the writes, but leave the clients stopped until this is put right and the \

@@ -30,6 +30,14 @@ pub(super) struct Finish {
     #[arg(long)]
     ignore_members: bool,
 
+    /// Continue although share groups would receive finished records again
+    #[arg(long)]
+    allow_duplicates: bool,
+
+    /// Continue although topics whose names begin with __ stay behind in the old cluster
+    #[arg(long)]
+    allow_data_loss: bool,
+
     /// How long each step is tried, such as the wait for open transactions
     #[arg(long, value_name = "DURATION", default_value = "90s", value_parser = duration_or_seconds)]
     timeout: Duration,
@@ -67,6 +75,8 @@ impl Finish {
         let both = clusters.both(/* throttle */ None)?;
         let options = SwitchOptions {
             ignores_members: self.ignore_members,
+            allows_duplicates: self.allow_duplicates,
+            allows_data_loss: self.allow_data_loss,
             timeout: self.timeout,
             last: self.compare.last,
         };

@@ -7,10 +7,11 @@ use klamm_client::{
     ConfigResource, Delivered, Delivery, DeliveryError, ErrorCode, Producer, ProducerRecord,
     SendError,
 };
+use klamm_reader::Placement;
 use klamm_records::Header;
 
 use crate::commands::produce::chunk::{Chunk, InputPosition, InputRecord};
-use crate::commands::produce::placement::Placement;
+use crate::commands::produce::placement::warn_of_other_partitioner;
 use crate::commands::produce::source::Chunks;
 use crate::runtime::DELAY_NOTED;
 use crate::terminal::advice::explain_code;
@@ -36,6 +37,8 @@ pub(crate) struct Deliverer<'a> {
     /// Whether a warning is due once the input puts a key into another partition than producers do.
     is_placement_watched: bool,
     placement: Option<Placement>,
+    /// Whether the topic's partitioner is still to be compared with the default one, before the first key is placed.
+    is_partitioner_unchecked: bool,
 }
 
 /// Why not all records are written.
@@ -73,12 +76,18 @@ impl<'a> Deliverer<'a> {
             progress,
             is_placement_watched: false,
             placement: None,
+            is_partitioner_unchecked: false,
         }
     }
 
     /// Turns on the warning for partition numbers that would split a key.
     pub(crate) fn watch_placement(&mut self) {
         self.is_placement_watched = true;
+    }
+
+    /// Turns on the warning for a topic whose keys another partitioner has placed.
+    pub(crate) fn check_partitioner(&mut self) {
+        self.is_partitioner_unchecked = true;
     }
 
     /// Sends all records, and waits until they are written. The first failure ends the sending, but
@@ -174,6 +183,11 @@ impl<'a> Deliverer<'a> {
             let position = record.position;
             if self.is_placement_watched {
                 self.check_placement(&record).await?;
+            }
+            if self.is_partitioner_unchecked && record.key.is_some() && record.partition.is_none() {
+                self.is_partitioner_unchecked = false;
+                self.progress.clear();
+                warn_of_other_partitioner(&self.producer.admin(), self.topic).await;
             }
             self.has_keyless |= record.key.is_none();
             let headers: Vec<Header<'_>> = record.headers.iter().map(header).collect();

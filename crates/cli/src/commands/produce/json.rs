@@ -4,6 +4,9 @@
 //! Every field may be left out; left out and `null` are the same. Text is itself, any other JSON is stored
 //! byte for byte as it is written, and bytes that are no text come as Base64 in `key_base64`, `value_base64`.
 //! The fields that name a record's origin (topic, offset, …) are ignored; other unknown fields are refused.
+//!
+//! The lines of `kcat -J` are accepted too. They have `payload` and `ts`, and their headers are a flat list of names and
+//! values.
 
 use std::collections::BTreeMap;
 
@@ -54,10 +57,65 @@ pub(crate) enum JsonError {
 }
 
 pub(crate) fn parse(line: &[u8]) -> Result<NewRecord, JsonError> {
-    let text =
-        str::from_utf8(line).map_err(|error| JsonError::Encoding(error.valid_up_to() + 1))?;
+    match str::from_utf8(line) {
+        Ok(text) => parse_text(text),
+        Err(error) => parse_binary_kcat(line).ok_or(JsonError::Encoding(error.valid_up_to() + 1)),
+    }
+}
+
+/// kcat writes the bytes of binary data into its strings as they are, and escapes only control characters. Each byte
+/// is therefore read as one character, and turned back afterwards. `None` if the line is not kcat's.
+fn parse_binary_kcat(line: &[u8]) -> Option<NewRecord> {
+    let text: String = line.iter().map(|byte| char::from(*byte)).collect();
+    if !is_of_kcat(&serde_json::from_str(&text).ok()?) {
+        return None;
+    }
+
+    let bytes = |text: &[u8]| -> Option<Vec<u8>> {
+        let characters = str::from_utf8(text).ok()?.chars();
+        characters
+            .map(|character| u8::try_from(character).ok())
+            .collect()
+    };
+    let mut record = parse_text(&text).ok()?;
+    for (name, _) in &mut record.headers {
+        *name = String::from_utf8(bytes(name.as_bytes())?).ok()?;
+    }
+    let values = record.headers.iter_mut().map(|(_, value)| value);
+    for data in values.chain([&mut record.key, &mut record.value]).flatten() {
+        *data = bytes(data)?;
+    }
+    Some(record)
+}
+
+/// Connect's envelope has a `payload` too, and is no record.
+fn is_of_kcat(fields: &Fields<'_>) -> bool {
+    fields.contains_key("payload")
+        && ["tstype", "ts", "broker", "offset"]
+            .iter()
+            .any(|name| fields.contains_key(*name))
+}
+
+/// Gives kcat's fields their names in this format.
+fn rename_kcat_fields(fields: &mut Fields<'_>) {
+    for (theirs, ours) in [("payload", "value"), ("ts", "timestamp")] {
+        if !fields.contains_key(ours)
+            && let Some(value) = fields.remove(theirs)
+        {
+            fields.insert(ours.to_owned(), value);
+        }
+    }
+    fields.remove("tstype");
+    fields.remove("broker");
+}
+
+fn parse_text(text: &str) -> Result<NewRecord, JsonError> {
+    let line = text.as_bytes();
     let object: &RawValue = serde_json::from_str(text).map_err(|error| syntax(line, &error))?;
     let mut fields = fields_of(object).ok_or_else(|| not_an_object(object))?;
+    if is_of_kcat(&fields) {
+        rename_kcat_fields(&mut fields);
+    }
 
     let record = NewRecord {
         key: take_bytes(&mut fields, "key", "key_base64")?,
@@ -129,7 +187,8 @@ fn take_bytes(
     }
 }
 
-/// Takes the headers: a list of `{"name": …, "value": …}`, or an object if no name repeats.
+/// Takes the headers: a list of `{"name": …, "value": …}`, kcat's list of names and values in turn, or an object if
+/// no name repeats.
 fn take_headers(fields: &mut Fields<'_>) -> Result<Vec<Header>, JsonError> {
     let Some(headers) = take(fields, "headers") else {
         return Ok(Vec::new());
@@ -139,6 +198,12 @@ fn take_headers(fields: &mut Fields<'_>) -> Result<Vec<Header>, JsonError> {
     }
     let list: Result<Vec<&RawValue>, _> = serde_json::from_str(headers.get());
     let list = list.map_err(|_| wrong("headers", "a list or an object", headers))?;
+    if list.len().is_multiple_of(2) && list.iter().step_by(2).all(|name| text_of(name).is_some()) {
+        let pairs = list.chunks_exact(2);
+        return pairs
+            .map(|pair| header_of_pair((text_of(pair[0]).unwrap_or_default(), pair[1])))
+            .collect();
+    }
     list.into_iter().map(header_of_object).collect()
 }
 
@@ -267,6 +332,50 @@ mod tests {
                 ("b".to_owned(), None)
             ]
         );
+    }
+
+    #[test]
+    fn the_lines_of_kcat_keep_their_bytes() {
+        let start =
+            br#"{"topic":"t","partition":2,"offset":0,"tstype":"create","ts":5,"broker":1,"#;
+        let parse_end = |end: &[u8]| parse(&[start, end].concat()).unwrap();
+        let expected = |key, value, headers| NewRecord {
+            partition: Some(2),
+            timestamp_ms: Some(5),
+            headers,
+            ..record(key, value)
+        };
+
+        assert_eq!(
+            parse_end(r#""headers":["a","1","a",null],"key":"ü","payload":null}"#.as_bytes()),
+            expected(
+                Some("ü".as_bytes()),
+                None,
+                vec![("a".into(), Some(b"1".into())), ("a".into(), None)]
+            )
+        );
+        assert_eq!(
+            parse_end(b"\"headers\":[\"\xc3\xbc\",\"\xfe\"],\"key\":\"\xc3\xbc\",\"payload\":\"\xff\\u0000\\\"\"}"),
+            expected(Some("ü".as_bytes()), Some(b"\xff\0\""), vec![("ü".into(), Some(vec![0xfe]))])
+        );
+        assert_eq!(
+            parse(br#"{"payload":1,"schema":{}}"#),
+            Err(JsonError::UnknownField("payload".into()))
+        );
+    }
+
+    #[test]
+    fn any_damage_to_a_line_of_kcat_is_a_record_or_an_error() {
+        let line = b"{\"ts\":5,\"headers\":[\"a\",\"\xfe\",\"b\",null],\"key\":\"\\u00ff\",\"payload\":\"\xff\"}";
+        assert!(parse(line).is_ok());
+        for at in 0..line.len() {
+            assert!(parse(&line[..at]).is_err());
+            for byte in 0..=u8::MAX {
+                let mut damaged = line.to_vec();
+                damaged[at] = byte;
+                drop(parse(&damaged));
+            }
+        }
     }
 
     #[test]

@@ -21,6 +21,7 @@ use klamm_operations::time;
 
 use crate::commands::produce::deliver::Deliverer;
 use crate::commands::produce::input::Delimiter;
+use crate::commands::produce::placement::PartitionerChoice;
 use crate::commands::produce::record::{Defaults, Header};
 use crate::commands::produce::source::Format;
 use crate::commands::produce::text::TextFormat;
@@ -40,6 +41,7 @@ Examples:
   printf 'trace=1,lang=en|alice:hello\\n' |
       klamm produce greetings --headers-separator '|' --key-separator :
   echo | klamm produce users --key 42 --null-marker ''  # a tombstone
+  echo | klamm produce users --key 42 --null-marker '' --partitioner auto
   echo '{\"id\": 1}' | klamm produce orders --schema order.avsc
   echo remind | klamm produce mails --delay 10m
   klamm produce pictures --whole-files a.png b.png
@@ -49,7 +51,7 @@ To copy a topic, use klamm topic copy. It leaves aborted records out, keeps each
 key in one partition, and carries the schemas.
 
 With --json every line is an object; all fields are optional, and bytes that
-are no text come as value_base64:
+are no text come as value_base64. The output of kcat -J works too.
   {\"key\": \"k\", \"value\": \"v\", \"headers\": {\"h\": \"1\"}, \"partition\": 0}";
 
 /// Write each line of standard input or of files to a topic
@@ -129,6 +131,10 @@ struct RecordArgs {
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
 
+    /// How a key chooses its partition [default: murmur2]
+    #[arg(long, value_name = "NAME", value_parser = placement::choice_parser(), conflicts_with_all = ["partition", "due"])]
+    partitioner: Option<PartitionerChoice>,
+
     /// This create time, where the input gives none: a datetime, milliseconds since 1970, or an age
     #[arg(long, value_name = "TIME", value_parser = |text: &str| time::parse_time(text, time::now_ms()))]
     timestamp: Option<i64>,
@@ -178,6 +184,16 @@ impl Produce {
             self.delivery.create,
         ))
         .await?;
+        let producer = match self.record.partitioner {
+            None => producer,
+            Some(PartitionerChoice::Given(partitioner)) => {
+                producer.with_partitioner(partitioner.function())
+            }
+            Some(PartitionerChoice::Detected) => {
+                let partitioner = noting_delay(placement::detect(&admin, &route.topic)).await?;
+                producer.with_partitioner(partitioner.function())
+            }
+        };
         let encoding = self.schema.encoding(&route.target).await?;
         self.schema.warn_of_unused_schemas(&route.target).await;
 
@@ -201,6 +217,9 @@ impl Produce {
         // JSON lines may name their partitions, so the user is warned if that would split a key.
         if self.input.json && self.record.partition.is_none() {
             deliverer.watch_placement();
+        }
+        if exists && self.record.partitioner.is_none() {
+            deliverer.check_partitioner();
         }
         if is_typed && io::stderr().is_terminal() {
             note(&format!(

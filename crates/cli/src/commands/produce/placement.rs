@@ -1,55 +1,87 @@
-//! Tells whether records lie in the partitions that producers would choose for their keys.
+//! `--partitioner`: how keys are assigned to partitions.
 
-use klamm_client::{crc32_partition_for_key, partition_for_key};
+use std::time::Duration;
 
-/// The way from a key to its partition.
-#[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]
-pub(crate) enum Partitioner {
-    /// As Java's client, franz-go and Klamm place keys
-    Murmur2,
-    /// As librdkafka and the clients that are built on it place keys
-    Crc32,
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use klamm_client::Admin;
+use klamm_reader::{Partitioner, Placement};
+
+use crate::terminal::failure::{Failure, note};
+
+/// A warning is not worth a longer wait before the first record.
+const WARNING_PATIENCE: Duration = Duration::from_secs(2);
+
+/// A value of `--partitioner`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum PartitionerChoice {
+    Given(Partitioner),
+    Detected,
 }
 
-/// The partitioners that explain all records so far, Kafka's own first.
-pub(crate) struct Placement {
-    possible: Vec<Partitioner>,
-    partition_count: i32,
+fn partitioner_values() -> Vec<PossibleValue> {
+    vec![
+        PossibleValue::new("murmur2")
+            .alias("murmur2_random")
+            .help("As Java's client, franz-go and Klamm place keys"),
+        PossibleValue::new("crc32")
+            .aliases(["consistent", "consistent_random"])
+            .help("As librdkafka and the clients that are built on it place keys"),
+    ]
 }
 
-impl Partitioner {
-    pub(crate) fn partition(self, key: &[u8], partition_count: i32) -> i32 {
-        match self {
-            Self::Murmur2 => partition_for_key(key, partition_count),
-            Self::Crc32 => crc32_partition_for_key(key, partition_count),
-        }
+fn partitioner_named(name: &str) -> Partitioner {
+    if name.starts_with("murmur2") {
+        Partitioner::Murmur2
+    } else {
+        Partitioner::Crc32
     }
 }
 
-impl Placement {
-    pub(crate) fn new(partition_count: i32) -> Self {
-        Self {
-            possible: vec![Partitioner::Murmur2, Partitioner::Crc32],
-            partition_count,
-        }
-    }
+/// Parses a partitioner. librdkafka's names work too.
+pub(crate) fn partitioner_parser() -> impl TypedValueParser<Value = Partitioner> {
+    PossibleValuesParser::new(partitioner_values()).map(|name| partitioner_named(&name))
+}
 
-    pub(crate) fn observe(&mut self, key: &[u8], partition: i32) {
-        // librdkafka gives an empty key any partition.
-        if !key.is_empty() {
-            let count = self.partition_count;
-            self.possible
-                .retain(|partitioner| partitioner.partition(key, count) == partition);
-        }
-    }
+/// Parses a partitioner, or `auto`.
+pub(super) fn choice_parser() -> impl TypedValueParser<Value = PartitionerChoice> {
+    let mut values = partitioner_values();
+    values.push(
+        PossibleValue::new("auto").help("As the topic's newest keys are placed; requires READ"),
+    );
+    PossibleValuesParser::new(values).map(|name| match name.as_str() {
+        "auto" => PartitionerChoice::Detected,
+        name => PartitionerChoice::Given(partitioner_named(name)),
+    })
+}
 
-    /// Whether this partitioner explains the records, and the other does not.
-    pub(crate) fn proves(&self, partitioner: Partitioner) -> bool {
-        self.possible == [partitioner]
-    }
+/// Returns the partitioner of the topic's producers, or Java's if the topic has no keys yet.
+pub(super) async fn detect(admin: &Admin, topic: &str) -> Result<Partitioner, Failure> {
+    let Some(placement) = sample(admin, topic).await? else {
+        return Ok(Partitioner::Murmur2);
+    };
+    placement.partitioner().ok_or_else(|| {
+        Failure::new(format!(
+            "no single partitioner explains the newest keys of {topic}, as after partitions were added; \
+             specify --partitioner murmur2 or crc32"
+        ))
+    })
+}
 
-    /// `None` if some key is not where either partitioner would have put all of them.
-    pub(crate) fn partitioner(&self) -> Option<Partitioner> {
-        self.possible.first().copied()
+/// Warns if Java's partitioner, which is the default, would miss the topic's keys.
+pub(super) async fn warn_of_other_partitioner(admin: &Admin, topic: &str) {
+    let sampled = tokio::time::timeout(WARNING_PATIENCE, sample(admin, topic)).await;
+    if matches!(sampled, Ok(Ok(Some(placement))) if placement.proves(Partitioner::Crc32)) {
+        note(&format!(
+            "warning: the keys of {topic} are placed as librdkafka does it, so these records may go to other \
+             partitions than the earlier ones with their keys, and tombstones may delete nothing; add --partitioner crc32"
+        ));
+    }
+}
+
+/// `None` if the topic cannot be described, which the first write reports.
+async fn sample(admin: &Admin, topic: &str) -> Result<Option<Placement>, Failure> {
+    match admin.describe_topics([topic]).await?.pop() {
+        Some((_, Ok(topic))) => Ok(Some(Placement::sample(admin, &topic).await?)),
+        _ => Ok(None),
     }
 }

@@ -1,4 +1,4 @@
-//! `klamm profile create`, `alter` and `delete`.
+//! `klamm profile create`, `use`, `alter` and `delete`.
 //!
 //! A profile is a stored file with one cluster's addresses and logins. A draft has its settings until they are stored.
 
@@ -9,7 +9,7 @@ use clap::Args;
 use super::show::Summary;
 use crate::commands::user::read_password;
 use crate::connection::service::Service;
-use crate::connection::{Draft, Profile, READ_ONLY, with_ports};
+use crate::connection::{Draft, Profile, READ_ONLY, choice, with_ports};
 use crate::terminal::arguments::key_value;
 use crate::terminal::failure::{Context, Failure, note};
 use crate::terminal::output::Output;
@@ -32,6 +32,25 @@ pub(crate) struct Create {
 
     #[command(flatten)]
     settings: Settings,
+}
+
+/// Make a profile the default for all later commands
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Examples:
+  klamm profile use staging
+  klamm profile use --none
+
+--profile, KLAMM_PROFILE, KLAMM_BOOTSTRAP and the address of another cluster
+take precedence.")]
+pub(crate) struct Use {
+    /// The profile
+    #[arg(value_name = "PROFILE", required_unless_present = "none")]
+    name: Option<String>,
+
+    /// Use no profile by default
+    #[arg(long, conflicts_with = "name")]
+    none: bool,
 }
 
 /// Change some settings of a profile; an empty value removes one
@@ -116,6 +135,24 @@ impl Create {
     }
 }
 
+impl Use {
+    pub(super) fn run(&self, output: &mut Output) -> Result<(), Failure> {
+        let Some(name) = &self.name else {
+            Profile::set_default(None)?;
+            return output.line("no profile is used by default");
+        };
+
+        let profile = Profile::named(name)?;
+        Profile::set_default(Some(name))?;
+        if choice::profile_name(None)?.as_ref() != Some(name) {
+            note(
+                "warning: KLAMM_PROFILE or KLAMM_BOOTSTRAP is set, and takes precedence in this shell",
+            );
+        }
+        output.line(format!("using profile {name} ({})", profile.brokers()))
+    }
+}
+
 impl Alter {
     pub(super) fn run(&self, output: &mut Output) -> Result<(), Failure> {
         let stored = Draft::of_stored(&self.name)?;
@@ -141,6 +178,10 @@ impl Delete {
         let path = Profile::existing_path(name)?;
         self.caution
             .confirm(|| format!("Profile {name} is deleted with its stored login."))?;
+        if Profile::default_name()?.as_ref() == Some(name) {
+            Profile::set_default(None)?;
+            note("it was the default profile, so commands now use none");
+        }
         std::fs::remove_file(&path).context(|| format!("cannot delete {}", path.display()))?;
         output.line(format!("deleted profile {name}"))
     }

@@ -13,6 +13,7 @@ Examples:
   klamm profile create staging --from client.properties
   klamm topic list --profile staging
   KLAMM_PROFILE=staging klamm schema list
+  klamm profile use staging
 
 Profiles are files in ~/.config/klamm/profiles that only you can read.
 XDG_CONFIG_HOME replaces ~/.config, and KLAMM_CONFIG_DIR ~/.config/klamm.";
@@ -23,7 +24,9 @@ XDG_CONFIG_HOME replaces ~/.config, and KLAMM_CONFIG_DIR ~/.config/klamm.";
 pub(crate) enum ProfileCommand {
     Create(change::Create),
     List(show::List),
+    #[command(visible_alias = "show")]
     Describe(show::Describe),
+    Use(change::Use),
     Alter(change::Alter),
     Delete(change::Delete),
 }
@@ -35,6 +38,7 @@ impl ProfileCommand {
             Self::Create(command) => command.run(&mut output),
             Self::List(command) => command.run(&mut output),
             Self::Describe(command) => command.run(&mut output),
+            Self::Use(command) => command.run(&mut output),
             Self::Alter(command) => command.run(&mut output),
             Self::Delete(command) => command.run(&mut output),
         };

@@ -9,7 +9,7 @@ use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 use crate::terminal::table::Table;
 
-/// List the profiles; a star marks that of KLAMM_PROFILE
+/// List the profiles; a star marks the one in use
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm profile list")]
 pub(crate) struct List {
@@ -22,9 +22,9 @@ pub(crate) struct List {
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  klamm profile describe staging")]
 pub(crate) struct Describe {
-    /// The profile
+    /// The profile [default: the one in use]
     #[arg(value_name = "PROFILE")]
-    name: String,
+    name: Option<String>,
 
     /// Print JSON
     #[arg(long)]
@@ -81,7 +81,14 @@ impl List {
 
 impl Describe {
     pub(super) fn run(&self, output: &mut Output) -> Result<(), Failure> {
-        let summary = Summary::of(&Profile::named(&self.name)?)?;
+        let name = match &self.name {
+            Some(name) => Some(name.clone()),
+            None => choice::profile_name(None)?,
+        };
+        let name = name.ok_or_else(|| {
+            Failure::usage("no profile is in use; specify one, or run klamm profile use NAME")
+        })?;
+        let summary = Summary::of(&Profile::named(&name)?)?;
         if self.json {
             return output.json(&summary.as_json());
         }
@@ -150,7 +157,7 @@ impl Summary {
     }
 
     fn is_chosen(&self) -> bool {
-        choice::profile_name(None).is_some_and(|name| name == self.name)
+        choice::profile_name(None).is_ok_and(|name| name.as_ref() == Some(&self.name))
     }
 
     fn access(&self) -> &'static str {

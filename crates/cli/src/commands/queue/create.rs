@@ -41,6 +41,10 @@ pub(crate) struct Create {
     #[arg(long, value_name = "NAME=VALUE", value_parser = key_value)]
     config: Vec<(String, String)>,
 
+    /// Accept a compacted topic, which deletes unfinished jobs that share a key
+    #[arg(long)]
+    allow_data_loss: bool,
+
     #[command(flatten)]
     connection: Connection,
 }
@@ -67,6 +71,7 @@ impl Create {
         new.partitions = self.partitions;
         new.replication_factor = self.replication_factor;
         new.has_inbox = self.inbox;
+        new.allows_compaction = self.allow_data_loss;
         for (setting, value) in &self.config {
             let value = without_unit(NewQueue::scope_of(setting), setting, value);
             new.settings.insert(setting.clone(), value);

@@ -3,6 +3,8 @@
 mod create;
 mod delete;
 mod describe;
+mod list;
+mod peek;
 mod retry;
 
 use clap::Subcommand;
@@ -22,7 +24,9 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub(crate) enum QueueCommand {
     Create(create::Create),
+    List(list::List),
     Describe(describe::Describe),
+    Peek(peek::Peek),
     Retry(retry::Retry),
     Grow(create::Grow),
     Delete(delete::Delete),
@@ -33,6 +37,8 @@ impl QueueCommand {
         match self {
             Self::Create(command) => noting_delay(command.run()).await,
             Self::Describe(command) => noting_delay(command.run()).await,
+            Self::List(command) => noting_delay(command.run()).await,
+            Self::Peek(command) => noting_delay(command.run()).await,
             Self::Retry(command) => command.run().await,
             Self::Grow(command) => noting_delay(command.run()).await,
             Self::Delete(command) => noting_delay(command.run()).await,

@@ -2,11 +2,11 @@
 
 use clap::Args;
 use klamm_client::Producer;
-use klamm_operations::queues::{self, Queue, Returned};
+use klamm_operations::queues::{self, Queue, Redrive};
 
 use crate::connection::Connection;
 use crate::terminal::count::counted;
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, note};
 use crate::terminal::output::Output;
 
 /// A job may have fitted its topic only compressed, and every client reads gzip. The topic's own limit decides.
@@ -21,10 +21,12 @@ Examples:
   # the database is back, so no job needs to wait any longer
   klamm queue retry mails
   # the workers are fixed
+  klamm queue retry mails --dead --dry-run
   klamm queue retry mails --dead
 
 A job that waited keeps its count of deliveries. A dead letter becomes a new job
-with its key, value and headers, and is then deleted.";
+with its key, value and headers, and is then deleted. One that the console has
+sent back already is only deleted.";
 
 /// Deliver the jobs that wait for a retry now, or send the dead letters back
 #[derive(Args, Debug)]
@@ -36,6 +38,14 @@ pub(crate) struct Retry {
     /// Send the dead letters back instead
     #[arg(long)]
     dead: bool,
+
+    /// Delete the dead letters that lack their job, instead of stopping
+    #[arg(long, requires = "dead")]
+    discard_incomplete: bool,
+
+    /// Only check and count the dead letters
+    #[arg(long, requires = "dead")]
+    dry_run: bool,
 
     #[command(flatten)]
     connection: Connection,
@@ -60,18 +70,30 @@ impl Retry {
         let settings = PRODUCER_DEFAULTS.map(|(name, value)| (name, value.to_owned()));
         let producer = Producer::new(self.connection.producer_config(&settings)?)
             .map_err(|error| Failure::new(error.to_string()))?;
-        let Returned {
-            jobs,
-            empty_letters,
-            ..
-        } = queues::return_dead_letters(&producer, queue).await?;
+        let mut redrive = Redrive::default();
+        redrive.discards_incomplete = self.discard_incomplete;
+        redrive.is_dry_run = self.dry_run;
+        let returned = redrive.run(&producer, queue).await?;
+        if returned.is_unchecked {
+            note(&format!(
+                "warning: without READ on {}, letters that were sent back before cannot be recognised, and run again",
+                queue.name()
+            ));
+        }
 
-        let mut line = format!("sent {} back", counted(jobs, "job"));
-        if empty_letters > 0 {
-            line += &format!(
-                ", and deleted {} without a job",
-                counted(empty_letters, "letter")
-            );
+        let [send, delete] = if self.dry_run {
+            ["would send", "would delete"]
+        } else {
+            ["sent", "deleted"]
+        };
+        let mut line = format!("{send} {} back", counted(returned.jobs, "job"));
+        for (count, kind) in [
+            (returned.sent_before, "sent back before"),
+            (returned.empty_letters, "without a job"),
+        ] {
+            if count > 0 {
+                line += &format!(", and {delete} {} {kind}", counted(count, "letter"));
+            }
         }
         Ok(line)
     }

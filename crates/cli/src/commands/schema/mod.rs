@@ -10,7 +10,6 @@ mod show;
 use clap::Subcommand;
 
 pub(crate) use self::file::read_file;
-pub(crate) use self::registry::{INCOMPATIBLE, NO_SUBJECT};
 use crate::terminal::failure::Failure;
 use crate::terminal::output::Output;
 

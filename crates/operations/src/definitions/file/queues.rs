@@ -61,6 +61,13 @@ fn queue(name: &str, node: &Node) -> Result<NewQueue> {
             _ => queue.settings = settings_of_scopes(&NewQueue::scope_of, value)?,
         }
     }
+
+    if queue.asks_for_compaction() {
+        return Err(node.error(format!(
+            "queue {name} cannot be compacted, because compaction deletes unfinished jobs that share a key; remove \
+             cleanup.policy, or create the queue with `klamm queue create --allow-data-loss`"
+        )));
+    }
     Ok(queue)
 }
 
@@ -92,6 +99,12 @@ mod tests {
         let workers = &file.definitions.groups.unwrap()["mails"];
         assert_eq!(workers["share.delivery.count.limit"], "3");
         assert_eq!(workers["errors.deadletterqueue.topic.name"], "dlq.mails");
+    }
+
+    #[test]
+    fn a_compacted_queue_is_rejected() {
+        let error = parse("queues: {mails: {settings: {cleanup.policy: compact}}}\n").unwrap_err();
+        assert!(error.to_string().contains("cannot be compacted"), "{error}");
     }
 
     #[test]

@@ -7,11 +7,10 @@ use std::hash::{BuildHasher, RandomState};
 
 use klamm_client::Record;
 
-use crate::terminal::count::counted;
-use crate::terminal::failure::note;
+use crate::Risk;
 
 #[derive(Default)]
-pub(super) struct CopiedKeys {
+pub(crate) struct CopiedKeys {
     hasher: RandomState,
     /// For each key's hash, whether the source has a newer value that the filter has left out.
     is_outdated: HashMap<u64, bool>,
@@ -19,7 +18,7 @@ pub(super) struct CopiedKeys {
 
 impl CopiedKeys {
     /// Whether a record is copied: if it passes the filter, or deletes a key that was copied.
-    pub(super) fn admits(&mut self, record: &Record<'_>, passes: bool) -> bool {
+    pub(crate) fn admits(&mut self, record: &Record<'_>, passes: bool) -> bool {
         let Some(key) = record.key else {
             return passes;
         };
@@ -34,13 +33,8 @@ impl CopiedKeys {
         passes
     }
 
-    pub(super) fn note_outdated(&self) {
+    pub(crate) fn risk(&self) -> Option<Risk> {
         let outdated = self.is_outdated.values().filter(|is_old| **is_old).count();
-        if outdated > 0 {
-            note(&format!(
-                "warning: the copy has an old value for {}, whose latest value does not pass the filter",
-                counted(outdated as u64, "key")
-            ));
-        }
+        (outdated > 0).then_some(Risk::StaleValues(outdated as u64))
     }
 }

@@ -1,7 +1,10 @@
 //! The headers with which Connect, Kafka Streams, share groups and Spring say where a dead letter comes from.
 
 use klamm_client::{Header, Record};
-use klamm_reader::binary_integer;
+use klamm_filter::binary_integer;
+
+/// The start of the headers that a broker adds for a share group.
+const OF_SHARE_GROUPS: &str = "__dlq.errors.";
 
 /// One program's headers.
 struct Convention {
@@ -25,8 +28,8 @@ static CONVENTIONS: [Convention; 6] = [
         returns_to_first: false,
     },
     Convention {
-        origin: "__dlq.errors.",
-        added: &["__dlq.errors."],
+        origin: OF_SHARE_GROUPS,
+        added: &[OF_SHARE_GROUPS],
         returns_to_first: false,
     },
     // Spring's `DeadLetterPublishingRecoverer`.
@@ -86,14 +89,17 @@ const HARMLESS_ENDS: [&str; 20] = [
 const SPRING_SUFFIXES: [&str; 3] = ["-retry", "-dlt", ".DLT"];
 
 /// The place from which a dead letter came.
-pub(crate) struct Origin<'r> {
-    pub(crate) topic: &'r str,
-    pub(crate) partition: Option<i32>,
-    pub(crate) offset: Option<i64>,
+pub struct Origin<'r> {
+    /// The topic of the original record.
+    pub topic: &'r str,
+    /// Its partition.
+    pub partition: Option<i32>,
+    /// Its offset.
+    pub offset: Option<i64>,
 }
 
 /// Returns the latest origin. A letter that has failed twice names two.
-pub(crate) fn origin<'r>(record: &Record<'r>) -> Option<Origin<'r>> {
+pub fn origin<'r>(record: &Record<'r>) -> Option<Origin<'r>> {
     let convention = record
         .headers
         .filter_map(|header| naming_topic(&header))
@@ -118,7 +124,7 @@ pub(crate) fn origin<'r>(record: &Record<'r>) -> Option<Origin<'r>> {
 }
 
 /// Returns every topic that a record names as an origin.
-pub(crate) fn origins<'r>(record: &Record<'r>) -> impl Iterator<Item = &'r str> + use<'r> {
+pub fn origins<'r>(record: &Record<'r>) -> impl Iterator<Item = &'r str> + use<'r> {
     let named = record
         .headers
         .filter(|header| naming_topic(header).is_some());
@@ -126,7 +132,7 @@ pub(crate) fn origins<'r>(record: &Record<'r>) -> impl Iterator<Item = &'r str> 
 }
 
 /// Returns the topic whose retries or dead letters Spring writes to a topic with this name.
-pub(crate) fn origin_by_name(topic: &str) -> Option<&str> {
+pub fn origin_by_name(topic: &str) -> Option<&str> {
     let unnumbered = topic
         .rsplit_once('-')
         .filter(|(_, end)| end.parse::<u64>().is_ok());
@@ -137,12 +143,29 @@ pub(crate) fn origin_by_name(topic: &str) -> Option<&str> {
 }
 
 /// Returns whether a header was added when the record became a dead letter.
-pub(crate) fn is_context(header: &Header<'_>) -> bool {
+pub fn is_context(header: &Header<'_>) -> bool {
     added_starts().any(|start| header.key.starts_with(start.as_bytes()))
 }
 
+/// Returns the headers that a dead-letter record's original had.
+pub(super) fn original_headers<'r>(record: &Record<'r>) -> Vec<Header<'r>> {
+    let latest = record
+        .headers
+        .filter_map(|header| naming_topic(&header))
+        .last();
+    let mut headers: Vec<_> = record.headers.collect();
+
+    // A broker adds only its own headers, so any that resemble another program's belong to the job.
+    if latest.is_some_and(|convention| convention.origin == OF_SHARE_GROUPS) {
+        headers.retain(|header| !header.key.starts_with(OF_SHARE_GROUPS.as_bytes()));
+    } else {
+        headers.retain(|header| !is_context(header));
+    }
+    headers
+}
+
 /// Returns whether a header tells where a record failed, and nothing of its content.
-pub(crate) fn is_place(name: &str) -> bool {
+pub fn is_place(name: &str) -> bool {
     let starts = CONVENTIONS
         .iter()
         .map(|convention| convention.origin)

@@ -6,20 +6,24 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use klamm_registry::{Client, Deserializer, Error, Payload, Registered, Schema, SchemaId};
+use klamm_operations::definitions::registry::{self, COMPATIBILITY, MODE};
+use klamm_operations::definitions::{Settings, is_same_schema};
+use klamm_serdes::{
+    Client, Deserializer, Error as RegistryError, Payload, Registered, Schema, SchemaId,
+};
 use serde_json::{Value, json};
 
-use super::Side;
-use super::sample::Sample;
-use crate::commands::schema::{INCOMPATIBLE, NO_SUBJECT};
-use crate::terminal::failure::{Context, Failure, note};
+use crate::error::Context;
+use crate::limits::UNKNOWN_IDS_MAX;
+use crate::{Error, Side};
 
+/// Confluent's codes for an unknown subject, and for a schema that breaks its subject's compatibility level.
+const NO_SUBJECT: u32 = 40401;
+const INCOMPATIBLE: [u32; 2] = [409, 40901];
 /// A `part` is an index into this array, and into all other pairs for keys and values.
 const PARTS: [&str; 2] = ["key", "value"];
-/// The ids that the source's registry lacks and that are remembered.
-const UNKNOWN_IDS_MAX: usize = 100_000;
 
-pub(super) enum Schemas {
+pub(crate) enum Schemas {
     /// Records are copied byte for byte.
     Ignored,
     /// The clusters differ, and this one has no registry. A record that names a schema ends the copy.
@@ -27,7 +31,7 @@ pub(super) enum Schemas {
     Carried(Box<Carrier>),
 }
 
-pub(super) struct Carrier {
+pub(crate) struct Carrier {
     from: Client,
     to: Client,
     source_topic: String,
@@ -54,7 +58,7 @@ pub(super) struct Carrier {
 }
 
 /// Returns the id that a key or value seems to name. Eight bytes are rather a number.
-pub(super) fn likely_id(payload: Payload<'_>) -> Option<SchemaId> {
+pub(crate) fn likely_id(payload: Payload<'_>) -> Option<SchemaId> {
     let id = SchemaId::take(&mut payload.header.unwrap_or(payload.bytes))?;
     let is_likely = matches!(id, SchemaId::Id(_)) && is_possible(id) && payload.bytes.len() != 8;
     (payload.header.is_some() || is_likely).then_some(id)
@@ -66,22 +70,24 @@ fn is_possible(id: SchemaId) -> bool {
 }
 
 impl Schemas {
-    /// Reads the source's subjects, and changes nothing.
-    pub(super) async fn plan(
+    /// Reads the source's subjects, and changes nothing. `sampled_ids` are a schema of the newest keys and one of their
+    /// values.
+    pub(crate) async fn plan(
         source: &Side,
         destination: &Side,
-        sample: &Sample,
-    ) -> Result<Self, Failure> {
-        let sampled = sample.schemas[0].or(sample.schemas[1]);
+        sampled_ids: [Option<SchemaId>; 2],
+        notify: fn(&str),
+    ) -> Result<Self, Error> {
+        let sampled = sampled_ids[0].or(sampled_ids[1]);
         // This is the outcome if a side has no registry. Within one cluster (`is_beside`), the ids stay valid as they
         // are.
         let without = |side: &Side, named: Option<SchemaId>| {
-            let cluster = side.connection.cluster_name();
+            let cluster = side.cluster_name.clone();
             match (named, source.is_beside(destination)) {
                 (Some(id), false) => Err(lacks_registry(id, &cluster)),
                 (None, false) => Ok(Self::WithoutRegistry(cluster)),
                 (Some(id), true) => {
-                    note(&format!(
+                    notify(&format!(
                         "the records name schema {id}, and {cluster} has no known registry; they keep their ids, and {} gets no subject",
                         destination.topic
                     ));
@@ -99,15 +105,15 @@ impl Schemas {
             let subject = format!("{}-{}", source.topic, PARTS[part]);
             *versions = match versions_of(&from, &subject).await {
                 // No registry has to run at the default address.
-                Err(Error::Unreachable(_)) if !source.is_registry_named => {
+                Err(RegistryError::Unreachable(_)) if !source.is_registry_named => {
                     return without(source, sampled);
                 }
                 // A user without rights gets "forbidden" also for a subject that does not exist. That is accepted if
                 // the sample names no schema, since a later record's schema is found by its id.
-                Err(Error::Refused {
+                Err(RegistryError::Refused {
                     code: 403 | 40300..40400,
                     ..
-                }) if sample.schemas[part].is_none() => Vec::new(),
+                }) if sampled_ids[part].is_none() => Vec::new(),
                 found => found.context(|| cannot_carry(&subject))?,
             };
         }
@@ -121,7 +127,7 @@ impl Schemas {
 
         // The values name a schema outside of the topic's subject. If the source's registry does not show it, they
         // would all keep an id that means something else in the other cluster.
-        if let Some(id) = sample.schemas[1]
+        if let Some(id) = sampled_ids[1]
             && own_versions[1].is_empty()
             && !source.is_beside(destination)
         {
@@ -136,14 +142,14 @@ impl Schemas {
         if named.is_some() {
             let subject = format!("{}-value", destination.topic);
             if let Err(
-                error @ (Error::Unreachable(_)
-                | Error::Refused {
+                error @ (RegistryError::Unreachable(_)
+                | RegistryError::Refused {
                     code: 401 | 40100..40200,
                     ..
                 }),
             ) = to.versions(&subject).await
             {
-                return Err(error).context(|| destination.connection.cluster_name());
+                return Err(error).context(|| destination.cluster_name.clone());
             }
         }
 
@@ -154,7 +160,7 @@ impl Schemas {
             source_topic: source.topic.clone(),
             target_topic: destination.topic.clone(),
             own_versions,
-            has_schemas: sample.schemas.map(|schema| schema.is_some()),
+            has_schemas: sampled_ids.map(|schema| schema.is_some()),
             ids: HashMap::new(),
             unknown_ids: HashSet::new(),
             references: HashMap::new(),
@@ -166,7 +172,7 @@ impl Schemas {
     }
 
     /// Returns the target's subjects that have got schemas, or would get them.
-    pub(super) fn subjects(&self) -> Vec<String> {
+    pub(crate) fn subjects(&self) -> Vec<String> {
         let Self::Carried(carrier) = self else {
             return Vec::new();
         };
@@ -180,15 +186,16 @@ impl Schemas {
     }
 
     /// Gives each new subject of the target the source's versions in their order, so that both have
-    /// the same latest one. An existing subject gets only those that records need.
-    pub(super) async fn register_subjects(&mut self) -> Result<(), Failure> {
+    /// the same latest one. An existing subject gets only those that records need, unless an interrupted copy has
+    /// begun it. Subjects are filled before their topic is created, so that can only be if `is_topic_new`.
+    pub(crate) async fn register_subjects(&mut self, is_topic_new: bool) -> Result<(), Error> {
         let Self::Carried(carrier) = self else {
             return Ok(());
         };
         for (part, suffix) in PARTS.iter().enumerate() {
             let subject = format!("{}-{suffix}", carrier.source_topic);
             carrier
-                .register_subject(part)
+                .register_subject(part, is_topic_new)
                 .await
                 .context(|| cannot_carry(&subject))?;
         }
@@ -197,11 +204,11 @@ impl Schemas {
 
     /// Returns the new start of a key or value, or of the header that names its schema; `None` if
     /// it stays as it is. `part` is 0 for a key and 1 for a value.
-    pub(super) async fn new_prefix(
+    pub(crate) async fn new_prefix(
         &mut self,
         part: usize,
         payload: Payload<'_>,
-    ) -> Result<Option<Vec<u8>>, Failure> {
+    ) -> Result<Option<Vec<u8>>, Error> {
         match self {
             Self::Ignored => Ok(None),
             Self::WithoutRegistry(cluster) => {
@@ -220,38 +227,62 @@ impl Schemas {
         }
     }
 
-    pub(super) fn note_unknown_ids(&self) {
-        if let Self::Carried(carrier) = self
-            && carrier.unknown > 0
-        {
-            note(&format!(
-                "keys and values that seem to name a schema which the source's registry lacks, or which they do not \
-                 fit, were copied as they are: {}",
-                carrier.unknown
-            ));
+    /// Whether keys are known to have schemas, whose ids may differ in the target's registry.
+    pub(crate) fn has_key_schemas(&self) -> bool {
+        matches!(self, Self::Carried(carrier) if carrier.has_schemas[0] || !carrier.own_versions[0].is_empty())
+    }
+
+    /// Returns the number of keys and values that seemed to name a schema, and were copied as they are.
+    pub(crate) fn unknown_count(&self) -> u64 {
+        match self {
+            Self::Carried(carrier) => carrier.unknown,
+            _ => 0,
         }
     }
 }
 
 impl Carrier {
-    async fn register_subject(&mut self, part: usize) -> Result<(), Error> {
+    async fn register_subject(
+        &mut self,
+        part: usize,
+        is_topic_new: bool,
+    ) -> Result<(), RegistryError> {
         let versions = self.own_versions[part].clone();
         let Some(subject) = versions.first().map(|version| version.subject.clone()) else {
             return Ok(());
         };
         let target = self.renamed(&subject);
-        if if_found(self.to.versions(&target).await)?.is_some() {
-            return Ok(());
+        if let Some(numbers) = if_found(self.to.versions(&target).await)? {
+            let is_begun = is_topic_new
+                && numbers.len() < versions.len()
+                && begins_like(&versions_of(&self.to, &target).await?, &versions);
+            if !is_begun {
+                return Ok(());
+            }
+            self.new_subjects.insert(target.clone());
+        } else {
+            self.carry_settings(&subject, &target).await?;
         }
 
-        if let Ok(Some(level)) = own_level(&self.from, &subject).await {
-            self.to.set_compatibility(&target, &level).await?;
-        }
         for version in versions {
             self.register(&target, version, false).await?;
         }
         self.filled_subjects.insert(target);
         Ok(())
+    }
+
+    /// Gives a new subject the source's config. A mode is not carried, since it would reject the schemas.
+    async fn carry_settings(&self, subject: &str, target: &str) -> Result<(), RegistryError> {
+        let mut settings = match registry::settings(&self.from, subject).await {
+            // Reading records and their schemas does not require the permission to see settings.
+            Err(RegistryError::Refused {
+                code: 403 | 40300..40400,
+                ..
+            }) => return Ok(()),
+            settings => settings?,
+        };
+        settings.remove(MODE);
+        registry::replace_settings(&self.to, target, &Settings::new(), &settings).await
     }
 
     /// Returns the target's id, after registering a schema that is met for the first time. `None`
@@ -261,7 +292,7 @@ impl Carrier {
         part: usize,
         id: SchemaId,
         payload: Payload<'_>,
-    ) -> Result<Option<SchemaId>, Error> {
+    ) -> Result<Option<SchemaId>, RegistryError> {
         let is_named = |version: &Registered| {
             id == SchemaId::Id(version.id) || id == SchemaId::Guid(version.guid)
         };
@@ -300,7 +331,7 @@ impl Carrier {
         part: usize,
         id: SchemaId,
         payload: Payload<'_>,
-    ) -> Result<bool, Error> {
+    ) -> Result<bool, RegistryError> {
         if !is_possible(id) {
             return Ok(false);
         }
@@ -314,7 +345,7 @@ impl Carrier {
                     }
                     false
                 }
-                Err(Error::Value(..)) => false,
+                Err(RegistryError::Value(..)) => false,
                 Err(error) => return Err(error),
             };
 
@@ -325,7 +356,7 @@ impl Carrier {
     }
 
     /// Returns a version that has this schema, also a deleted one. It prefers the topic's subjects.
-    async fn find(&self, part: usize, id: SchemaId) -> Result<Registered, Error> {
+    async fn find(&self, part: usize, id: SchemaId) -> Result<Registered, RegistryError> {
         let number = match id {
             SchemaId::Id(number) => number.to_string(),
             SchemaId::Guid(guid) => {
@@ -347,8 +378,9 @@ impl Carrier {
         let best =
             named.max_by_key(|(subject, _)| (*subject == usual, self.renamed(subject) != *subject));
 
-        let (subject, version) =
-            best.ok_or_else(|| Error::Schema("no subject that you may see has it".to_owned()))?;
+        let (subject, version) = best.ok_or_else(|| {
+            RegistryError::Schema("no subject that you may see has it".to_owned())
+        })?;
         self.from.version(subject, version as i32).await
     }
 
@@ -360,7 +392,7 @@ impl Carrier {
         subject: &str,
         version: Registered,
         is_deleted: bool,
-    ) -> Result<Registered, Error> {
+    ) -> Result<Registered, RegistryError> {
         let mut schema = version.schema;
         for reference in &mut schema.references {
             let name = (reference.subject.clone(), reference.version);
@@ -380,7 +412,7 @@ impl Carrier {
         let known = self.to.look_up(subject, &schema).await;
         if matches!(
             known,
-            Err(Error::Refused {
+            Err(RegistryError::Refused {
                 code: NO_SUBJECT,
                 ..
             })
@@ -397,7 +429,7 @@ impl Carrier {
 
         self.subjects.insert(subject.to_owned());
         let registered = match self.to.register(subject, &schema).await {
-            Err(Error::Refused { code, .. })
+            Err(RegistryError::Refused { code, .. })
                 if INCOMPATIBLE.contains(&code) && self.new_subjects.contains(subject) =>
             {
                 self.register_unchecked(subject, &schema).await?
@@ -418,7 +450,7 @@ impl Carrier {
         &self,
         subject: &str,
         schema: &Schema,
-    ) -> Result<Option<Registered>, Error> {
+    ) -> Result<Option<Registered>, RegistryError> {
         let path = ["subjects", subject];
         let found = self
             .to
@@ -436,18 +468,14 @@ impl Carrier {
         &self,
         subject: &str,
         schema: &Schema,
-    ) -> Result<Registered, Error> {
-        let level = own_level(&self.to, subject).await?;
-        self.to.set_compatibility(subject, "NONE").await?;
-        let registered = self.to.register(subject, schema).await;
+    ) -> Result<Registered, RegistryError> {
+        let own = registry::settings(&self.to, subject).await?;
+        let mut lifted = own.clone();
+        lifted.insert(COMPATIBILITY.to_owned(), "NONE".to_owned());
 
-        if let Some(level) = level {
-            self.to.set_compatibility(subject, &level).await?;
-        } else {
-            self.to
-                .request("DELETE", &["config", subject], "", Value::Null)
-                .await?;
-        }
+        registry::replace_settings(&self.to, subject, &own, &lifted).await?;
+        let registered = self.to.register(subject, schema).await;
+        registry::replace_settings(&self.to, subject, &lifted, &own).await?;
         registered
     }
 
@@ -463,16 +491,18 @@ impl Carrier {
     }
 }
 
-/// Returns a subject's compatibility level; `None` if it follows the registry's.
-async fn own_level(registry: &Client, subject: &str) -> Result<Option<String>, Error> {
-    let config = registry
-        .request("GET", &["config", subject], "", Value::Null)
-        .await;
-    Ok(if_found(config)?
-        .and_then(|config| config["compatibilityLevel"].as_str().map(str::to_owned)))
+/// Whether the first of `all` versions have the schemas of `first`. References may have other version numbers.
+fn begins_like(first: &[Registered], all: &[Registered]) -> bool {
+    first.iter().zip(all).all(|(copy, original)| {
+        let original = Schema {
+            references: copy.schema.references.clone(),
+            ..original.schema.clone()
+        };
+        is_same_schema(&copy.schema, &original)
+    })
 }
 
-async fn versions_of(registry: &Client, subject: &str) -> Result<Vec<Registered>, Error> {
+async fn versions_of(registry: &Client, subject: &str) -> Result<Vec<Registered>, RegistryError> {
     let mut versions = Vec::new();
     for number in if_found(registry.versions(subject).await)?.unwrap_or_default() {
         versions.push(registry.version(subject, number).await?);
@@ -480,9 +510,9 @@ async fn versions_of(registry: &Client, subject: &str) -> Result<Vec<Registered>
     Ok(versions)
 }
 
-fn if_found<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
+fn if_found<T>(answer: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
     match answer {
-        Err(Error::Refused {
+        Err(RegistryError::Refused {
             code: 404 | 40400..40500,
             ..
         }) => Ok(None),
@@ -494,8 +524,8 @@ fn cannot_carry(what: &str) -> String {
     format!("cannot carry {what} over (--no-schemas copies the bytes as they are)")
 }
 
-fn lacks_registry(id: SchemaId, cluster: &str) -> Failure {
-    Failure::new(format!(
+fn lacks_registry(id: SchemaId, cluster: &str) -> Error {
+    Error::Failed(format!(
         "the records name schema {id}, which means something else in another cluster, and {cluster} has no known \
          registry; name it, or copy the bytes as they are with --no-schemas"
     ))
