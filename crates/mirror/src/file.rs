@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use klamm_client::unstable::Secrets;
 use klamm_connect::config::{Config, ConfigDef, Settings};
 use klamm_connect::{Context, Error, read_properties};
 use klamm_text::providers::Providers;
@@ -171,7 +172,11 @@ impl MirrorFile {
             }
         }
 
-        let settings = self.resolve(self.connector_settings(source, target, SOURCE_CONNECTOR))?;
+        let written = self.connector_settings(source, target, SOURCE_CONNECTOR);
+        let providers = self.providers();
+        let variables = written.iter().map(|(name, text)| (&**name, &**text));
+        let secrets = Secrets::of_variables(variables, move |text| providers.resolve(text));
+        let settings = self.resolve(written)?;
         let flow = Flow::new(&settings).context(format!("{source}->{target}"))?;
         // These calls only check the settings, so that a wrong one fails here.
         flow.bandwidth()?;
@@ -182,6 +187,7 @@ impl MirrorFile {
         let clusters = [source, target].map(str::to_owned);
         Ok(Flow {
             worker: self.resolve(worker)?,
+            secrets: Some(secrets),
             clusters,
             ..flow
         })
@@ -364,8 +370,12 @@ impl MirrorFile {
             .collect()
     }
 
+    fn providers(&self) -> Providers {
+        Providers::new(|name| self.settings().get(name).map(String::as_str))
+    }
+
     fn resolve(&self, mut settings: Settings) -> Result<Settings, Error> {
-        let providers = Providers::new(|name| self.settings().get(name).map(String::as_str));
+        let providers = self.providers();
         // Transforms have templates of their own in the same syntax.
         for (name, value) in settings
             .iter_mut()

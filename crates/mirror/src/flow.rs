@@ -3,8 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use klamm_client::unstable::Secrets;
 use klamm_client::{
-    Admin, AdminConfig, AutoOffsetReset, ConfigError, ConsumerConfig, ProducerConfig,
+    Admin, AdminConfig, AutoOffsetReset, ClientConfig, ConfigError, ConsumerConfig, ProducerConfig,
 };
 use klamm_connect::config::{Config, Settings};
 use klamm_connect::{Context, Error};
@@ -41,6 +42,9 @@ pub struct Flow {
     pub policy: ReplicationPolicy,
     /// The settings of the flow's worker; empty inside a connector.
     pub(crate) worker: Settings,
+    /// The TLS and SASL settings that come from config providers. `None` inside a connector, which gets their current
+    /// values when it restarts.
+    pub(crate) secrets: Option<Secrets>,
     /// The names that the file gives the source and the target. `source.cluster.alias` and
     /// `target.cluster.alias` may give them other aliases. Empty inside a connector.
     pub(crate) clusters: [String; 2],
@@ -69,6 +73,7 @@ impl Flow {
             topic_configs: filter(&config, "config.properties")?,
             policy: ReplicationPolicy::new(&config)?,
             worker: Settings::new(),
+            secrets: None,
             clusters: Default::default(),
             config,
         })
@@ -96,6 +101,7 @@ impl Flow {
         }
 
         self.configure(side, "admin", &mut |name, value| config.set(name, value))?;
+        self.add_secrets(side, "admin", &mut config.client);
         Ok(config)
     }
 
@@ -106,6 +112,7 @@ impl Flow {
             ..ConsumerConfig::default()
         };
         self.configure(side, "consumer", &mut |name, value| config.set(name, value))?;
+        self.add_secrets(side, "consumer", &mut config.client);
         Ok(ConsumerConfig {
             group_id: None,
             enable_auto_commit: false,
@@ -118,6 +125,7 @@ impl Flow {
     pub fn producer_config(&self, side: Side) -> Result<ProducerConfig, Error> {
         let mut config = ProducerConfig::default();
         self.configure(side, "producer", &mut |name, value| config.set(name, value))?;
+        self.add_secrets(side, "producer", &mut config.client);
         Ok(config)
     }
 
@@ -200,6 +208,19 @@ impl Flow {
         }
     }
 
+    /// Makes a client's credentials follow their rotation. The prefixes are those of [`Self::configure`].
+    fn add_secrets(&self, side: Side, kind: &str, client: &mut ClientConfig) {
+        let Some(secrets) = &self.secrets else { return };
+        let side = side_prefix(side);
+        for prefix in [
+            format!("{side}.cluster."),
+            format!("{kind}."),
+            format!("{side}.{kind}."),
+        ] {
+            client.security.follow(secrets, &prefix);
+        }
+    }
+
     /// Passes a client's settings to `set`. `source.consumer.x` overrides `consumer.x`, which
     /// overrides `source.cluster.x`.
     fn configure(
@@ -209,11 +230,7 @@ impl Flow {
         set: &mut dyn FnMut(&str, &str) -> Result<(), ConfigError>,
     ) -> Result<(), Error> {
         let alias = self.alias(side);
-        let prefix = if side == Side::Source {
-            "source"
-        } else {
-            "target"
-        };
+        let prefix = side_prefix(side);
 
         let mut settings = self.config.with_prefix(&format!("{prefix}.cluster."));
         settings.retain(|name, _| is_connection_setting(name));
@@ -247,6 +264,14 @@ impl Flow {
             }
         }
         Ok(())
+    }
+}
+
+fn side_prefix(side: Side) -> &'static str {
+    if side == Side::Source {
+        "source"
+    } else {
+        "target"
     }
 }
 

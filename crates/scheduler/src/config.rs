@@ -6,6 +6,7 @@ use std::time::Duration;
 use klamm_backlog::schedules::Inbox;
 use klamm_backlog::schedules::format::MESSAGE_BYTES_MAX;
 use klamm_backlog::time;
+use klamm_client::unstable::Secrets;
 use klamm_client::{ConfigError, Producer, ProducerConfig};
 use klamm_streams::{Environment, ProcessingGuarantee, StreamsConfig, TopologyError};
 
@@ -55,6 +56,9 @@ pub struct Config {
     pub inbox_retention: Duration,
     /// The settings of Streams and its clients under Kafka's names, with `bootstrap.servers`.
     pub settings: Vec<(String, String)>,
+    /// The sources of those settings that can be rotated.
+    #[doc(hidden)]
+    pub secrets: Vec<Secrets>,
     /// Replaces the network and the clock, and runs Streams on the caller's thread. A simulation sets it.
     pub environment: Option<Arc<dyn Environment>>,
     /// Shared with the clones, so that the one that serves `/ready` sees the one that runs.
@@ -72,6 +76,7 @@ impl Config {
             rate_max: None,
             inbox_retention: 2 * DAY,
             settings: vec![("bootstrap.servers".to_owned(), bootstrap_servers.to_owned())],
+            secrets: Vec::new(),
             environment: None,
             readiness: Readiness::default(),
         }
@@ -151,6 +156,9 @@ impl Config {
             }
             streams.set(name, value)?;
         }
+        for secrets in &self.secrets {
+            streams.follow(secrets.clone());
+        }
         Ok(streams)
     }
 
@@ -179,6 +187,9 @@ impl Config {
             config.set(name, value)?;
         }
         config.transactional_id = None;
+        for secrets in &self.secrets {
+            config.client.security.follow(secrets, "");
+        }
 
         match &self.environment {
             Some(environment) => environment.producer(config),

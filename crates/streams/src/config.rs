@@ -110,6 +110,8 @@ pub struct StreamsConfig {
     pub(crate) tags: BTreeMap<String, String>,
     /// Settings of the clients, by their names.
     pub(crate) client_settings: Vec<(String, String)>,
+    /// The sources of the client settings that can be rotated.
+    pub(crate) secrets: Vec<klamm_client::unstable::Secrets>,
     deserialization: Handler,
     processing: Handler,
     production: Handler,
@@ -282,6 +284,7 @@ impl StreamsConfig {
             topic_settings: BTreeMap::new(),
             tags: BTreeMap::new(),
             client_settings: Vec::new(),
+            secrets: Vec::new(),
             deserialization: Handler::Fail,
             processing: Handler::Fail,
             production: Handler::Fail,

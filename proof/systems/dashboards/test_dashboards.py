@@ -55,6 +55,14 @@ class Dashboards(Case):
     def empty_panels(self, dashboard):
         return [title for title, queries in panels(dashboard, VARIABLES) if not any(map(self.query, queries))]
 
+    def unserved(self, rules):
+        return [name for name, query in rules.items() if not self.query(METRIC.search(query)[0])]
+
+    def firing(self, rules):
+        """Ignores the jobs for Confluent's dashboards, which scrape the same nodes without a namespace."""
+        fires = {name: [series for series in self.query(query) if "namespace" in series["metric"]] for name, query in rules.items()}
+        return sorted(name for name, series in fires.items() if series)
+
     def start(self):
         brokers, voters, metrics = ([address() for _ in range(3)] for _ in range(3))
         self.environment["KLAMM_BOOTSTRAP"] = brokers[0]
@@ -115,13 +123,11 @@ class Dashboards(Case):
         strimzi = alerts(rules / "prometheus-kafka-rules.yaml") | alerts(rules / "prometheus-kafka-connect-rules.yaml")
         rules = CONFLUENT / "prometheus/prometheus-alerts"
         confluent = alerts(rules / "broker-alerts.yml") | alerts(rules / "connector-alerts.yml")
-        unserved = lambda found: [name for name, query in found.items() if not self.query(METRIC.search(query)[0])]  # noqa: E731
-        self.assertEqual(unserved(strimzi), [])
+        self.assertEqual(self.unserved(strimzi), [])
         # Kafka 4 has no control plane listener either.
-        self.assertEqual(unserved(confluent), ["Broker IO Activity < 0.4", "Broker IO Activity < 40%"])
+        self.assertEqual(self.unserved(confluent), ["Broker IO Activity < 0.4", "Broker IO Activity < 40%"])
 
-        firing = lambda: sorted(name for name, query in strimzi.items() if self.query(query))  # noqa: E731
-        becomes(firing, ["ConnectFailedTask"])
+        becomes(lambda: self.firing(strimzi), ["ConnectFailedTask"])
         until(lambda: self.query(confluent["Failed connector task"]))
         self.nodes[2].end()
-        becomes(firing, ["ConnectFailedTask", "UnderMinIsrPartitionCount", "UnderReplicatedPartitions"])
+        becomes(lambda: self.firing(strimzi), ["ConnectFailedTask", "UnderMinIsrPartitionCount", "UnderReplicatedPartitions"])

@@ -88,7 +88,7 @@ class Health(Case):
         use_all("before")
         self.set_passwords("second-secret")
         for user in ("node", "service"):
-            self.sh(f"klamm user create {user} --replace --force --mechanism {SCRAM} --password-file <(echo second-secret) {self.admin}")
+            self.sh(f"klamm user create {user} --replace --mechanism {SCRAM} --password-file <(echo second-secret) {self.admin}")
         # Every session with the old password has expired by now.
         self.sh("sleep 3")
         use_all("after")

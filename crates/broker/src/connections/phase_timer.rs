@@ -11,7 +11,6 @@ use crate::metrics::PhaseTimes;
 const SKIPPED_REQUESTS: u8 = 6;
 
 /// Follows one request at a time.
-#[derive(Default)]
 pub(super) struct PhaseTimer {
     requests_to_skip: u8,
     timed: Option<TimedRequest>,
@@ -43,6 +42,14 @@ const READY: usize = 3;
 const QUEUED: usize = 4;
 
 impl PhaseTimer {
+    /// Connections begin at different requests. Otherwise short ones would only ever have their handshake timed.
+    pub(super) fn new(connection_id: u64) -> Self {
+        Self {
+            requests_to_skip: (connection_id % u64::from(SKIPPED_REQUESTS + 1)) as u8,
+            timed: None,
+        }
+    }
+
     /// Call this before a request is handled.
     pub(super) fn begin(&mut self, received_at: Instant) {
         if self.requests_to_skip > 0 {
@@ -131,7 +138,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_request_behind_another_has_all_five_phases() {
         let pass = |ms| advance(Duration::from_millis(ms));
-        let mut timer = PhaseTimer::default();
+        let mut timer = PhaseTimer::new(0);
         let received_at = Instant::now();
         pass(1).await;
         timer.begin(received_at);
@@ -156,7 +163,7 @@ mod tests {
 
     #[test]
     fn every_seventh_request_is_timed_unless_it_has_no_response() {
-        let mut timer = PhaseTimer::default();
+        let mut timer = PhaseTimer::new(0);
         let mut is_timed = |request: &usize| {
             timer.begin(Instant::now());
             timer.handled((*request != 7).then_some(0));

@@ -70,3 +70,30 @@ fn an_authority_in_the_key_store_can_expire_before_the_certificate() {
     assert_eq!(expired.first_to_expire().subject, "CN=middle-expired-ca");
     assert!(expired.first_to_expire().expires_ms < expired.names().expires_ms);
 }
+
+#[test]
+fn an_issuer_that_is_only_in_the_trust_store_counts_and_a_stranger_does_not() {
+    const CHAIN: &str = "ssl.keystore.certificate.chain";
+    let expired = side("middle-expired.pem", "middle-expired.pem");
+    let first_to_expire = |name: &str| {
+        let mut settings = side(name, name);
+        let mut chain = settings
+            .get(CHAIN)
+            .unwrap()
+            .split_inclusive("END CERTIFICATE-----");
+        let own = chain.next().unwrap().to_owned();
+        settings.set(CHAIN, &own);
+        settings.set("ssl.truststore.certificates", expired.get(CHAIN).unwrap());
+        TlsAcceptor::new(&settings)
+            .unwrap()
+            .first_to_expire()
+            .subject
+            .clone()
+    };
+
+    assert_eq!(
+        first_to_expire("middle-expired.pem"),
+        "CN=middle-expired-ca"
+    );
+    assert_ne!(first_to_expire("ordinary.pem"), "CN=middle-expired-ca");
+}

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use klamm_client::unstable::Secrets;
 use klamm_client::{
     AutoOffsetReset, ClientConfig, ConfigError, ConsumerConfig, IsolationLevel, ProducerConfig,
 };
@@ -123,7 +124,20 @@ impl StreamsConfig {
             &["consumer.", &format!("{role}.consumer.")],
             |name, value| config.set(name, value),
         )?;
+        self.add_secrets(&mut config.client);
         Ok(config)
+    }
+
+    /// Makes the clients' settings that came from `secrets` follow their rotation.
+    #[doc(hidden)]
+    pub fn follow(&mut self, secrets: Secrets) {
+        self.secrets.push(secrets);
+    }
+
+    fn add_secrets(&self, client: &mut ClientConfig) {
+        for secrets in &self.secrets {
+            client.security.follow(secrets, "");
+        }
     }
 
     /// Returns a consumer's settings. It joins no group, and leaves offset resets to its thread.
@@ -166,6 +180,7 @@ impl StreamsConfig {
         config.delivery_timeout_ms = config.delivery_timeout_ms.max(patience_ms.into());
 
         self.apply(&["producer."], |name, value| config.set(name, value))?;
+        self.add_secrets(&mut config.client);
         config.client.client_id = format!("{thread}-producer");
         config.transactional_id = self.is_exactly_once().then(|| transactional_id.to_owned());
         Ok(config)
