@@ -23,6 +23,12 @@ operations/backup() {
   KLAMM=$optimised step python3 -m harness backup
 }
 
+# Each data tool carries 300 untidy clusters to a second one despite a crash, and so does the Iceberg sink with a topic.
+operations/round-trips() {
+  SEEDS=0..300 step some_tests cargo test --locked --package klamm --test main round_trip
+  SEEDS=0..300 step some_tests cargo test --locked --package klamm-iceberg --lib crash_tests
+}
+
 # The doctor, top, export, apply and the questions on real nodes, and the move from Apache Kafka 3.9 and 4.4.
 operations/doctor-and-migration() {
   debian curl openssl

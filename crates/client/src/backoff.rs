@@ -38,16 +38,11 @@ impl Backoff {
     /// Returns the pause that follows this many earlier ones, for a caller that counts its own failures.
     pub fn pause_after(&self, pauses: u32) -> Duration {
         let doubled = self.first.saturating_mul(2_u32.saturating_pow(pauses));
-        doubled.min(self.longest())
+        doubled.min(self.max_pause())
     }
 
     /// Returns the longest pause.
     pub fn max_pause(&self) -> Duration {
-        self.max
-    }
-
-    /// Returns the longest pause.
-    pub fn longest(&self) -> Duration {
         self.max.max(self.first)
     }
 

@@ -216,8 +216,10 @@ impl<'r> FetchSession<'r> {
         cursor.high_watermark = data.high_watermark;
         // A run is the whole batches at the front of `bytes`, if there are any.
         let run = Run::of(bytes)?;
-        // During a promotion removals are ignored, so the copy keeps the records that the source deletes.
-        let log_start_offset = if self.removals == Removals::Followed {
+        // During a promotion removals are ignored, so the copy keeps the records that the source deletes. An empty
+        // copy has none to keep, and must not get the deleted records that share a batch with the first live one.
+        let is_empty = cursor.log_start_offset == cursor.end_offset;
+        let log_start_offset = if self.removals == Removals::Followed || is_empty {
             data.log_start_offset
         } else {
             KEEP_LOG_START

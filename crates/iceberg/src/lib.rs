@@ -34,6 +34,8 @@ mod upkeep;
 mod waiter;
 
 #[cfg(test)]
+mod crash_tests;
+#[cfg(test)]
 mod tests;
 
 pub use self::catalog::server::{FOLDER_PROPERTY, serve_folder};

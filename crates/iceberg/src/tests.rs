@@ -20,7 +20,7 @@ use crate::table::writer::{Batch, Columns, Progress, Row, Span, Writer};
 use crate::upkeep::Upkeep;
 use crate::waiter::{Job, Waiter};
 
-fn create(folder: &std::path::Path, waiter: Waiter) -> Target {
+pub(crate) fn create(folder: &std::path::Path, waiter: Waiter) -> Target {
     let remote = klamm_remote::settings([]).unwrap();
     let properties = Properties::from([("warehouse".to_owned(), folder.display().to_string())]);
     let catalog = catalog::open(&properties, &remote, &waiter).unwrap();
@@ -105,7 +105,7 @@ fn commit_of(writer: &mut Writer, partition: i32, round: i64, records: &[Stamped
         .unwrap()
 }
 
-fn rows(target: &Target) -> Vec<(i64, i64)> {
+pub(crate) fn rows(target: &Target) -> Vec<(i64, i64)> {
     let (mut table, mut view, mut rows) = (
         target.open_unchecked().unwrap().unwrap(),
         View::default(),

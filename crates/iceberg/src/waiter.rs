@@ -14,6 +14,8 @@ use tokio::task::JoinHandle;
 pub(crate) struct Waiter {
     runtime: Handle,
     owner: watch::Receiver<()>,
+    #[cfg(test)]
+    pub(crate) fuse: crate::crash_tests::Fuse,
 }
 
 /// Dropping it cancels all waits.
@@ -28,6 +30,8 @@ impl Waiter {
             Self {
                 runtime: Handle::current(),
                 owner,
+                #[cfg(test)]
+                fuse: Default::default(),
             },
             Owner { _alive: alive },
         )
@@ -35,6 +39,8 @@ impl Waiter {
 
     /// Blocks the thread. Only a job may call it.
     pub(crate) fn wait<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        #[cfg(test)]
+        self.fuse.step()?;
         let mut owner = self.owner.clone();
         self.runtime.block_on(async {
             tokio::select! {

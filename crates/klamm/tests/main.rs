@@ -7,4 +7,5 @@ mod cli;
 mod dev_cluster;
 mod dump;
 mod profiles;
+mod round_trip;
 mod setup;

@@ -342,3 +342,47 @@ fn schemas_are_registered_compared_checked_and_deleted() {
             .ends_with("bill.proto\n+ Bill: string note = 2;\n")
     );
 }
+
+#[test]
+fn the_profile_in_use_yields_to_every_other_choice() {
+    let user = User::new();
+    user.out("klamm profile create shop -b 127.0.0.1:1 --read-only");
+    user.out("klamm profile create other -b 127.0.0.1:2");
+    user.is_refused("klamm profile show", 2, "no profile is in use");
+    user.is_refused("klamm profile use shopp", 2, "did you mean shop?");
+
+    user.out("klamm profile use shop");
+    assert!(user.out("klamm profile list").contains("shop*"));
+    assert!(user.out("klamm profile show").contains("127.0.0.1:1"));
+    assert!(
+        user.out("KLAMM_PROFILE=other klamm profile show")
+            .contains("127.0.0.1:2")
+    );
+    user.is_refused("klamm topic delete t", 1, "read-only");
+    user.is_refused(
+        "KLAMM_BOOTSTRAP=127.0.0.1:3 klamm profile show",
+        2,
+        "no profile is in use",
+    );
+
+    user.out("klamm profile use --none");
+    assert!(!user.out("klamm profile list").contains('*'));
+    user.out("klamm profile use other");
+    user.out("klamm profile delete other");
+    user.is_refused("klamm profile show", 2, "no profile is in use");
+}
+
+#[test]
+fn the_login_of_a_kcat_file_is_stored_as_kcat_reads_it() {
+    let user = User::new();
+    let file = "metadata.broker.list=one\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanisms=PLAIN\n\
+                sasl.username=jürgen\\t\nsasl.password=k9\\u12\n";
+    fs::write(user.path("app.conf"), file).unwrap();
+    user.out("klamm profile create app --from app.conf");
+
+    let shown: Value = serde_json::from_str(&user.out("klamm profile show app --json")).unwrap();
+    assert_eq!(
+        [&shown["user"], &shown["brokers"]],
+        ["jürgen\\t", "one:9092"]
+    );
+}

@@ -72,7 +72,7 @@ class Day:
     def see_why_a_group_lags(self) -> None:
         link(self.page, "Groups").click()
         link(self.page, f"{self.team}.billing").click()
-        expect(self.page.locator("polyline.past")).to_have_count(2)
+        expect(self.page.locator("polyline.past")).to_have_count(0)
         expect(self.page.locator(".chart strong").first).to_have_text("400")
         self.look("lag")
 

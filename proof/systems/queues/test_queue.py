@@ -172,6 +172,7 @@ class Queues(Case):
         self.assertEqual(self.sh("klamm queue retry mails --dead"), "sent 1 job back\n")
         self.has(ready=1, dead=0)
         again = read(self.broker, TARGET)[-1]
+        self.assertRegex(again.headers.pop("klamm.sent.from"), r"^dlq\.mails/0/0@\d+$")
         self.assertEqual((again.key, again.value, again.headers), ("key", "reject-1", {"trace": "7"}))
         self.assertEqual(self.sh("klamm queue retry mails"), "ended the wait of 1 job\n")
         self.has(ready=2, waiting=0)

@@ -227,9 +227,9 @@ impl Export {
             registry: registry.as_ref(),
         };
 
-        // `empty` has every part, and `read_like` reads only the parts that are left after the selection.
+        // `empty` has every part, and only the parts that are left after the selection are read.
         let mut definitions =
-            Definitions::read_like(cluster, &self.parts.select(Definitions::empty())).await?;
+            Definitions::read_completely(cluster, self.parts.select(Definitions::empty())).await?;
 
         // A registry's topic shows that the export lacks something. `unread` collects the notes on such omissions.
         let has_schemas = definitions

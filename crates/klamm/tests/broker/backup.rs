@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use klamm_harness::waiting::{equal, until};
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::registry::with_registry;
 use crate::binary::Broker;
 
 fn restore_points(broker: &Broker, location: &str) -> Vec<u64> {
@@ -152,4 +153,92 @@ fn a_backup_deletes_only_the_objects_that_can_no_longer_be_committed() {
         "--execute",
     ]);
     assert_eq!(broker.consume("restored"), ["0 first", "1 second"]);
+}
+
+#[test]
+fn a_topic_that_retention_would_empty_is_restored_only_on_request() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = Broker::start(&directory.path().join("data"));
+    let location = directory.path().join("backup").display().to_string();
+    let run = |line: &str| broker.klamm(&line.split(' ').collect::<Vec<_>>());
+    broker.out(&["topic", "create", "t", "--config", "retention.ms=-1"]);
+    broker.out_with_input(&["produce", "t", "--timestamp", "20d"], b"old");
+    assert_eq!(run(&format!("backup --to {location} --once")).code, 0);
+
+    let restore = format!("restore --from {location} --topic t=u --set retention.ms=86400000");
+    for stopped in [run(&restore), run(&format!("{restore} --execute"))] {
+        assert!(
+            stopped.code == 1 && stopped.err.contains("--allow-data-loss"),
+            "{stopped:?}"
+        );
+    }
+    assert_eq!(run("topic describe u").code, 1);
+    assert_eq!(
+        run(&format!("{restore} --execute --allow-data-loss")).code,
+        0
+    );
+}
+
+#[test]
+fn a_registry_that_is_in_use_keeps_its_settings_and_the_plan_names_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let [(old, old_url), (new, new_url)] =
+        ["old", "new"].map(|name| with_registry(&directory.path().join(name)));
+    let location = directory.path().join("backup").display().to_string();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    let ask = |url: &str, method, path: &[&str], body| {
+        let client = klamm_registry::Client::new(url).unwrap();
+        runtime
+            .block_on(client.request(method, path, "", body))
+            .unwrap()
+    };
+    let text = json!({"schema": "\"string\""});
+    ask(
+        &old_url,
+        "POST",
+        &["subjects", "shared", "versions"],
+        text.clone(),
+    );
+    ask(
+        &old_url,
+        "POST",
+        &["subjects", "orders-value", "versions"],
+        json!({"schema": "\"long\""}),
+    );
+    ask(
+        &old_url,
+        "PUT",
+        &["config"],
+        json!({"compatibility": "FULL"}),
+    );
+    ask(
+        &old_url,
+        "PUT",
+        &["config", "orders-value"],
+        json!({"compatibility": "NONE"}),
+    );
+    ask(&new_url, "POST", &["subjects", "local", "versions"], text);
+    assert_eq!(old.klamm(&["backup", "--to", &location, "--once"]).code, 0);
+
+    let restore = ["restore", "--from", &location, "--execute"];
+    let stopped = new.klamm(&restore);
+    assert!(
+        stopped.code == 1 && stopped.err.contains("--registry"),
+        "{stopped:?}"
+    );
+
+    let plan = new.out(&[&restore[..], &["--registry", &new_url]].concat());
+    assert!(
+        plan.contains("does not get the backup's compatibility=FULL"),
+        "{plan}"
+    );
+    let level =
+        |path: &[&str]| ask(&new_url, "GET", path, Value::Null)["compatibilityLevel"].clone();
+    assert_eq!(
+        [level(&["config"]), level(&["config", "orders-value"])],
+        ["BACKWARD", "NONE"]
+    );
 }

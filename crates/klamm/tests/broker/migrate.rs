@@ -41,7 +41,13 @@ fn a_migration_moves_records_offsets_and_writes_to_the_new_cluster() {
         "--execute",
     ]);
     migrate(&["compare"], 1);
-    let verdict: Value = serde_json::from_str(&migrate(&["finish", "--json"], 0)).unwrap();
+
+    // A topic that would stay behind stops the switchover before the old cluster is fenced.
+    old.out(&["topic", "create", "__hidden"]);
+    migrate(&["finish", "--dry-run"], 1);
+    migrate(&["finish"], 1);
+    let finish = ["finish", "--json", "--allow-data-loss"];
+    let verdict: Value = serde_json::from_str(&migrate(&finish, 0)).unwrap();
     assert_eq!(verdict["differences"], json!([]));
     assert_eq!(new.out(&["quota", "list"]), old.out(&["quota", "list"]));
 

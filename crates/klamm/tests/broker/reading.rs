@@ -290,7 +290,16 @@ fn a_filtered_copy_brings_no_deleted_key_back_and_a_look_changes_nothing() {
     let records = b"a:1\nb:2\nc:3\nd:9\na:-\nb:9\nd:-\n";
     broker.out_with_input(&words("produce t -K : -Z -"), records);
 
-    let copied = broker.klamm(&words("topic copy t u --filter @value<5"));
+    let stopped = broker.klamm(&words("topic copy t u --filter @value<5"));
+    assert!(
+        stopped.code == 1 && stopped.err.contains("--allow-stale-values"),
+        "{stopped:?}"
+    );
+    assert_eq!(broker.out(&words("topic list")), "t\n");
+
+    let copied = broker.klamm(&words(
+        "topic copy t u --filter @value<5 --allow-stale-values",
+    ));
     assert!(copied.err.contains("an old value for 1 key,"), "{copied:?}");
     assert_eq!(
         broker.out(&words("consume u -e -K :")),
@@ -362,4 +371,88 @@ fn a_copy_carries_a_history_that_breaks_the_compatibility_level() {
         subject.contains("new") && subject.contains("BACKWARD"),
         "{subject}"
     );
+}
+
+#[test]
+fn until_stops_before_an_offset_or_a_time() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    broker.out(&words("topic create t -p 2"));
+    let lines = (0..8).map(|number| {
+        let record = serde_json::json!({"value": number, "partition": number % 2, "timestamp": 1000 + number});
+        format!("{record}\n")
+    });
+    broker.out_with_input(
+        &words("produce t --json"),
+        String::from_iter(lines).as_bytes(),
+    );
+    let values = |options: &str| {
+        let printed = broker.out(&words(&format!("consume t {options}")));
+        String::from_iter(BTreeSet::from_iter(printed.lines()))
+    };
+
+    assert_eq!(values("--until 1"), "01");
+    assert_eq!(values("--until 0"), "");
+    assert_eq!(values("--until 99"), "01234567");
+    assert_eq!(values("--from @1002 --until @1005"), "234");
+    assert_eq!(values("--from -1 --until 3"), "45");
+    assert_eq!(values("--group g --until 2"), "0123");
+    assert_eq!(values("--group g --until 1"), "");
+    assert_eq!(values("--group g -e"), "4567");
+    assert_eq!(broker.klamm(&words("consume t --from 3 --until 1")).code, 2);
+}
+
+#[test]
+fn tombstones_reach_the_keys_of_librdkafka_or_the_user_is_told() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    broker.out(&words("topic create right wrong -p 6"));
+    let lines = |value: &str| String::from_iter((0..30).map(|key| format!("{key}:{value}\n")));
+    let produce = |options: &str, value| {
+        let line = format!("produce -K : -Z - {options}");
+        broker.klamm_with_input(&words(&line), lines(value).as_bytes())
+    };
+    for topic in ["right", "wrong"] {
+        assert_eq!(
+            produce(&format!("{topic} --partitioner crc32"), "data").err,
+            ""
+        );
+    }
+
+    assert_eq!(produce("right --partitioner auto", "-").err, "");
+    assert!(
+        placement(&broker, "right")
+            .values()
+            .all(|partitions| partitions.len() == 1)
+    );
+    assert_eq!(broker.out(&words("consume right --latest")), "");
+
+    let missed = produce("wrong", "-");
+    assert!(
+        missed.code == 0 && missed.err.contains("--partitioner crc32"),
+        "{missed:?}"
+    );
+    let latest = broker.klamm(&words("consume wrong --latest"));
+    assert!(
+        latest.err.contains("keys in several partitions"),
+        "{latest:?}"
+    );
+    assert_eq!(produce("wrong --partitioner auto", "-").code, 1);
+}
+
+#[test]
+fn a_filter_finds_the_integer_keys_of_java() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    let lines = r#"{"key_base64":"AAAAAAAAEmc=","value":"long"}
+{"key_base64":"AAASZw==","value":"int"}
+{"key_base64":"AAAAAAAAEmg=","value":"other"}"#;
+    broker.out_with_input(&words("produce t --create --json"), lines.as_bytes());
+
+    assert_eq!(
+        broker.out(&words("consume t -e --filter @key=4711")),
+        "long\nint\n"
+    );
+    broker.out(&words("topic copy t u --filter @key>4711"));
+    assert_eq!(broker.out(&words("consume u -e")), "other\n");
 }

@@ -23,6 +23,7 @@ mod rule_plan;
 mod schema_plan;
 #[cfg(test)]
 mod tests;
+pub(crate) mod unlisted;
 mod validate;
 
 use std::collections::{BTreeMap, BTreeSet};

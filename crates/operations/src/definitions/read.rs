@@ -12,6 +12,7 @@ use klamm_metadata::mirror_state::MIRROR_STATE;
 use klamm_protocol::messages::ListConfigResourcesRequest;
 
 use super::change::name_of;
+use super::unlisted::{SCHEMAS_TOPIC, configured_subjects};
 use super::{ALL_BROKERS, Cluster, Definitions, Quota, Settings, TopicDefinition, acls, registry};
 use crate::topic_rules::layouts;
 use crate::{Error, Operation};
@@ -50,7 +51,33 @@ impl Definitions {
     /// Asks the cluster for all parts.
     #[inline(never)]
     pub fn read(cluster: Cluster<'_>) -> Operation<'_, Self> {
-        Box::pin(async move { Self::read_like(cluster, &Self::empty()).await })
+        Self::read_completely(cluster, Self::empty())
+    }
+
+    /// Like [`Self::read_like`], but also looks for the subjects that a registry does not list. A plan does without
+    /// that, so it never prunes such a subject.
+    #[inline(never)]
+    pub fn read_completely(cluster: Cluster<'_>, mut like: Self) -> Operation<'_, Self> {
+        Box::pin(async move {
+            let mut unread = None;
+            if let Some(schemas) = like.schemas.as_mut().filter(|_| cluster.registry.is_some()) {
+                match configured_subjects(cluster.admin).await? {
+                    Some(names) => schemas
+                        .subjects
+                        .extend(names.into_iter().map(|name| (name, Default::default()))),
+                    None => {
+                        unread = Some(format!(
+                            "aliases and other subjects without versions are left out; finding them requires READ on \
+                         the topic {SCHEMAS_TOPIC}"
+                        ))
+                    }
+                }
+            }
+
+            let mut read = Self::read_like(cluster, &like).await?;
+            read.unread.extend(unread);
+            Ok(read)
+        })
     }
 
     /// Asks the cluster for the parts that `like` has, so that the others need no rights.

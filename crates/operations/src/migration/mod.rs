@@ -27,7 +27,7 @@ use crate::definitions::{Cluster, Definitions, Settings};
 use crate::{Error, Operation, shares};
 
 /// The topic in which a schema registry keeps its schemas.
-pub const SCHEMAS_TOPIC: &str = "_schemas";
+pub const SCHEMAS_TOPIC: &str = crate::definitions::unlisted::SCHEMAS_TOPIC;
 /// The alias of the old cluster in the state of its copies.
 pub const SOURCE_ALIAS: &str = "old";
 

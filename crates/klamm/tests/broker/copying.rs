@@ -1,0 +1,99 @@
+//! The risks at which `topic copy` stops, and the flags that accept them. `round_trip` tests what it carries.
+
+use crate::binary::Broker;
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// Checks that a copy and its dry run stop with this flag, and that the flag lets it run.
+#[track_caller]
+fn assert_needs(broker: &Broker, line: &str, flag: &str) {
+    let before = broker.out(&words("topic offsets ^.* --json"));
+    for line in [line, &format!("{line} --dry-run")] {
+        let run = broker.klamm(&words(line));
+        assert!(run.code == 1 && run.err.contains(flag), "{line}: {run:?}");
+    }
+    assert_eq!(broker.out(&words("topic offsets ^.* --json")), before);
+
+    let accepted = broker.klamm(&words(&format!("{line} {flag}")));
+    assert!(
+        accepted.code == 0 && accepted.err.contains("warning"),
+        "{accepted:?}"
+    );
+}
+
+#[test]
+fn a_target_that_would_lose_records_or_timestamps_stops_the_copy() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    broker.out(&words("topic create old -c retention.ms=-1"));
+    broker.out(&words("topic create table -c cleanup.policy=compact"));
+    broker.out_with_input(&words("produce old --timestamp 20d"), b"a\n");
+    broker.out_with_input(&words("produce table -k k"), b"a\n");
+    let rules = "topic-rules: {short: {topics: ruled.*, settings: {retention.ms: 1h..30d, cleanup.policy: [delete]}}}";
+    broker.out_with_input(&words("apply - --execute"), rules.as_bytes());
+    broker.out(&words("topic create weekly"));
+    broker.out(&words(
+        "topic create stamping -c message.timestamp.type=LogAppendTime",
+    ));
+
+    for copy in [
+        "old ruled-1",
+        "table ruled-2",
+        "old weekly",
+        "old brief --config retention.ms=1d",
+        "old stamping",
+    ] {
+        assert_needs(&broker, &format!("topic copy {copy}"), "--allow-data-loss");
+    }
+    broker.out(&words("topic copy old ruled-3 --config retention.ms=30d"));
+    assert_eq!(broker.consume("ruled-3"), ["0 a"]);
+}
+
+#[test]
+fn a_new_target_keeps_timestamps_although_its_cluster_replaces_them() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    broker.out(&words("topic create t -c retention.ms=-1"));
+    broker.out_with_input(&words("produce t --timestamp 5"), b"a\n");
+    broker.out(&words(
+        "config set --cluster log.message.timestamp.type=LogAppendTime",
+    ));
+
+    broker.out(&words("topic copy t u"));
+    assert_eq!(broker.out(&words("consume u -e -f %T")), "5");
+}
+
+#[test]
+fn split_keys_are_merged_by_timestamp_unless_that_leaves_their_order_open() {
+    let data = tempfile::tempdir().unwrap();
+    let broker = Broker::start(data.path());
+    broker.out(&words("topic create t -p 3 -c retention.ms=-1"));
+    // The partitions take turns in long runs. Once there are 100, each has more than its share of the merge's memory.
+    let padding = "x".repeat(2000);
+    let lines = (0..3000).map(|number| {
+        let partition = 2 - number / 500 % 3;
+        let record = serde_json::json!({
+            "key": number % 7, "value": format!("{number} {padding}"), "partition": partition, "timestamp": number,
+        });
+        format!("{record}\n")
+    });
+    broker.klamm_with_input(
+        &words("produce t --json"),
+        String::from_iter(lines).as_bytes(),
+    );
+    broker.out(&words("topic alter t --partitions 100"));
+
+    broker.out(&words("topic copy t merged --to-partitions 1"));
+    let timestamps = String::from_iter((0..3000).map(|number| format!("{number},")));
+    assert_eq!(broker.out(&words("consume merged -e -f %T,")), timestamps);
+
+    broker.out_with_input(&words("produce t -k 3 -p 50 --timestamp 3"), b"twin\n");
+    assert_needs(
+        &broker,
+        "topic copy t u --to-partitions 1",
+        "--allow-reordering",
+    );
+    assert_eq!(broker.klamm(&words("topic copy t same")).code, 0);
+}
