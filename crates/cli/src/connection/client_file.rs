@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use klamm_client::unstable::Secrets;
 use klamm_client::{AdminConfig, ClientConfig, ConsumerConfig, ProducerConfig};
 use klamm_text::properties::{self, Property as Line};
 use klamm_text::providers::Providers;
@@ -89,13 +90,23 @@ impl ClientFile {
         Ok(value.filter(|value| !value.is_empty()))
     }
 
-    /// Returns the wanted settings, with their variables resolved.
-    pub(super) fn select(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Properties, Failure> {
-        let providers = Providers::new(|name| {
+    fn providers(&self) -> Providers {
+        Providers::new(|name| {
             let line = self.lines.iter().rfind(|line| line.key == name);
             line.map(|line| line.value.as_str())
-        });
+        })
+    }
 
+    /// Returns the TLS and SASL settings that come from config providers.
+    pub(super) fn secrets(&self) -> Secrets {
+        let providers = self.providers();
+        let written = self.lines.iter().map(|line| (&*line.key, &*line.value));
+        Secrets::of_variables(written, move |text| providers.resolve(text))
+    }
+
+    /// Returns the wanted settings, with their variables resolved.
+    pub(super) fn select(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Properties, Failure> {
+        let providers = self.providers();
         let resolve = |line: &Line| {
             let resolved = providers
                 .resolve(&line.value)

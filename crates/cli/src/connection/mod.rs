@@ -17,6 +17,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{ArgMatches, Args};
+use klamm_client::unstable::Secrets;
 use klamm_client::{Admin, AdminConfig, ClientConfig, ConsumerConfig, ProducerConfig};
 
 pub(crate) use self::draft::{Draft, escaped};
@@ -200,7 +201,9 @@ impl Connection {
     /// Returns a client, and its settings for further ones that keep trying while all addresses refuse.
     pub(crate) fn admin_with_config(&self) -> Result<(Admin, AdminConfig), Failure> {
         let properties = self.properties(&AdminConfig::names(), &[])?;
-        Ok((self.admin_of(&properties)?, admin_config(&properties)?))
+        let mut config = admin_config(&properties)?;
+        self.add_secrets(&mut config.client);
+        Ok((self.admin_of(&properties)?, config))
     }
 
     /// Returns the settings of all kinds of client as they were given, for a server, which waits as long as Kafka's
@@ -357,9 +360,24 @@ impl Connection {
         }
     }
 
+    /// Returns the sources of the settings that can be rotated while a command runs.
+    pub(crate) fn secrets(&self) -> Vec<Secrets> {
+        let profile = self.profile().map(|profile| profile.file.secrets());
+        // A file that cannot be read has already failed the command.
+        let file = self.command_config().ok().flatten();
+        Vec::from_iter(profile.into_iter().chain(file.map(|file| file.secrets())))
+    }
+
+    fn add_secrets(&self, client: &mut ClientConfig) {
+        for secrets in self.secrets() {
+            client.security.follow(&secrets, "");
+        }
+    }
+
     /// Completes the settings of a new client, and has questions name its cluster.
     fn prepare(&self, client: &mut ClientConfig, properties: &Properties) {
         client.refusal_timeout_ms = self.refusal_timeout_ms(properties);
+        self.add_secrets(client);
         missing_login::watch(client);
 
         let is_address = |property: &&Property| property.name.starts_with("bootstrap.");

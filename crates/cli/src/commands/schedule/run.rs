@@ -131,6 +131,7 @@ impl Run {
         config.rate_max = self.max_rate.map(NonZeroU32::get);
         config.inbox_retention = self.inbox_retention;
         config.settings = self.connection.server_settings()?;
+        config.secrets = self.connection.secrets();
         Ok(config)
     }
 
