@@ -8,7 +8,8 @@
 //! - It may empty the table when the signature of the key changes, and ignores the deletes of other keys.
 //!
 //! In the last two cases the source reads the table again. So that a table without changes of rows follows its
-//! migrations too, the source also sends records that have only a definition.
+//! migrations too, the source also sends records that have only a definition. Such a record also says when the topic
+//! [is complete](is_complete), so that a sink can put a rebuilt table in service.
 
 use std::collections::HashMap;
 
@@ -17,17 +18,23 @@ use klamm_connect_api::data::{Schema, Struct, Type, Value};
 use klamm_connect_api::{Error, Record, SourceRecord};
 
 use crate::names::{lettered_topic_name, with_letters};
+use crate::native;
 
 /// The setting with the copy's name.
 pub const NAME: &str = "database.copy";
 /// The key of the rows of a table that has none.
 pub const ROW_NUMBER: &str = "_klamm_row";
 
+/// The start of the names of the tables that a sink keeps for itself in a SQL target.
+pub const OWN_TABLES: &str = "_klamm_copy";
+
 const ID: &str = "database.copy.id";
 const HOME: &str = "database.copy.home";
 const STARTS: &str = "database.copy.starts";
 /// The name of the schema of a record that has only a definition. This is a stored format.
 const DEFINITION: &str = "klamm.copy.Definition";
+/// The end of such a record's key if the topic is complete. This is a stored format.
+const COMPLETE: &str = ":complete";
 
 /// The key and the columns that a table had at one of its records.
 #[derive(Clone, Copy)]
@@ -68,8 +75,11 @@ impl<'r> Definition<'r> {
 
     /// Returns a record that has only this definition. Each definition has a key of its own, so that
     /// compaction does not hide that a column was gone for a while.
-    pub fn record(self, topic: &str) -> SourceRecord {
-        let id = format!("{:08x}{:08x}", signature(self.key), signature(self.row));
+    pub fn record(self, topic: &str, is_complete: bool) -> SourceRecord {
+        let mut id = format!("{:08x}{:08x}", signature(self.key), signature(self.row));
+        if is_complete {
+            id.push_str(COMPLETE);
+        }
         let key = Schema::structure()
             .named(format!("{DEFINITION}Key"))
             .field("definition", Schema::string());
@@ -87,6 +97,12 @@ impl<'r> Definition<'r> {
 /// Whether a record has a definition and no row.
 pub fn is_definition(record: &Record) -> bool {
     record.value.schema.as_ref().and_then(Schema::name) == Some(DEFINITION)
+}
+
+/// Whether a record says that the source has sent all rows that a new key, a rebuild or the first snapshot needs.
+pub fn is_complete(record: &Record) -> bool {
+    let id = || record.key.value.field("definition")?.as_str();
+    is_definition(record) && id().is_some_and(|id| id.ends_with(COMPLETE))
 }
 
 /// Whether two records have the same schemas, and so the same definition if both have one.
@@ -126,6 +142,8 @@ fn describe(schema: &Schema, text: &mut String) {
         text.push(',');
         text.extend(schema.parameters().get(parameter).map(String::as_str));
     }
+
+    text.extend(native::distinction(schema));
 
     text.push('(');
     for field in schema.fields() {
@@ -223,6 +241,13 @@ impl Destination {
             .map_or(0, |start| start.offset)
     }
 
+    /// Returns a text that changes when the topic's table has to be made again. This is a stored format.
+    pub fn run(&self, topic: &str) -> String {
+        let start = self.starts.get(topic);
+        let start = start.map(|start| format!(":{}:{}", start.topic_id, start.offset));
+        format!("{}{}", self.id, start.unwrap_or_default())
+    }
+
     /// Returns the mark of the table that this sink fills from a topic, with a key of this signature.
     /// This is a stored format.
     pub fn mark(&self, topic: &str, key: u32) -> String {
@@ -247,14 +272,7 @@ impl Destination {
     }
 
     fn mark_before_key(&self, topic: &str) -> String {
-        let start = self.starts.get(topic);
-        let start = start.map(|start| format!(":{}:{}", start.topic_id, start.offset));
-        format!(
-            "{}run {}{}, key ",
-            self.owner(topic),
-            self.id,
-            start.unwrap_or_default()
-        )
+        format!("{}run {}, key ", self.owner(topic), self.run(topic))
     }
 }
 

@@ -11,5 +11,6 @@ pub mod ids;
 pub mod logical;
 pub mod merges;
 pub mod names;
+pub mod native;
 pub mod plan;
 pub mod types;

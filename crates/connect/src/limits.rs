@@ -40,6 +40,13 @@ pub(crate) const SWEEP_BYTES_MAX: usize = 128 << 20;
 /// The deletes of a sweep that are in flight, or in one transaction.
 pub(crate) const SWEEP_BATCH_RECORDS: usize = 10_000;
 pub(crate) const SWEEP_BATCH_BYTES: usize = 8 << 20;
+/// The deleted rows that one round of a comparison keeps in memory.
+pub(crate) const COMPARISON_ROUND_ROWS: usize = 1_000_000;
+/// The slots of a comparison's first hash table, at 32 bytes of a temporary file each.
+pub(crate) const COMPARISON_SLOTS_MIN: u64 = 1 << 10;
+pub(crate) const COMPARISON_SLOTS_MAX: u64 = 1 << 23;
+/// Each change of a task's facts is a record of the status topic, so the time in them moves in steps.
+pub(crate) const FACTS_TIME_STEP_MS: i64 = 5000;
 /// The leader looks for orphaned statuses and an expired session key this often.
 pub(crate) const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
 /// The first pause before something is retried.

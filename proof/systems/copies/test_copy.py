@@ -112,7 +112,7 @@ class OfPostgres(CopyCase):
     def test_a_column_that_is_no_longer_excluded_gets_its_values(self):
         self.start(self.source, self.started(Postgres()), "--exclude-columns=public.a.v")
         self.copy.becomes_current()
-        self.start(self.source, self.target, "--replace")
+        self.start(self.source, self.target, "--replace", "--reveal")
         self.become_equal()
 
     def test_a_large_table_without_a_key_is_copied_through_a_kill(self):
@@ -152,7 +152,6 @@ class OfPostgres(CopyCase):
 
         self.source.sql("ALTER TABLE keyless REPLICA IDENTITY FULL; UPDATE prices SET n = 2; UPDATE floats SET f = 2")
         target.sql("DROP TABLE taken")
-        self.copy.run("resync", "public.floats", "--rebuild")
         self.become_equal()
         self.copy.becomes_current()
         becomes(self.waiting_tables, 0)

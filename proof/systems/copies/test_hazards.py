@@ -117,17 +117,19 @@ class Hazards(CopyCase):
         becomes(lambda: self.target.sql("SELECT * FROM users ORDER BY id"), "1\n2")
         self.copy.becomes_current()
 
-        def is_halted():
-            return f"would publish {home}.users.tax" in str(self.copy.status()["problems"])
+        def is_withheld():
+            return f"{home}.users.tax is not copied" in str(self.copy.status()["warnings"])
 
         source.sql("ALTER TABLE users RENAME COLUMN ssn TO tax; INSERT INTO users VALUES (3, 'hush')")
-        until(is_halted)
+        until(is_withheld)
         source.sql("DELETE FROM users WHERE id = 1")
         self.copy.run("resync", "--restart")
-        until(is_halted)
-
-        self.start(source, self.target, "--replace", f"--exclude-columns={home}.users.(ssn|tax)")
         becomes(lambda: self.target.sql("SELECT * FROM users ORDER BY id"), "2\n3")
+        self.copy.becomes_current()
+        until(is_withheld)
+
+        self.start(source, self.target, "--replace", f"--exclude-columns={home}.users.ssn,{home}.users.tax")
+        becomes(is_withheld, False)
         self.assertNotIn("hush", str(self.dev.events(f"copy-shop.{home}.users")))
 
     def test_a_restart_of_postgres_remembers_the_hidden_columns(self):

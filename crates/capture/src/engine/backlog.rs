@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use klamm_connect_api::data::{Map, Value};
+use klamm_connect_api::unstable::SweepOrder;
 use klamm_connect_api::{Error, SourceRecord};
 use serde::{Deserialize, Serialize};
 
@@ -35,16 +36,31 @@ pub(crate) struct Job {
     /// Whether a user or a copy requested it. Only such a snapshot deletes rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_requested: bool,
+    /// Only the jobs that resend are stored. A copy plans an interrupted comparison again.
+    #[serde(skip)]
+    pub(super) method: Method,
+}
+
+/// How a job's rows reach the topic.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(super) enum Method {
+    #[default]
+    Resend,
+    /// The worker writes only the rows that differ from the topic.
+    Compare,
+    /// A comparison of a table that is not in doubt.
+    Background,
 }
 
 impl Job {
     /// Returns a job that reads all rows, and deletes the lost ones.
-    pub(super) fn whole(table: Name) -> Self {
+    pub(super) fn whole(table: Name, method: Method) -> Self {
         Self {
             table,
             filter: None,
             after: Vec::new(),
             is_requested: true,
+            method,
         }
     }
 
@@ -55,6 +71,20 @@ impl Job {
             filter: Some(NO_ROWS.to_owned()),
             after: Vec::new(),
             is_requested: false,
+            method: Method::Resend,
+        }
+    }
+
+    pub(super) fn is_comparison(&self) -> bool {
+        self.method != Method::Resend
+    }
+
+    /// Lets the worker drop those of a comparison's rows that the topic already has.
+    pub(crate) fn offer(&self, rows: &mut [SourceRecord]) {
+        if self.is_comparison() {
+            for row in rows {
+                SweepOrder::offer(row);
+            }
         }
     }
 
@@ -114,7 +144,9 @@ impl Backlog {
 
     /// Returns the record that stores the backlog, for a connector that hides no keys.
     pub(crate) fn record_under(&self, partition: Map) -> SourceRecord {
-        let json = serde_json::to_string(self).expect("texts and lists are JSON");
+        let mut stored = self.clone();
+        stored.jobs.retain(|job| !job.is_comparison());
+        let json = serde_json::to_string(&stored).expect("texts and lists are JSON");
         SourceRecord::offset_only(partition, Map::from([("backlog", json.into())]))
     }
 
@@ -170,6 +202,7 @@ impl Backlog {
             filter,
             after: Vec::new(),
             is_requested: false,
+            method: Method::Resend,
         });
     }
 
@@ -260,6 +293,7 @@ impl Backlog {
                         filter,
                         after: Vec::new(),
                         is_requested: true,
+                        method: Method::Resend,
                     });
                     is_found = true;
                 }

@@ -36,11 +36,15 @@ mod start;
 mod table;
 mod topics;
 mod window;
+mod withheld;
 
 pub(crate) use klamm_connect_api::unstable::chosen;
 
+use self::backlog::Method;
 pub(crate) use self::backlog::{Backlog, Job};
-pub(crate) use self::coverage::{ALL_TABLES, Coverage, NO_TOMBSTONES, Output, Seen};
+#[cfg(feature = "postgres")]
+pub(crate) use self::coverage::Inspection;
+pub(crate) use self::coverage::{ALL_TABLES, Coverage, NO_TOMBSTONES, Output, Seen, TypeFidelity};
 pub(crate) use self::filter::{Filter, Patterns};
 pub(crate) use self::metadata::{
     Phase, TRANSACTION_BLOCK, TransactionCounts, source_schema, source_values, source_values_of,

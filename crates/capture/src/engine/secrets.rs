@@ -1,7 +1,8 @@
 //! Remembers the columns that the settings hide, so that a new name does not publish them.
 //!
 //! Masks, truncations and column lists go by names. A connector shows each version of a table here before it sends a
-//! row of it, and halts if more of a column would be published than before. A halt loses no change.
+//! row of it, and halts if more of a column would be published than before. A halt loses no change. A database
+//! copy [leaves such a column out](super::withheld) instead, and remembers it as a hidden one.
 //!
 //! A column is known by a label: its name, or a number that outlasts a rename. A new label is suspect while a hidden
 //! one has vanished, since a rename looks like that. So is a new table's column that has the name of a hidden one,
@@ -48,10 +49,35 @@ impl Secrets {
         &mut self,
         common: &Common,
         key: &str,
-        (namespace, table): &Name,
+        name: &Name,
         columns: impl IntoIterator<Item = (String, &'a str)>,
         exists: impl Fn(&str) -> bool,
     ) -> Result<(), Error> {
+        self.compare(common, key, name, columns, Some(&exists))
+    }
+
+    /// Like [`Self::check`], without knowing today's columns. A failure may then be needless, so a copy fails too,
+    /// and leaves no column out.
+    #[cfg(feature = "mysql")]
+    pub(crate) fn try_check<'a>(
+        &mut self,
+        common: &Common,
+        key: &str,
+        name: &Name,
+        columns: impl IntoIterator<Item = (String, &'a str)>,
+    ) -> Result<(), Error> {
+        self.compare(common, key, name, columns, None)
+    }
+
+    fn compare<'a>(
+        &mut self,
+        common: &Common,
+        key: &str,
+        (namespace, table): &Name,
+        columns: impl IntoIterator<Item = (String, &'a str)>,
+        exists: Option<&dyn Fn(&str) -> bool>,
+    ) -> Result<(), Error> {
+        let withholds = common.coverage.is_copy() && exists.is_some();
         let columns = Vec::from_iter(columns);
         let none = Columns::new();
         let known = self.0.get(key).unwrap_or(&none);
@@ -72,9 +98,14 @@ impl Secrets {
             // has removed its mask or named it in `column.reveal.list`.
             if let Some(former) = known.get(label).map_or(vanished, Option::as_ref)
                 && chars.is_none_or(|chars| chars > former.chars)
-                && !(former.name == name && exists(column))
+                && !(former.name == name && exists.is_some_and(|exists| exists(column)))
                 && !common.revealed.matches(&name)?
             {
+                if withholds {
+                    common.withheld.add(&name, &former.name, &common.warnings);
+                    now.insert(label.clone(), Some(former.clone()));
+                    continue;
+                }
                 failure.get_or_insert_with(|| exposure(&name, &former.name));
                 // A suspect that is only truncated must not become known, or the next check would pass.
                 continue;
@@ -389,6 +420,34 @@ mod tests {
     fn an_old_name_stays_hidden_while_the_log_has_it() {
         let halted = after(("column.exclude.list", ".*gone"), &[], "t", "id card gone");
         assert!(halted.unwrap_err().contains("hide it again"));
+    }
+
+    #[test]
+    fn a_copy_leaves_a_suspect_out_through_renames_and_restarts_until_it_is_revealed() {
+        let mut secrets = Secrets::default();
+        let mut copied = |revealed: &str, columns: &str| {
+            let settings = [
+                ("database.copy", "shop"),
+                ("column.exclude.list", "public.t.card"),
+                ("column.reveal.list", revealed),
+            ];
+            let common = common(&settings).unwrap();
+            let labels = columns.split(' ').map(|column| (column.to_owned(), column));
+            let checked = secrets.check(&common, "key", &name("t"), labels, |_| true);
+            assert_eq!(checked, Ok(()));
+
+            let is_copied = |column: &&str| common.includes_column("public", "t", column).unwrap();
+            Vec::from_iter(columns.split(' ').filter(is_copied)).join(" ")
+        };
+
+        assert_eq!(copied("", "id card"), "id");
+        assert_eq!(copied("", "id pan"), "id");
+        assert_eq!(copied("", "id pan note"), "id note");
+        assert_eq!(copied("", "id number note"), "id note");
+        assert_eq!(
+            copied("public.t.number", "id number note"),
+            "id number note"
+        );
     }
 
     #[test]

@@ -10,6 +10,7 @@ use klamm_connect_api::{Error, Header, SourceTaskContext, Warnings};
 
 use super::masks::Masks;
 use super::naming::Naming;
+use super::withheld::Withheld;
 use super::{Coverage, Filter, Modes, Name, Op, Patterns, Requests, Style};
 use crate::change::UNAVAILABLE;
 
@@ -45,6 +46,7 @@ pub(crate) struct Common {
     pub(super) masks: Masks,
     /// These columns may be published though they were hidden under another name.
     pub(super) revealed: Patterns,
+    pub(crate) withheld: Withheld,
     /// Each entry matches `SCHEMA.TABLE.COLUMN` for one position in a key.
     pub(super) key_columns: Vec<Patterns>,
     pub(super) sends_tombstones: bool,
@@ -185,6 +187,7 @@ impl Common {
             naming: Naming::new(config)?,
             masks: Masks::new(config)?,
             revealed: Patterns::of_setting(config, "column.reveal.list")?,
+            withheld: Withheld::default(),
             key_columns: key_columns(&text("message.key.columns")?.unwrap_or_default())?,
             sends_tombstones: config.get("tombstones.on.delete")?,
             skips_unchanged: config.get("skip.messages.without.change")?,
@@ -218,7 +221,7 @@ impl Common {
 
     /// Notes that a table was truncated while `skipped.operations` has `t`.
     pub(crate) fn note_skipped_truncate(&self, table: &str, place: &str) {
-        self.coverage.open_gap(
+        self.coverage.note_doubt(
             table,
             place,
             "it was truncated, and skipped.operations leaves that event out",
@@ -274,7 +277,7 @@ impl Common {
             topic: self.topic(&name.0, &name.1),
             prefix: &self.prefix,
             table_field: "table",
-            shows_rows: !self.hides_columns(),
+            shows_rows: !self.hides_columns() && self.withheld.count() == 0,
             obstacle,
         }
     }
@@ -293,8 +296,8 @@ impl Common {
         table: &str,
         column: &str,
     ) -> Result<bool, Error> {
-        self.columns
-            .includes(&format!("{namespace}.{table}.{column}"))
+        let name = format!("{namespace}.{table}.{column}");
+        Ok(self.columns.includes(&name)? && !self.withheld.has(&name))
     }
 
     /// Whether events may hide this column of a table's own key. Offsets must not have its values then.

@@ -158,7 +158,7 @@ mod tests {
     #[tokio::test]
     async fn each_row_comes_once_with_its_number_unless_the_definition_changes() {
         let count = 2 * SPOOL_PAGE_ROWS as i64 + 1;
-        let mut job = Job::whole(Name::default());
+        let mut job = Job::whole(Name::default(), Default::default());
         let mut spools = Spools::default();
         let spool = spools.begin(&job, "old").unwrap();
         for number in 1..=count {

@@ -33,6 +33,8 @@ pub(crate) struct Column {
     pub(crate) type_name: String,
     pub(crate) length: Option<i32>,
     pub(crate) scale: Option<i32>,
+    /// The parameter and the text of its [native](klamm_columns::native) type, if its field is to have them.
+    pub(crate) native: Option<(&'static str, String)>,
 }
 
 /// The ids of a table's columns, for the schema of its rows.
@@ -40,6 +42,8 @@ pub(crate) struct Ids {
     pub(crate) series: Series,
     /// For each [`Column`], its id if that is known, and its type as the database writes it.
     pub(crate) columns: Vec<(Option<u32>, String)>,
+    /// For a column of an enum, its index and the row's parameter with the [labels](klamm_columns::native::LABELS).
+    pub(crate) labels: Vec<(usize, (String, String))>,
 }
 
 /// A row has one value for each [`Column`]. It may have null for those that the table does not [want](Table::wants).
@@ -119,6 +123,10 @@ impl Table {
                      include.unknown.datatypes=true"
                 ))
             })?;
+            let schema = match &columns[index].native {
+                Some((parameter, native)) => schema.parameter(*parameter, native),
+                None => schema,
+            };
             key = key.with(common, index, column, schema)?;
         }
 
@@ -141,6 +149,11 @@ impl Table {
                 continue;
             };
             let (schema, mask) = common.masks.field(&name, column, schema)?;
+            // The source's type may not accept a masked value.
+            let schema = match &column.native {
+                Some((parameter, native)) if mask.is_none() => schema.parameter(*parameter, native),
+                _ => schema,
+            };
             masks.extend(mask.map(|mask| (value.columns.len(), mask)));
             value = value.with(common, index, &column.name, schema)?;
         }
@@ -149,12 +162,18 @@ impl Table {
         if let Some(Ids {
             series,
             columns: described,
+            labels,
         }) = ids
         {
             let mut row = series.add_to(value.schema.clone());
             for (field, index) in value.schema.fields().iter().zip(&value.columns) {
                 let (id, source_type) = &described[*index];
                 row = ids::describe(row, &field.name, *id, source_type);
+            }
+            for (index, (parameter, list)) in labels {
+                if value.columns.contains(index) || key.columns.contains(index) {
+                    row = row.parameter(parameter, list);
+                }
             }
             value.schema = row;
         }
@@ -165,6 +184,12 @@ impl Table {
             .iter()
             .map(|index| format!("{name}.{}", columns[*index].name))
         {
+            if common.withheld.has(&column) {
+                return Err(Error::data(format!(
+                    "its key column {column} may be an excluded one; if it may be copied, add it to \
+                     source.column.reveal.list"
+                )));
+            }
             if common.masks.hides(&column)? {
                 return Err(Error::data(format!(
                     "{column} is masked, but the key would have it in the clear; choose another key with \
@@ -242,10 +267,8 @@ impl Table {
         common
             .coverage
             .note_definition(&self.name, self.definition());
-        if self.is_numbered() && job.is_description() {
-            common.coverage.note_keyless_change(&self.name);
-        }
-        Some(self.definition().record(&self.topic))
+        let is_complete = common.coverage.note_description(job, self.is_numbered());
+        Some(self.definition().record(&self.topic, is_complete))
     }
 
     fn definition(&self) -> Definition<'_> {

@@ -1,7 +1,7 @@
 //! Carries the catalog's [`Secrets`](crate::engine::Secrets) through the statements that rename columns and tables.
 //!
 //! A statement never halts the task, since the definitions may already be ahead of the position then. The first row
-//! that would publish a hidden column does.
+//! that would publish a hidden column does, unless it belongs to a database copy, which leaves the column out.
 //!
 //! A *hidden* column is one that the settings mask, truncate or exclude. The settings go by names, so a rename could
 //! publish it. `secrets` remembers these columns for each table, by their *labels* (names in lower case).
@@ -36,6 +36,19 @@ impl Catalog {
         let exists = |column: &str| today.is_some_and(|today| today.index_of(column).is_some());
         self.secrets
             .check(&capture.common, &qualified(name), name, columns, exists)
+    }
+
+    /// Like [`Self::check_hidden`], without the server's present definition. A failure may then be needless.
+    pub(super) fn try_hidden(
+        &mut self,
+        capture: &Capture,
+        name: &Name,
+        definition: &Definition,
+    ) -> Result<(), Error> {
+        let columns = definition.columns.iter();
+        let columns = columns.map(|column| (label(&column.name), column.name.as_str()));
+        self.secrets
+            .try_check(&capture.common, &qualified(name), name, columns)
     }
 
     /// Remembers the hidden columns of all captured tables.
@@ -182,7 +195,7 @@ impl Catalog {
                 && capture.includes(name)?
             {
                 // The error is dropped here, since the table's next row fails in the same way.
-                drop(self.check_hidden(capture, name, &definition, None));
+                drop(self.try_hidden(capture, name, &definition));
                 is_concerned = true;
             }
         }

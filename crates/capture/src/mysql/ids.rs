@@ -35,6 +35,7 @@ impl Definition {
                 .zip(&self.columns)
                 .map(described)
                 .collect(),
+            labels: Vec::new(),
         }
     }
 

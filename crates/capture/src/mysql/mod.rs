@@ -31,6 +31,7 @@ mod identity;
 mod ids;
 mod lineage;
 mod lookup;
+mod native;
 mod position;
 mod rules;
 mod settings;

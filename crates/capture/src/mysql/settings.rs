@@ -218,7 +218,8 @@ impl Capture {
 
     /// Whether the table's changes go to a topic.
     pub(super) fn includes(&self, name: &Name) -> Result<bool, Error> {
-        Ok(self.lists(name)? && !self.is_work_table(name))
+        let is_state = self.common.coverage.is_state_of_sink(&name.1);
+        Ok(self.lists(name)? && !self.is_work_table(name) && !is_state)
     }
 
     /// Whether the lists of databases and tables choose this table.

@@ -12,9 +12,10 @@ use super::cell::Cell;
 use super::charset::{Charset, Charsets};
 use super::column::{Converter, Flaw};
 use super::definition::{Definition, Family};
+use super::native;
 use super::settings::Capture;
 use super::wire::{Cursor, Rows, is_set, quoted};
-use crate::engine::{self, Name};
+use crate::engine::{self, Name, TypeFidelity};
 
 /// The columns of a key, each with its value in SQL.
 pub(super) type KeyText = Vec<(String, String)>;
@@ -86,6 +87,12 @@ impl Table {
             ));
         }
 
+        let is_portable = capture.common.coverage.type_fidelity(name)? == TypeFidelity::Portable;
+        let native = |column: &super::definition::Column| {
+            let is_key = definition.key.iter().any(|name| column.is_named(name));
+            let text = native::type_text(column, is_key).filter(|_| !is_portable)?;
+            Some((klamm_columns::native::MYSQL, text))
+        };
         let described =
             Vec::from_iter(converters.iter().map(|Converter { column, schema, .. }| {
                 engine::Column {
@@ -94,6 +101,7 @@ impl Table {
                     type_name: column.full_type_name(),
                     length: column.shown_length(),
                     scale: column.scale.map(|scale| scale as i32),
+                    native: native(column),
                 }
             }));
         let key = Vec::from_iter(

@@ -212,6 +212,16 @@ pub(super) async fn estimate(
     Ok(())
 }
 
+/// Returns the ids of the partitions that hold a table's rows. It is empty for a table that is not partitioned.
+pub(super) async fn partitions(connection: &mut Connection, id: u32) -> Result<Vec<u32>, Error> {
+    let query = format!("SELECT relid::oid FROM pg_partition_tree({id}::oid) WHERE isleaf");
+    let rows = connection.query(&query).await?;
+    let ids = rows
+        .iter()
+        .map(|row| row.text(0).parse().map_err(malformed));
+    ids.collect()
+}
+
 /// Returns the open transactions that have written to a table or to a partition of it.
 pub(super) async fn writers(connection: &mut Connection, id: u32) -> Result<Vec<String>, Error> {
     let query = format!(
@@ -404,20 +414,23 @@ pub(super) async fn describe(
         description.types = Types::read(connection, ids).await?;
     }
     if has_ids && !columns.is_empty() {
-        description.type_names = type_names(connection, &columns).await?;
+        let own = columns
+            .iter()
+            .map(|column| (column.type_id, column.modifier));
+        // A copy also names the types behind domains and arrays.
+        let scalars = own
+            .clone()
+            .map(|(id, modifier)| description.types.scalar_of(id, modifier).0);
+        let types = Vec::from_iter(own.chain(scalars));
+        description.type_names = type_names(connection, types).await?;
     }
     Ok(description)
 }
 
 async fn type_names(
     connection: &mut Connection,
-    columns: &[&Column],
+    types: Vec<(u32, i32)>,
 ) -> Result<BTreeMap<(u32, i32), String>, Error> {
-    let types = Vec::from_iter(
-        columns
-            .iter()
-            .map(|column| (column.type_id, column.modifier)),
-    );
     let calls = types
         .iter()
         .map(|(id, modifier)| format!("format_type({id}::oid, {modifier})"));

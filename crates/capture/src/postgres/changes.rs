@@ -39,6 +39,8 @@ pub(super) struct Changes<'c> {
     pub(super) transaction: Option<Transaction>,
     /// The name and position of the server from which this one got the transaction.
     upstream: Option<(String, i64)>,
+    /// The relation that the stream has described since its last change.
+    last_defined: Option<u32>,
     counts: TransactionCounts,
     taken_keys: TakenKeys,
     position: Position,
@@ -54,6 +56,8 @@ pub(super) struct Followed<'c> {
     /// A stopped table sends only its deletes, so that a later snapshot can correct its copies.
     pub(super) is_stopped: bool,
     has_signals: bool,
+    /// A row has had a label of an enum that the table's schema lacks.
+    has_new_label: bool,
     /// The table's version, until its first change has it checked for hidden columns.
     unchecked: Option<Relation>,
 }
@@ -75,6 +79,7 @@ impl<'c> Changes<'c> {
             tables: HashMap::new(),
             transaction: None,
             upstream: None,
+            last_defined: None,
             counts: TransactionCounts::default(),
             taken_keys: TakenKeys::default(),
             position: Position::default(),
@@ -88,7 +93,10 @@ impl<'c> Changes<'c> {
             Message::Commit { end_lsn } => self.commit(end_lsn),
             Message::Origin { lsn, name } => self.upstream = Some((name, lsn)),
             // The boxed calls are rare and have large futures, which every row would pay for.
-            Message::Relation(relation) => Box::pin(self.define(relation)).await?,
+            Message::Relation(relation) => {
+                self.last_defined = Some(relation.id);
+                Box::pin(self.define(relation)).await?;
+            }
             Message::Change {
                 op,
                 lsn,
@@ -96,8 +104,12 @@ impl<'c> Changes<'c> {
                 old,
                 mut new,
             } => {
-                if let Some(relation) = self.take_unchecked(table) {
-                    Box::pin(self.check_hidden(&relation)).await?;
+                // Before a partition's first change, the stream describes its table and then the partition.
+                if let Some(partition) = self.last_defined.take().filter(|id| *id != table) {
+                    self.note_partition(table, partition)?;
+                }
+                if self.needs_preparation(table, new.as_ref()) {
+                    Box::pin(self.prepare(table, new.as_ref())).await?;
                 }
 
                 // `has_gaps` means that the log has left out unchanged large (TOAST) values of the row.
@@ -107,10 +119,9 @@ impl<'c> Changes<'c> {
                 self.change(op, lsn, table, old, new)?;
             }
             Message::Truncate { lsn, tables } => {
+                self.last_defined = None;
                 for table in tables {
-                    if let Some(relation) = self.take_unchecked(table) {
-                        Box::pin(self.check_hidden(&relation)).await?;
-                    }
+                    Box::pin(self.prepare(table, None)).await?;
 
                     // A truncate has neither an old nor a new row.
                     self.change(Op::Truncate, lsn, table, None, None)?;
@@ -179,6 +190,7 @@ impl<'c> Changes<'c> {
                 table: None,
                 is_stopped,
                 has_signals,
+                has_new_label: false,
                 unchecked: None,
             },
         );
@@ -223,6 +235,57 @@ impl<'c> Changes<'c> {
         Ok(())
     }
 
+    /// Whether a table has to be checked for hidden columns, or described again, before a change with this row.
+    fn needs_preparation(&mut self, id: u32, new: Option<&Row>) -> bool {
+        let Some(followed) = self.tables.get_mut(&id) else {
+            return false;
+        };
+        if let Some((table, row)) = followed.table.as_mut().zip(new) {
+            followed.has_new_label |= table.enums.learn(row);
+        }
+        followed.has_new_label || followed.unchecked.is_some()
+    }
+
+    async fn prepare(&mut self, id: u32, new: Option<&Row>) -> Result<(), Error> {
+        if let Some(relation) = self.take_unchecked(id) {
+            self.check_hidden(&relation).await?;
+        }
+
+        // A copy may have to leave out a column now, or to tell its sinks a new label of an enum.
+        let Some(Followed {
+            table: Some(table),
+            has_new_label,
+            ..
+        }) = self.tables.get(&id)
+        else {
+            return Ok(());
+        };
+        if table.is_outdated() || *has_new_label {
+            self.define(table.relation.clone()).await?;
+            // The relation is the same, so it needs no second check.
+            self.take_unchecked(id);
+
+            // A label that has been renamed since must not cause this at each row.
+            let table = self
+                .tables
+                .get_mut(&id)
+                .and_then(|known| known.table.as_mut());
+            if let Some((table, row)) = table.zip(new) {
+                table.enums.learn(row);
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells a copy that its topic has rows of this partition. That is stored before the change.
+    fn note_partition(&mut self, table: u32, partition: u32) -> Result<(), Error> {
+        let is_copy = self.capture.common.coverage.is_copy();
+        if is_copy && self.shared.lock().rewrites.note_partition(table, partition) {
+            self.store_news()?;
+        }
+        Ok(())
+    }
+
     fn take_unchecked(&mut self, id: u32) -> Option<Relation> {
         self.tables.get_mut(&id)?.unchecked.take()
     }
@@ -250,7 +313,15 @@ impl<'c> Changes<'c> {
             || table.is_new_key(old, new)
             || self.chunks.is_pending(&table.relation.name);
         if needs_values && !is_stopped && !self.capture.common.skips(Op::Update) {
-            toast::look_up(&mut self.lookup, &table.relation, transaction.id, new).await?;
+            let is_lost =
+                toast::look_up(&mut self.lookup, &table.relation, transaction.id, new).await?;
+            let coverage = &self.capture.common.coverage;
+            if is_lost && coverage.is_copy() {
+                let reason =
+                    "an update lacks a large value, whose column has been renamed or dropped since";
+                coverage.note_doubt(&table.name, &transaction.commit_lsn.to_string(), reason);
+                self.batch.push_gaps(self.capture);
+            }
         }
         Ok(())
     }

@@ -152,6 +152,8 @@ impl Check<'_> {
                 ))
                 .remedy(format!("SELECT pg_drop_replication_slot('{slot}');")),
             ),
+            // The slot of a copy that is being changed is used by that copy.
+            Ok(Some(_)) if self.capture.common.coverage.is_copy() => None,
             Ok(Some(_)) => (row.text(6) == "t").then(|| {
                 Problem::warning(format!(
                     "the slot {slot} is in use; two connectors cannot share one"

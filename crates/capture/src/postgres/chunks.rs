@@ -225,8 +225,11 @@ impl<'c> Chunks<'c> {
             let common = &self.capture.common;
             let coverage = &self.capture.common.coverage;
             if open.begins_numbers {
-                coverage.begin_numbering(job, common.output(&job.table));
+                let must_wait = coverage.begin_numbering(job, common.output(&job.table));
                 batch.push_gaps(self.capture);
+                if must_wait {
+                    return;
+                }
             } else if coverage.begin_closing(job, common.output(&job.table)) {
                 // The mark must follow the gap, which the stream has passed only now, and the rows must be read after
                 // the mark. So this chunk is dropped, and read again.
@@ -237,7 +240,11 @@ impl<'c> Chunks<'c> {
             }
         }
 
-        for record in open.definition.into_iter().chain(open.window.close()) {
+        let mut rows = Vec::from_iter(open.window.close());
+        if let Some(job) = self.backlog.current() {
+            job.offer(&mut rows);
+        }
+        for record in open.definition.into_iter().chain(rows) {
             batch.push(record);
         }
         if open.after.is_none() {
@@ -266,8 +273,8 @@ impl<'c> Chunks<'c> {
             .get(&id)
             .is_some_and(|due| Instant::now() < *due);
         if is_resting || !coverage.may_read(&job) {
-            // `may_read` is false while a copy has used up its hourly budget of rows. A job behind this one may be
-            // able to go on.
+            // `may_read` is false while a job waits for the copy's hourly budget or for the worker. A job behind this
+            // one may be able to go on.
             self.backlog.postpone();
             self.reading = None;
             self.due = Instant::now() + WAIT;
@@ -393,11 +400,9 @@ impl<'c> Reading<'c> {
         // The table is prepared at the first chunk, and again if it was replaced or altered. Both calls with `None`
         // go by the catalog alone, without a version from the stream.
         let description = catalog::describe(connection, capture, id, None).await?;
-        if self
-            .source
-            .as_ref()
-            .is_none_or(|(known, _)| known.relation.id != id || known.description != description)
-        {
+        if self.source.as_ref().is_none_or(|(known, table)| {
+            known.relation.id != id || known.description != description || table.is_outdated()
+        }) {
             let published = catalog::published(connection, capture, Some(&self.name))
                 .await?
                 .pop();
@@ -407,6 +412,10 @@ impl<'c> Reading<'c> {
             }
             let published =
                 published.ok_or_else(|| Error::new("the table is not in the publication"))?;
+            // A copy must know the columns that it leaves out before it selects any.
+            if capture.common.coverage.is_copy() {
+                check_hidden(connection, capture, shared, job, id).await?;
+            }
             let table = Table::new(
                 capture,
                 published.relation.clone(),
@@ -480,14 +489,11 @@ impl<'c> Reading<'c> {
             .await?
         };
 
-        // This fails if a rename would publish a masked or excluded column. The query's lock keeps the columns as
-        // they were read.
-        if shared.lock().hidden.is_needed(capture) {
-            for layout in hidden::layouts(connection, capture, &[id]).await? {
-                shared.lock().hidden.check(capture, &self.name, &layout)?;
-                if !job.is_description() {
-                    shared.lock().hidden.check_snapshot(capture, &layout)?;
-                }
+        // The query's locks keep the columns and the partitions as they were read.
+        check_hidden(connection, capture, shared, job, id).await?;
+        if capture.common.coverage.is_copy() && !job.is_description() {
+            for partition in catalog::partitions(connection, id).await? {
+                shared.lock().rewrites.note_partition(id, partition);
             }
         }
 
@@ -499,6 +505,11 @@ impl<'c> Reading<'c> {
         open.end_lsn = end
             .and_then(|row| row.text(0).parse().ok())
             .ok_or_else(|| malformed(()))?;
+
+        // The rows may have a column that the copy has just begun to leave out.
+        if table.is_outdated() {
+            return Ok(None);
+        }
 
         if open.after.is_none() {
             open.definition = table.events.definition_record(&capture.common, job);
@@ -533,6 +544,24 @@ impl<'c> Reading<'c> {
         }
         Ok(false)
     }
+}
+
+/// Fails if a rename would publish a masked or excluded column. A copy leaves such a column out instead.
+async fn check_hidden(
+    connection: &mut Connection,
+    capture: &Capture,
+    shared: &SharedWatch,
+    job: &Job,
+    id: u32,
+) -> Result<(), Error> {
+    if !shared.lock().hidden.is_needed(capture) {
+        return Ok(());
+    }
+    for layout in hidden::layouts(connection, capture, &[id]).await? {
+        shared.lock().hidden.check(capture, &job.table, &layout)?;
+        shared.lock().hidden.check_snapshot(capture, &layout)?;
+    }
+    Ok(())
 }
 
 /// Reads a query's first rows, up to `limit`, and sets the limit of the next chunk.

@@ -7,18 +7,19 @@ use super::pgoutput::Column;
 use super::settings::Capture;
 use super::type_catalog::{item_kind, kind_of, numeric_digits};
 use crate::change::UNAVAILABLE;
-use crate::engine::DecimalMode;
+use crate::engine::{DecimalMode, TypeFidelity};
 use crate::types::Kind;
 
 #[derive(Clone, Copy)]
 pub(super) struct ColumnType {
-    kind: Kind,
-    is_array: bool,
+    pub(super) kind: Kind,
+    pub(super) is_array: bool,
 }
 
 impl ColumnType {
-    pub(super) fn new(column: &Column, capture: &Capture) -> Self {
-        let item = item_kind(column.type_id).filter(|_| !capture.types.has_text_arrays);
+    pub(super) fn new(column: &Column, capture: &Capture, fidelity: TypeFidelity) -> Self {
+        let is_text = fidelity == TypeFidelity::Text;
+        let item = item_kind(column.type_id).filter(|_| !capture.types.has_text_arrays && !is_text);
         let Some(kind) = item.or(kind_of(column.type_id)) else {
             return Self {
                 kind: Kind::Text,
@@ -32,7 +33,7 @@ impl ColumnType {
             numeric_digits(column.modifier),
         ) {
             (Kind::Numeric, DecimalMode::Double, _) => Kind::Float64,
-            (Kind::Numeric, DecimalMode::Precise, Some((precision, scale))) => {
+            (Kind::Numeric, DecimalMode::Precise, Some((precision, scale))) if !is_text => {
                 Kind::decimal(Some(precision), scale)
             }
             _ => kind,

@@ -41,7 +41,7 @@ impl TakenKeys {
         {
             let reason = "two of its rows may have had one key within a transaction";
             let coverage = &capture.common.coverage;
-            coverage.open_gap(&table.name, &lsn.to_string(), reason);
+            coverage.note_doubt(&table.name, &lsn.to_string(), reason);
         }
         if !is_full {
             self.hashes.extend(new);

@@ -16,11 +16,78 @@ pub(super) const FULL_IS_HARMFUL: &str =
     "current_setting('server_version_num')::int >= 180000 AND EXISTS (
     SELECT FROM pg_attribute WHERE attrelid = c.oid AND NOT attisdropped AND attgenerated <> '')";
 
+/// A condition on the table `c`: an index serves as its replica identity.
+const HAS_IDENTITY: &str = "EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indimmediate
+    AND (indisreplident OR indisprimary AND relreplident = 'd'))";
+
+/// The quoted name of an index that could be the replica identity of the table `c`, or null. A partition prefers the
+/// one that belongs to its table's identity.
+const USABLE_INDEX: &str = "(SELECT quote_ident(x.relname) FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid
+    JOIN pg_index r ON r.indexrelid = coalesce(pg_partition_root(i.indexrelid), i.indexrelid)
+    WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid AND i.indimmediate AND i.indexprs IS NULL
+        AND i.indpred IS NULL AND r.indrelid = coalesce(pg_partition_root(c.oid), c.oid) AND NOT EXISTS (
+            SELECT FROM pg_attribute, generate_series(0, i.indnkeyatts - 1) place
+            WHERE attrelid = c.oid AND attnum = i.indkey[place] AND (NOT attnotnull OR attgenerated <> ''))
+    ORDER BY r.indisreplident DESC, r.indisprimary DESC, r.indnkeyatts, r.indexrelid LIMIT 1)";
+
 pub(super) struct Flaw {
     pub(super) message: String,
     pub(super) remedy: Option<String>,
     /// The table is not added to the publication.
     pub(super) is_fatal: bool,
+}
+
+impl Flaw {
+    pub(super) fn with_remedy(&self) -> String {
+        match &self.remedy {
+            Some(remedy) => format!("{}: {remedy}", self.message),
+            None => self.message.clone(),
+        }
+    }
+}
+
+/// Keeps a warning in a copy's status while PostgreSQL refuses the updates of a table because it is published.
+pub(super) async fn warn_of_refused_updates(
+    connection: &mut Connection,
+    capture: &Capture,
+    publication: &Publication,
+) -> Result<(), Error> {
+    const SUBJECT: &str = " refused updates";
+    let ids = Vec::from_iter(publication.published_ids().iter().map(u32::to_string)).join(",");
+    let query = format!(
+        "SELECT c.oid::regclass, {USABLE_INDEX}, {FULL_IS_HARMFUL} FROM pg_class c
+         WHERE relkind = 'r' AND coalesce(pg_partition_root(c.oid), c.oid) = ANY ('{{{ids}}}'::oid[])
+             AND CASE WHEN relreplident = 'f' THEN {FULL_IS_HARMFUL} ELSE NOT {HAS_IDENTITY} END
+         ORDER BY 1"
+    );
+    let rows = connection.query(&query).await?;
+    if rows.is_empty() {
+        capture.warnings.clear(SUBJECT);
+        return Ok(());
+    }
+
+    let remedies = rows.iter().map(|row| {
+        let table = row.text(0);
+        identity_statement(table, row.text(1), row.text(2) != "t")
+            .unwrap_or_else(|| format!("give {table} a primary key and REPLICA IDENTITY DEFAULT;"))
+    });
+    let message = format!(
+        "PostgreSQL refuses the application's updates and deletes in tables that the copy publishes, because they \
+         have no usable replica identity. Run this in the source: {:.2000}",
+        Vec::from_iter(remedies).join(" ")
+    );
+    capture.warnings.set(SUBJECT, &message);
+    Ok(())
+}
+
+/// Returns the statement that gives a table a replica identity: its [`USABLE_INDEX`], or else all its columns.
+fn identity_statement(table: &str, index: &str, may_be_full: bool) -> Option<String> {
+    match index {
+        "" => may_be_full.then(|| format!("ALTER TABLE {table} REPLICA IDENTITY FULL;")),
+        _ => Some(format!(
+            "ALTER TABLE {table} REPLICA IDENTITY USING INDEX {index};"
+        )),
+    }
 }
 
 /// Returns the tables that `is_wanted` picks, each with its flaw.
@@ -45,7 +112,7 @@ pub(super) async fn find(
 
         let flaw = match claim {
             // A copy finds the rows that a deferrable key makes it lose, and reads them again.
-            Ok(()) => flaw(connection, *chosen, publication.has_roots)
+            Ok(()) => flaw(connection, capture, *chosen, publication.has_roots)
                 .await?
                 .filter(|flaw| flaw.is_fatal || !capture.common.coverage.is_copy()),
             Err(Taken { owner }) => Some(fatal(
@@ -81,6 +148,7 @@ fn fatal(message: String, remedy: Option<String>) -> Flaw {
 /// Returns a table's gravest flaw. With `has_roots`, partitions are published under their table's name.
 async fn flaw(
     connection: &mut Connection,
+    capture: &Capture,
     table: Chosen,
     has_roots: bool,
 ) -> Result<Option<Flaw>, Error> {
@@ -103,6 +171,11 @@ async fn flaw(
     // Capturing a table that is already published does no further harm.
     let harm = if table.is_published {
         None
+    } else if capture.common.coverage.is_copy()
+        && let Some(statements) = index_identities(connection, table.id, has_roots).await?
+    {
+        let message = "has a unique index that can serve as its key once it is the replica identity; run the statement";
+        (!statements.is_empty()).then(|| fatal(message.to_owned(), Some(statements.join(" "))))
     } else {
         harm(connection, table.id, has_roots).await?
     };
@@ -113,6 +186,32 @@ async fn flaw(
         remedy: None,
         is_fatal: false,
     })))
+}
+
+/// Returns the statements that are still needed to make a unique index the key of a copy's table and its partitions.
+/// `None` if the table has a primary key or a full identity, or has no such index.
+async fn index_identities(
+    connection: &mut Connection,
+    id: u32,
+    has_roots: bool,
+) -> Result<Option<Vec<String>>, Error> {
+    let query = format!(
+        "SELECT oid::regclass, {USABLE_INDEX},
+             (SELECT quote_ident(relname) FROM pg_index JOIN pg_class x ON x.oid = indexrelid
+                 WHERE indrelid = c.oid AND indisreplident),
+             {has_roots} AND relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)
+         FROM pg_class c WHERE oid IN (SELECT {id}::oid UNION SELECT relid FROM pg_partition_tree({id}::oid))
+         ORDER BY oid <> {id}::oid, oid"
+    );
+    let rows = connection.query(&query).await?;
+    let is_candidate = rows.first().is_some_and(|table| table.text(3) == "t");
+    if !is_candidate || rows.iter().any(|row| row.text(1).is_empty()) {
+        return Ok(None);
+    }
+
+    let lacking = rows.iter().filter(|row| row.text(1) != row.text(2));
+    let statements = lacking.filter_map(|row| identity_statement(row.text(0), row.text(1), false));
+    Ok(Some(statements.collect()))
 }
 
 /// Returns why PostgreSQL would refuse the application's updates of a table once it is published.
@@ -130,8 +229,7 @@ async fn harm(
              WHEN relkind = 'p' THEN CASE WHEN NOT {has_roots} THEN 'root' WHEN NOT EXISTS (
                  SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate) THEN 'parent' END
              WHEN relreplident = 'f' THEN CASE WHEN {FULL_IS_HARMFUL} THEN 'generated' END
-             WHEN NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indimmediate
-                 AND (indisreplident OR indisprimary AND relreplident = 'd')) THEN 'identity' END,
+             WHEN NOT {HAS_IDENTITY} THEN 'identity' END,
              {FULL_IS_HARMFUL}
          FROM pg_class c WHERE oid IN (SELECT {id}::oid UNION SELECT relid FROM pg_partition_tree({id}::oid))
          ORDER BY oid <> {id}::oid"

@@ -6,7 +6,7 @@
 //!
 //! A table that was replaced, or had a value that cannot be sent, is stopped until the user asks for its snapshot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use klamm_connect_api::Error;
 use klamm_connect_api::data::{Map, Value};
@@ -68,6 +68,8 @@ pub(super) struct Publication {
     /// The tables that the settings choose, published or not.
     pub(super) tables: BTreeMap<Name, Chosen>,
     pub(super) memberships: BTreeMap<Name, Membership>,
+    /// The tables that the settings would choose, but that a copy leaves to their extensions.
+    pub(super) of_extensions: BTreeSet<Name>,
 }
 
 impl Publication {
@@ -88,6 +90,8 @@ pub(super) struct Chosen {
     pub(super) is_implied: bool,
     /// It has another file than its first, as after `SET LOGGED`, so the stream may lack its rows.
     pub(super) is_rewritten: bool,
+    /// It changes with the table's replica identity.
+    pub(super) key_version: u64,
 }
 
 /// Checks what any stored offset needs, with or without an identity.
@@ -373,6 +377,7 @@ mod tests {
                     is_published,
                     is_implied: false,
                     is_rewritten: false,
+                    key_version: 0,
                 },
             )
         };

@@ -60,5 +60,6 @@ pub(super) fn of(relation: &Relation, description: &Description) -> Ids {
             .into_iter()
             .zip(relation.columns.iter().map(type_name))
             .collect(),
+        labels: Vec::new(),
     }
 }

@@ -41,7 +41,10 @@ impl Membership {
 
 /// Opens the gaps that have arisen since the last check. The identity must adopt the publication's tables next.
 pub(super) fn note_gaps(capture: &Capture, identity: &Identity, publication: &Publication) {
-    note_attachments(capture, identity, publication);
+    // A copy finds new partitions among the changes of the catalog, in `rewrites`.
+    if !capture.common.coverage.is_copy() {
+        note_attachments(capture, identity, publication);
+    }
     for (name @ (schema, table), id) in &identity.tables {
         let Some(earlier) = identity.memberships.get(name) else {
             continue;

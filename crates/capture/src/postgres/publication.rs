@@ -69,15 +69,19 @@ pub(super) async fn read(
 
     // The first half lists the users' tables (ids from 16384) that could be published, and the second half those that
     // are. The published ones come last, and overwrite their entries. After the name and the id, the cells say: it is
-    // published; it has no entry of its own; the root of its partitions; it has another file than its first.
+    // published; it has no entry of its own; the root of its partitions; it has another file than its first; it
+    // belongs to an extension; its replica identity.
+    const KEY: &str = "concat(relreplident, (SELECT string_agg(indkey::text, ',' ORDER BY indisprimary) FROM pg_index
+        WHERE indrelid = c.oid AND (indisprimary OR indisreplident)))";
     let query = format!(
-        "SELECT nspname, relname, c.oid, false, false, pg_partition_root(c.oid)::oid, false
+        "SELECT nspname, relname, c.oid, false, false, pg_partition_root(c.oid)::oid, false, EXISTS (
+             SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e'), ''
          FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relpersistence = 'p' AND c.oid >= 16384
              AND (relkind IN ('r', 'p') AND NOT relispartition OR relkind = 'r' AND NOT {})
          UNION ALL
          SELECT nspname, relname, c.oid, true, NOT EXISTS (
              SELECT FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid WHERE p.pubname = {name} AND prrelid = c.oid),
-             NULL, relfilenode NOT IN (0, c.oid)
+             NULL, relfilenode NOT IN (0, c.oid), false, {KEY}
          FROM pg_publication_tables JOIN pg_namespace n ON nspname = schemaname
          JOIN pg_class c ON relnamespace = n.oid AND relname = tablename WHERE pubname = {name}
          ORDER BY 4",
@@ -88,13 +92,22 @@ pub(super) async fn read(
     for row in connection.query(&query).await? {
         let id = row.text(2).parse().map_err(malformed)?;
         publication.newest_id = publication.newest_id.max(id);
-        if capture.follows(row.text(0), row.text(1))? {
+        if !capture.follows(row.text(0), row.text(1))? {
+            continue;
+        }
+
+        if row.text(7) == "t" && capture.common.coverage.skips_extensions() {
+            publication.of_extensions.insert(name_in(&row));
+        } else {
+            // A user can still copy an extension's table by adding it to the publication.
+            publication.of_extensions.remove(&name_in(&row));
             roots.extend(row.text(5).parse::<u32>().ok().filter(|root| *root != id));
             let table = Chosen {
                 id,
                 is_published: row.text(3) == "t",
                 is_implied: row.text(4) == "t",
                 is_rewritten: row.text(6) == "t",
+                key_version: twox_hash::XxHash3_64::oneshot(row.text(8).as_bytes()),
             };
             publication.tables.insert(name_in(&row), table);
         }
@@ -257,7 +270,7 @@ async fn review(
     for (name, flaw) in flaws::find(connection, capture, publication, is_wanted).await? {
         let coverage = &capture.common.coverage;
         let fatal = flaw.as_ref().filter(|flaw| flaw.is_fatal);
-        coverage.note_failure(&name, fatal.map(|flaw| flaw.message.as_str()));
+        coverage.note_failure(&name, fatal.map(flaws::Flaw::with_remedy).as_deref());
         match &flaw {
             // `note_failure` has put it into the state of the copy's table.
             Some(flaw) if flaw.is_fatal && coverage.is_copy() => {}

@@ -228,6 +228,7 @@ impl Capture {
     /// Whether the table's changes go to a topic.
     pub(super) fn includes(&self, schema: &str, table: &str) -> Result<bool, Error> {
         Ok(!is_of_repack(schema, table)
+            && !self.common.coverage.is_state_of_sink(table)
             && self.schemas.includes(schema)?
             && self.common.tables.includes(&format!("{schema}.{table}"))?)
     }

@@ -140,7 +140,16 @@ pub(super) async fn take(
                 .query(&format!("SELECT {} LIMIT 0", source.rows))
                 .await?;
             // No earlier version of the table is known.
-            let table = Table::new(capture, source.relation.clone(), &source.description, None)?;
+            let table =
+                match Table::new(capture, source.relation.clone(), &source.description, None) {
+                    // The table waits alone, and the copy reads it once that is possible.
+                    Err(error) if error.is_data() && capture.common.coverage.is_copy() => {
+                        identity.stop(name, &error);
+                        outbox.send(vec![capture.identity_record(identity)]).await?;
+                        continue;
+                    }
+                    prepared => prepared?,
+                };
             tables.push((table, offset_model(quoted, order)));
             sources.push(source);
         }

@@ -14,8 +14,8 @@ use super::forms::Form;
 use super::pgoutput::{self, Cell, Relation, Row, malformed};
 use super::settings::Capture;
 use super::source::{self, Origin};
-use super::{defaults, ids};
-use crate::engine::{self, Change, Column, Ids, Op, TransactionCounts};
+use super::{defaults, ids, native};
+use crate::engine::{self, Change, Column, Ids, Op, TransactionCounts, TypeFidelity};
 
 pub(super) struct Table<'c> {
     capture: &'c Capture,
@@ -27,6 +27,9 @@ pub(super) struct Table<'c> {
     /// Two rows may have one key within a transaction. Only a copy notes that.
     pub(super) has_deferrable_key: bool,
     ids: Option<Ids>,
+    pub(super) enums: native::Enums,
+    /// The number of columns that the copy left out when this was prepared.
+    withheld_count: usize,
     /// `None` for a column that no event has.
     parsers: Vec<Option<Parser>>,
     pub(super) events: engine::Table,
@@ -50,11 +53,28 @@ impl<'c> Table<'c> {
         let common = &capture.common;
         let primary_key = primary_key(capture, &relation, description, earlier);
 
+        let fidelity = common.coverage.type_fidelity(&relation.name)?;
+        let withheld_count = common.withheld.count();
+
+        let mut enums = native::Enums::default();
+        let mut labels = Vec::new();
         let mut columns = Vec::new();
         let mut parsers = Vec::new();
         for (index, column) in relation.columns.iter().enumerate() {
-            let (described, parser) =
-                describe(capture, column, description, primary_key.contains(&index));
+            let (described, parser) = describe(
+                capture,
+                column,
+                description,
+                primary_key.contains(&index),
+                fidelity,
+            );
+            if described.native.is_some() {
+                labels.extend(
+                    enums
+                        .add(index, column, description)
+                        .map(|list| (index, list)),
+                );
+            }
             if parser.is_none()
                 && common.includes_column(&relation.name.0, &relation.name.1, &column.name)?
             {
@@ -70,10 +90,10 @@ impl<'c> Table<'c> {
         }
 
         // If the settings ask for them, the schema has column ids, by which sinks follow renames.
-        let ids = common
-            .coverage
-            .has_ids()
-            .then(|| ids::of(&relation, description));
+        let ids = common.coverage.has_ids().then(|| Ids {
+            labels,
+            ..ids::of(&relation, description)
+        });
         let events = engine::Table::new(
             common,
             &relation.name,
@@ -113,9 +133,16 @@ impl<'c> Table<'c> {
                 && description.is_primary_deferrable
                 && description.identity.is_empty(),
             ids,
+            enums,
+            withheld_count,
             parsers,
             events,
         })
+    }
+
+    /// Whether the copy has begun to leave out a column, which may be one of this table's.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.capture.common.withheld.count() != self.withheld_count
     }
 
     pub(super) fn wants(&self, column: usize) -> bool {
@@ -370,6 +397,7 @@ fn describe(
     column: &pgoutput::Column,
     description: &Description,
     is_key: bool,
+    fidelity: TypeFidelity,
 ) -> (Column, Option<Parser>) {
     if !capture.is_debezium() {
         // `root` resolves a domain to its base type. The types are read only for events with column ids, so in other
@@ -382,12 +410,17 @@ fn describe(
                 ..column.clone()
             },
             capture,
+            fidelity,
         );
+        let native = native::type_text(column, kind, description)
+            .filter(|_| fidelity != TypeFidelity::Portable)
+            .map(|text| (klamm_columns::native::POSTGRES, text));
         let schema = Some(kind.schema().set_optional(!is_key));
         return (
             Column {
                 name: column.name.clone(),
                 schema,
+                native,
                 ..Column::default()
             },
             Some(Parser::Released(kind)),

@@ -24,14 +24,16 @@ pub(super) fn fill_from(old: Option<&Row>, new: &mut Row) {
 }
 
 /// Fills the unchanged cells of `new` from the table. `transaction` is the one that made the update.
+///
+/// Returns whether a value could not be found although no later event may bring it.
 pub(super) async fn look_up(
     lookup: &mut Lookup<'_>,
     relation: &Relation,
     transaction: u32,
     new: &mut Row,
-) -> Result<(), Error> {
+) -> Result<bool, Error> {
     let Some(condition) = condition(relation, new) else {
-        return Ok(());
+        return Ok(new.has_gaps());
     };
     // A commit is in the log before queries see it, so an earlier query could return an older value.
     lookup.wait_for(transaction).await?;
@@ -41,7 +43,7 @@ pub(super) async fn look_up(
         .map(|(column, cell)| (column.name.as_str(), cell))
         .collect();
     if fill(lookup, &qualified(&relation.name), &condition, &mut gaps).await? {
-        return Ok(());
+        return Ok(false);
     }
 
     // The table or a column was renamed or dropped since the update. The table's id still finds its present name
@@ -64,7 +66,7 @@ pub(super) async fn look_up(
             table
         );
     }
-    Ok(())
+    Ok(new.has_gaps())
 }
 
 /// Returns false if the table or one of the columns does not exist.

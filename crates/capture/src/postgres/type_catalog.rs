@@ -63,9 +63,10 @@ struct CatalogType {
     base: Option<(u32, i32)>,
     /// An array's items.
     item: Option<u32>,
-    /// An enum's labels, between commas.
-    labels: Option<String>,
+    /// An enum's labels, in their order.
+    labels: Option<Vec<String>>,
     is_base_type: bool,
+    is_composite: bool,
 }
 
 impl Types {
@@ -77,7 +78,7 @@ impl Types {
                  SELECT unnest('{{{ids}}}'::oid[]) UNION
                  SELECT unnest(ARRAY[typbasetype, typelem]) FROM wanted JOIN pg_type ON oid = id)
              SELECT t.oid, typname, typtype, typbasetype, typtypmod, CASE WHEN typcategory = 'A' THEN typelem END,
-                 (SELECT string_agg(enumlabel, ',' ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid),
+                 (SELECT json_agg(enumlabel ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid),
                  scale(0::money::numeric)
              FROM wanted JOIN pg_type t ON t.oid = id"
         );
@@ -89,7 +90,9 @@ impl Types {
                 name: row.text(1).to_owned(),
                 base: base.filter(|_| row.text(2) == "d"),
                 item: row.text(5).parse().ok(),
-                labels: (row.text(2) == "e").then(|| row.text(6).to_owned()),
+                labels: (row.text(2) == "e")
+                    .then(|| serde_json::from_str(row.text(6)).unwrap_or_default()),
+                is_composite: row.text(2) == "c",
                 is_base_type: row.text(2) == "b",
             };
             types
@@ -135,6 +138,7 @@ impl Types {
             type_name: type_name.to_owned(),
             length: Some(length),
             scale,
+            native: None,
         };
         (described, self.form(id, modifier, capture))
     }
@@ -151,6 +155,32 @@ impl Types {
             }
         }
         (id, modifier)
+    }
+
+    /// Follows domains and one array to the type of a single value. Also returns whether there was an array.
+    pub(super) fn scalar_of(&self, id: u32, modifier: i32) -> ((u32, i32), bool) {
+        let (id, modifier) = self.root(id, modifier);
+        match self.by_id.get(&id).and_then(|entry| entry.item) {
+            Some(item) => (self.root(item, modifier), true),
+            None => ((id, modifier), false),
+        }
+    }
+
+    /// `None` for a type that is no enum.
+    pub(super) fn labels(&self, id: u32) -> Option<&[String]> {
+        self.by_id.get(&id)?.labels.as_deref()
+    }
+
+    /// Whether another database can have a type in which this one's texts mean the same. A composite type may have
+    /// other attributes there, and `regclass` and its kin name objects of this database.
+    pub(super) fn is_transferable(&self, id: u32) -> bool {
+        self.by_id.get(&id).is_some_and(|entry| {
+            let is_internal = ["reg", "pg_node", "aclitem"]
+                .iter()
+                .any(|start| entry.name.starts_with(start));
+            let is_local = entry.is_composite || (id < FIRST_USER_ID && is_internal);
+            !is_local && entry.item.is_none()
+        })
     }
 
     fn form(&self, id: u32, modifier: i32, capture: &Capture) -> Option<Form> {
@@ -185,7 +215,7 @@ impl Types {
         };
         if let Some(labels) = &entry.labels {
             return Some(Form::Text(
-                logical(Type::String, "data.Enum").parameter("allowed", labels),
+                logical(Type::String, "data.Enum").parameter("allowed", labels.join(",")),
             ));
         }
 

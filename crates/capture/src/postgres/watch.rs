@@ -22,7 +22,7 @@ use super::hidden::{self, Hidden};
 use super::identity::{Chosen, Identity, Publication};
 use super::rewrites::{self, Rewrites};
 use super::settings::Capture;
-use super::{generated, membership, publication, unlogged};
+use super::{flaws, generated, inspection, membership, publication, unlogged};
 use crate::engine::{Backlog, Name, Seen};
 
 const SUBJECT: &str = "watch";
@@ -144,6 +144,9 @@ impl Watch<'_> {
         let mut connection = Connection::open(&capture.server, /* is_replication */ false).await?;
 
         if began >= self.check_due {
+            // The time is taken first, so that the check sees all changes up to it, and they lie before the log's end.
+            let time_ms = jiff::Timestamp::now().as_millisecond();
+            let unseen = self.shared.lock().rewrites.unseen();
             let mut found = publication::read(&mut connection, capture).await?;
             // The lock cannot be held across queries. The clone also keeps the tables from before this check.
             let identity = self.shared.lock().identity.clone();
@@ -164,13 +167,17 @@ impl Watch<'_> {
 
             // The status names the generated columns and unlogged tables, as far as the stream lacks them.
             generated::warn(&mut connection, capture, &found).await?;
+            let mut inspection = None;
             if capture.common.coverage.is_copy() {
                 unlogged::warn(&mut connection, capture).await?;
+                flaws::warn_of_refused_updates(&mut connection, capture, &found).await?;
+                inspection =
+                    Some(inspection::run(&mut connection, capture, &found, time_ms).await?);
             }
 
             // `ALTER TABLE` can change rows without events, which shows in the catalog's columns and files. Values that
             // have changed in this way are no gap if the table is empty.
-            let storage = rewrites::read(&mut connection, &found).await?;
+            let storage = rewrites::read(&mut connection, capture, &found).await?;
             let suspects = self
                 .shared
                 .lock()
@@ -178,8 +185,6 @@ impl Watch<'_> {
                 .suspects(capture, &found, &storage);
             let empty = rewrites::empty_among(&mut connection, suspects).await;
 
-            // The time is taken first, so that all changes up to it lie before the end.
-            let time_ms = jiff::Timestamp::now().as_millisecond();
             let end = connection.query(&format!("SELECT {LOG_END}")).await?.pop();
             let end = end
                 .and_then(|row| row.text(0).parse().ok())
@@ -192,7 +197,9 @@ impl Watch<'_> {
             watched.log_end = watched.log_end.take().or(end);
             // Dropped and replaced tables get their gaps now, before `adopt_tables` overwrites their former state.
             membership::note_gaps(capture, &watched.identity, &found);
-            watched.rewrites.check(capture, &found, storage, &empty);
+            watched
+                .rewrites
+                .check(capture, &found, storage, &empty, &unseen);
             if self.omitted != found.omitted {
                 publication::note_omitted(capture, &found);
                 self.omitted.clone_from(&found.omitted);
@@ -232,8 +239,9 @@ impl Watch<'_> {
                 }
             }
 
-            if capture.common.coverage.is_copy() {
+            if let Some(inspection) = inspection {
                 note_tables(capture, &mut watched.identity, &watched.rewrites, &found);
+                capture.common.coverage.note_inspection(inspection);
             }
             self.newest_id = found.newest_id;
             warn_of_stopped(capture, &watched.identity);
@@ -282,7 +290,7 @@ fn note_tables(
             .or(identity.is_lost(name).then(replaced));
         let seen = Seen {
             // The version changes with the table's columns and key.
-            version: rewrites.version(chosen.id),
+            version: rewrites.version(chosen.id) ^ chosen.key_version,
             is_left_out: !chosen.is_published && stop.is_none(),
             stop,
         };

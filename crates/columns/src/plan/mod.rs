@@ -131,6 +131,23 @@ impl Fields {
         fields
     }
 
+    /// Returns the fields for which a table would have exactly these columns.
+    pub fn of_columns(columns: &[Column]) -> Self {
+        let field = |column: &Column| Field {
+            name: column.name.clone(),
+            id: column.mark.map(|mark| mark.id),
+        };
+        let series = columns.iter().find_map(|column| column.mark);
+        Self {
+            list: columns.iter().map(field).collect(),
+            series: Series {
+                number: series.map_or(0, |mark| mark.series),
+                last_id: 0,
+            },
+            at: Moment::default(),
+        }
+    }
+
     fn new(row: &Schema, key: Option<&Schema>, at: Moment) -> Self {
         let mut series = Series::of(row).unwrap_or_default();
         let mut list = Vec::new();

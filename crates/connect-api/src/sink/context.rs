@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use klamm_client::{Admin, TopicPartition};
+use klamm_client::{Admin, GroupOffset, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
@@ -68,6 +68,8 @@ pub struct Wishes {
     pub positions: Offsets,
     pub high_watermarks: Offsets,
     pub facts: Option<serde_json::Value>,
+    /// The metadata that is committed with each offset.
+    pub offset_metadata: &'static str,
     /// `None` without a worker. It is closed between the calls of `put`.
     pub questions: Option<mpsc::UnboundedSender<Question>>,
 }
@@ -79,8 +81,15 @@ pub enum Question {
     Assignment(oneshot::Sender<Result<(), Error>>),
     /// See [`SinkTaskContext::end_offset`].
     End(TopicPartition, oneshot::Sender<Result<i64, Error>>),
+    /// See [`SinkTaskContext::start_offset`].
+    Start(TopicPartition, oneshot::Sender<Result<i64, Error>>),
     /// See [`SinkTaskContext::committed_offsets`].
     Committed(Vec<TopicPartition>, oneshot::Sender<Result<Offsets, Error>>),
+    /// See [`SinkTaskContext::committed_offset`].
+    CommittedOffset(
+        TopicPartition,
+        oneshot::Sender<Result<Option<GroupOffset>, Error>>,
+    ),
     /// See [`SinkTaskContext::epoch_ends`].
     EpochEnds(
         BTreeMap<TopicPartition, i32>,
@@ -218,6 +227,30 @@ impl SinkTaskContext {
     pub async fn end_offset(&self, partition: &TopicPartition) -> Result<Option<i64>, Error> {
         self.ask(|reply| Question::End(partition.clone(), reply))
             .await
+    }
+
+    /// Like [`end_offset`](Self::end_offset), for the partition's log start offset.
+    #[doc(hidden)]
+    pub async fn start_offset(&self, partition: &TopicPartition) -> Result<Option<i64>, Error> {
+        self.ask(|reply| Question::Start(partition.clone(), reply))
+            .await
+    }
+
+    /// Sets the metadata that the worker commits with each offset.
+    #[doc(hidden)]
+    pub fn set_offset_metadata(&self, metadata: &'static str) {
+        self.wishes.lock().offset_metadata = metadata;
+    }
+
+    /// Asks for a partition's committed offset with its metadata. It works only within `put`.
+    #[doc(hidden)]
+    pub async fn committed_offset(
+        &self,
+        partition: &TopicPartition,
+    ) -> Result<Option<GroupOffset>, Error> {
+        self.ask(|reply| Question::CommittedOffset(partition.clone(), reply))
+            .await
+            .map(Option::flatten)
     }
 
     /// Asks the group's coordinator for the offsets that the connector has committed. It works only within `put`,

@@ -3,6 +3,9 @@
 //! The source orders a [`Mark`](SweepStep::Mark), sends every row that exists, and orders the
 //! [`Sweep`](SweepStep::Sweep). The worker then sends a delete for each key whose last record lies before the mark.
 //! The worker sends them, because only it knows the converters and the partitions.
+//!
+//! A [comparison](SweepOrder::is_comparison) has the same two steps. After its mark, the worker also drops each
+//! [offered](SweepOrder::offer) row that the topic already has, so only the differences reach the sinks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +13,13 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::SourceRecord;
+use crate::data::SchemaAndValue;
+use crate::{Header, Record, SourceRecord};
+
+/// The start of a comparison's id. The id of any other order starts with a table name, which has no NUL.
+const COMPARISON: &str = "\0comparison ";
+/// The header of an offered row. The worker removes it.
+const OFFER: &str = "__klamm.offer";
 
 /// A source's order to mark or to sweep a topic. Sources store it, so this is a stored format.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -56,9 +65,43 @@ struct Unseen {
     outcomes: Vec<SweepOutcome>,
     /// The ids of the sweeps whose only problem is that their topic has lost its start.
     lost_starts: BTreeSet<String>,
+    /// The ids of the comparisons whose topics the worker has read.
+    ready: BTreeSet<String>,
 }
 
 impl SweepOrder {
+    /// Makes this the order of a comparison. The worker keeps a comparison only while the task runs, so the source
+    /// must not store the order.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_comparison(mut self) -> Self {
+        self.id.insert_str(0, COMPARISON);
+        self
+    }
+
+    /// Whether the order belongs to a comparison.
+    #[doc(hidden)]
+    pub fn is_comparison(&self) -> bool {
+        self.id.starts_with(COMPARISON)
+    }
+
+    /// Lets the worker drop a row of a snapshot if the topic already has it.
+    #[doc(hidden)]
+    pub fn offer(record: &mut Record) {
+        record.headers.push(Header {
+            key: OFFER.to_owned(),
+            value: SchemaAndValue::null(),
+        });
+    }
+
+    /// Returns whether a record was offered, and removes the sign of that.
+    #[doc(hidden)]
+    #[inline]
+    pub fn take_offer(record: &mut Record) -> bool {
+        let offer = record.headers.pop_if(|header| header.key == OFFER);
+        offer.is_some()
+    }
+
     /// Returns a record [without a topic](SourceRecord::offset_only) that also carries the orders.
     pub fn attach(orders: &[Self], mut record: SourceRecord) -> SourceRecord {
         if !orders.is_empty() {
@@ -97,6 +140,18 @@ impl SweepOutcomes {
     /// and forgets that.
     pub fn take_lost_start(&self, id: &str) -> bool {
         self.0.lock().lost_starts.remove(id)
+    }
+
+    /// Notes that a comparison can take its rows. Rows that are offered earlier are all written.
+    #[doc(hidden)]
+    pub fn add_ready(&self, id: &str) {
+        self.0.lock().ready.insert(id.to_owned());
+    }
+
+    /// Returns the ids of the comparisons that have become ready since the last call.
+    #[doc(hidden)]
+    pub fn take_ready(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.0.lock().ready)
     }
 
     /// Returns the outcomes since the last call.

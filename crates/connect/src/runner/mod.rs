@@ -120,6 +120,12 @@ struct Run {
     secrets: Secrets,
 }
 
+/// Whether a connector is part of a `klamm database copy`.
+fn is_of_copy(config: &Config) -> bool {
+    let name = config.settings().get(klamm_columns::copy::NAME);
+    name.is_some_and(|name| !name.is_empty())
+}
+
 impl Run {
     /// Runs attempts until one ends without an error, or the job is ordered to end.
     async fn supervise(mut self) {
@@ -288,6 +294,9 @@ impl Run {
                 && (self.job.task.is_some() || state == JobState::Stopped || !has_tasks)
             {
                 Box::pin(self.report_stored_gaps(state)).await;
+            } else if self.counters.source.gaps().is_some() {
+                // A paused capture goes on reporting, since its database retains more and more of its log.
+                let _ = timeout(GAP_CHECK_INTERVAL, self.orders.changed()).await;
             } else {
                 let _ = self.orders.changed().await;
             }

@@ -199,6 +199,16 @@ impl Pipeline {
         self.key.decode(topic, read.key, read.headers).await
     }
 
+    /// Returns a key as a reader of the topic gets it.
+    pub(super) async fn reread_key(
+        &self,
+        topic: &str,
+        key: &SchemaAndValue,
+    ) -> Result<SchemaAndValue, Failure> {
+        let bytes = self.key.encode(topic, key).await?;
+        self.key.decode_bytes(topic, bytes.as_deref()).await
+    }
+
     /// Reads a value that this pipeline may have written.
     pub(super) async fn decode_value(
         &self,
@@ -292,8 +302,14 @@ impl Conversion {
                 .last()
         });
         let joined = header.and_then(|header| Some([header.value?, bytes?].concat()));
-        let bytes = joined.as_deref().or(bytes);
+        self.decode_bytes(topic, joined.as_deref().or(bytes)).await
+    }
 
+    async fn decode_bytes(
+        &self,
+        topic: &str,
+        bytes: Option<&[u8]>,
+    ) -> Result<SchemaAndValue, Failure> {
         if let Some(preparation) = self.converter.prepare_decode(topic, bytes) {
             preparation.await.map_err(|error| self.unprepared(error))?;
         }

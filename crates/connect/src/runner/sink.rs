@@ -24,7 +24,9 @@ use super::own_offsets::OwnOffsets;
 use super::sink_batch::SinkBatch;
 use super::{Run, TaskParts, sink_questions, sink_topics};
 use crate::config::{Config, Pattern};
-use crate::limits::{IDLE_PUT_INTERVAL, TOPIC_DISCOVERY_INTERVAL, TOPIC_ID_INTERVAL};
+use crate::limits::{
+    FACTS_TIME_STEP_MS, IDLE_PUT_INTERVAL, TOPIC_DISCOVERY_INTERVAL, TOPIC_ID_INTERVAL,
+};
 use crate::metrics::Counter;
 use crate::store::config_state::TargetState;
 use crate::store::statuses::JobState;
@@ -52,6 +54,8 @@ struct Sink<'a> {
     put_due: Instant,
     commit_due: Instant,
     ids_checked: Instant,
+    /// The sink belongs to a `klamm database copy`.
+    is_of_copy: bool,
 }
 
 /// A subscription by `topics.regex`.
@@ -116,6 +120,7 @@ pub(super) async fn run(
         backoff: retry_backoff(),
         put_due: Instant::now(),
         ids_checked: Instant::now(),
+        is_of_copy: super::is_of_copy(&config),
         commit_due: Instant::now() + run.herder.settings.flush_interval,
         run,
         context,
@@ -366,6 +371,7 @@ impl Sink<'_> {
             return Ok(());
         }
 
+        let began_ms = jiff::Timestamp::now().as_millisecond();
         let (records, read) = self.batch.decode().await?;
         let sent = records.len();
         // The task's questions are answered for as long as its `put` runs.
@@ -378,7 +384,11 @@ impl Sink<'_> {
             never = Box::pin(sink_questions::answer(questions, &self.consumer, patience)) => match never {},
         };
         // Facts are figures that the task wants shown in its status.
-        if let Some(facts) = self.context.wishes().lock().facts.take() {
+        if let Some(mut facts) = self.context.wishes().lock().facts.take() {
+            // The facts of a sink that hangs stay in the status, so a copy's facts say how old they are.
+            if self.is_of_copy && facts.is_object() {
+                facts["checked_ms"] = (began_ms - began_ms % FACTS_TIME_STEP_MS).into();
+            }
             self.run.facts = Some(facts);
         }
 
@@ -451,9 +461,14 @@ impl Sink<'_> {
                 .is_some_and(|accepted| *offset <= *accepted)
         });
 
+        let metadata = self.context.wishes().lock().offset_metadata;
+        let described = |offset| GroupOffset {
+            metadata: metadata.to_owned(),
+            ..GroupOffset::new(offset)
+        };
         let offsets = offsets
             .into_iter()
-            .map(|(partition, offset)| (partition, GroupOffset::new(offset)))
+            .map(|(partition, offset)| (partition, described(offset)))
             .collect();
         let committed = timeout(
             self.run.herder.settings.flush_timeout,

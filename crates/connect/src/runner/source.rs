@@ -9,6 +9,7 @@
 //! deletes the keys of a topic that the snapshot has not sent again.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
@@ -16,7 +17,7 @@ use klamm_client::unstable::Backoff;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::source_writer::{LatestOffsets, SourceWriter};
-use super::sweep::Sweeper;
+use super::sweep::{Comparisons, Sweeper};
 use super::topic_creation::TopicCreation;
 use super::{Run, TaskParts, topic_watch};
 use crate::clients::OwnedProducer;
@@ -116,7 +117,8 @@ pub(super) async fn run(
         task: factory.start_task(settings, context).await?,
         writer: SourceWriter {
             producer,
-            pipeline,
+            pipeline: Arc::new(pipeline),
+            comparisons: Comparisons::default(),
             tolerance,
             topics,
             common_headers,
@@ -321,13 +323,18 @@ impl Source<'_> {
     /// A mark is set between the records. A sweep commits, so it waits for the end of their batch.
     async fn obey(&mut self, orders: Vec<SweepOrder>, partition: &Map) {
         for order in orders {
+            // Any order ends the topic's running comparison.
+            let comparison = self.writer.comparisons.take(&order);
             if order.step == SweepStep::Sweep {
-                self.sweeper.add(order, partition);
+                self.sweeper.add(order, partition, comparison);
                 continue;
             }
             // A record that has failed fails the task before the mark is stored.
             let _ = self.writer.producer.flush().await;
-            if let Some((partition, offset)) = self.sweeper.mark(&order, partition).await {
+            if order.is_comparison() {
+                let comparison = self.sweeper.compare(order, &self.writer.pipeline).await;
+                self.writer.comparisons.add(comparison);
+            } else if let Some((partition, offset)) = self.sweeper.mark(&order, partition).await {
                 self.writer.add_offset(partition, offset);
             }
         }

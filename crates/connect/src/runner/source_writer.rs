@@ -8,6 +8,7 @@ use klamm_client::{
 };
 
 use super::pipeline::{Encoded, Failure, Pipeline};
+use super::sweep::Comparisons;
 use super::tolerance::Stop;
 use super::topic_creation::TopicCreation;
 use super::{Run, Tolerance};
@@ -16,12 +17,13 @@ use crate::data::Map;
 use crate::limits::KEY_SHOWN_BYTES_MAX;
 use crate::metrics::Counter;
 use crate::store::offsets::{SourceOffset, map_to_json};
-use crate::unstable::{CommonHeaders, RawRecord, SourceTaskHandle, unpack};
+use crate::unstable::{CommonHeaders, RawRecord, SourceTaskHandle, SweepOrder, unpack};
 use crate::{Context, Copied, Error, Record, RecordMetadata, SourceRecord, TopicPartition};
 
 pub(super) struct SourceWriter {
     pub(super) producer: OwnedProducer,
-    pub(super) pipeline: Pipeline,
+    pub(super) pipeline: Arc<Pipeline>,
+    pub(super) comparisons: Comparisons,
     pub(super) tolerance: Arc<Tolerance>,
     pub(super) topics: Option<TopicCreation>,
     pub(super) common_headers: CommonHeaders,
@@ -89,7 +91,12 @@ impl SourceWriter {
                 source_offset: offset,
                 batch,
             } = record;
-            if is_offset_only {
+            // A row that its topic already has is not sent, but its offset is stored.
+            let is_offered = SweepOrder::take_offer(&mut record);
+            let is_known = !is_offset_only
+                && !self.comparisons.is_empty()
+                && Box::pin(self.comparisons.observe(&record, is_offered)).await;
+            if is_offset_only || is_known {
                 self.in_flight.push_back(InFlight {
                     origin: Origin::Record { partition, offset },
                     delivery: None,

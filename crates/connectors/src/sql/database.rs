@@ -1,5 +1,6 @@
 //! One connection to a database of any dialect. Statements go out as text, and values come back as text.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -25,11 +26,17 @@ const SILENT: &str = "the database did not answer";
 
 pub(super) struct Database {
     pub(super) dialect: Dialect,
-    driver: Box<dyn Driver>,
+    driver: Arc<dyn Driver>,
     /// The time after which a sink gives a write up.
     pub(super) patience: Option<Duration>,
     /// Taken out while a statement runs, so that a cancelled one closes it.
     session: Option<Box<dyn Session>>,
+    /// The time for which a statement waits for a lock, if that is less than `patience`.
+    pub(super) lock_timeout: Option<Duration>,
+    /// The time after which a silent server is given up.
+    pub(super) request_timeout: Duration,
+    /// The SQLSTATE with which the server has refused the last statement, if it has.
+    pub(super) refusal: Option<String>,
 }
 
 pub(super) type Cells = Vec<Option<Vec<u8>>>;
@@ -126,10 +133,25 @@ impl Database {
 
         Ok(Self {
             dialect,
-            driver,
+            driver: driver.into(),
             patience: config.get("write.timeout.ms")?,
             session: None,
+            lock_timeout: None,
+            request_timeout: REQUEST_TIMEOUT,
+            refusal: None,
         })
+    }
+
+    /// Returns another connection to the database, whose statements may take this long.
+    pub(super) fn with_patience(&self, patience: Duration) -> Self {
+        Self {
+            driver: Arc::clone(&self.driver),
+            patience: Some(patience),
+            session: None,
+            request_timeout: patience,
+            refusal: None,
+            ..*self
+        }
     }
 
     /// Runs statements, each of which begins with a semicolon, in one transaction.
@@ -145,7 +167,33 @@ impl Database {
         statements: &str,
         task: &SinkTaskContext,
     ) -> Result<(), Error> {
-        let (limits, ending) = match (self.dialect, self.patience) {
+        self.begin(statements).await?;
+        // A failure or a cancellation closes the session, which rolls the transaction back.
+        let session = self.session.take();
+        task.confirm_assignment().await?;
+        self.session = session;
+        self.commit().await
+    }
+
+    /// Starts a transaction with these statements, each of which begins with a semicolon.
+    pub(super) async fn begin(&mut self, statements: &str) -> Result<Rows, Error> {
+        let (limits, _) = self.transaction_limits();
+        self.query(format!("BEGIN{limits}{statements}")).await
+    }
+
+    pub(super) async fn commit(&mut self) -> Result<(), Error> {
+        let (_, ending) = self.transaction_limits();
+        self.query(ending.to_owned()).await.map(drop)
+    }
+
+    /// Closes the session, which rolls its transaction back.
+    pub(super) fn disconnect(&mut self) {
+        self.session = None;
+    }
+
+    /// Returns the statements that limit a transaction's time, and those that commit it.
+    fn transaction_limits(&self) -> (String, &'static str) {
+        match (self.dialect, self.patience) {
             (Dialect::Postgres, Some(patience)) => (
                 format!(
                     "; SET LOCAL statement_timeout = {0}; SET LOCAL idle_in_transaction_session_timeout = {0}",
@@ -161,14 +209,7 @@ impl Database {
                 "COMMIT; SET wait_timeout = DEFAULT",
             ),
             _ => (String::new(), "COMMIT"),
-        };
-
-        self.query(format!("BEGIN{limits}{statements}")).await?;
-        // A failure or a cancellation closes the session, which rolls the transaction back.
-        let session = self.session.take();
-        task.confirm_assignment().await?;
-        self.session = session;
-        self.query(ending.to_owned()).await.map(drop)
+        }
     }
 
     /// Opens a session. MySQL's defaults are changed, since they may cut values without an error,
@@ -179,11 +220,15 @@ impl Database {
             let mut setup =
                 "SET autocommit = 1, sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES')"
                     .to_owned();
-            if let Some(seconds) = self.patience.map(|patience| patience.as_secs().max(1)) {
+            let lock_timeout = self.lock_timeout.or(self.patience);
+            if let Some(seconds) = lock_timeout.map(|timeout| timeout.as_secs().max(1)) {
                 setup += &format!(
                     ", lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}"
                 );
             }
+            session.run(setup).await?;
+        } else if let (Dialect::Postgres, Some(timeout)) = (self.dialect, self.lock_timeout) {
+            let setup = format!("SET lock_timeout = {}", timeout.as_millis());
             session.run(setup).await?;
         }
         Ok(session)
@@ -232,10 +277,31 @@ impl Database {
 
     /// Runs statements and returns their rows. After an error no transaction is open.
     pub(super) async fn query(&mut self, sql: String) -> Result<Rows, Error> {
+        self.refusal = None;
         let mut session = self.take_session().await?;
-        let outcome = timeout(REQUEST_TIMEOUT, session.run(sql))
-            .await
-            .retriable(SILENT)?;
+        let outcome = timeout(self.request_timeout, session.run(sql)).await;
+        self.finish(session, outcome.retriable(SILENT)?).await
+    }
+
+    /// Runs PostgreSQL's `COPY FROM STDIN` with this data. After an error no transaction is open.
+    pub(super) async fn copy_in(&mut self, sql: String, data: String) -> Result<(), Error> {
+        self.refusal = None;
+        let mut session = self.take_session().await?;
+        let outcome = timeout(self.request_timeout, session.copy_in(sql, data)).await;
+        self.finish(session, outcome.retriable(SILENT)?).await
+    }
+
+    /// Keeps the session for the next statement, unless this one has left it in an unknown state.
+    async fn finish<T>(
+        &mut self,
+        mut session: Box<dyn Session>,
+        outcome: sqlx::Result<T>,
+    ) -> Result<T, Error> {
+        let refusal = outcome
+            .as_ref()
+            .err()
+            .and_then(sqlx::Error::as_database_error);
+        self.refusal = refusal.map(|error| error.code().unwrap_or_default().into_owned());
         let outcome = outcome.map_err(|error| self.classify(&error));
 
         let is_usable = match &outcome {
@@ -344,6 +410,10 @@ trait Driver: Send + Sync {
 trait Session: Send {
     fn run(&mut self, sql: String) -> BoxFuture<'_, sqlx::Result<Rows>>;
     fn stream(&mut self, sql: String, size: usize) -> BoxStream<'_, sqlx::Result<Rows>>;
+
+    fn copy_in(&mut self, _sql: String, _data: String) -> BoxFuture<'_, sqlx::Result<()>> {
+        Box::pin(async { Err(sqlx::Error::Protocol("only PostgreSQL has COPY".to_owned())) })
+    }
 }
 
 /// The driver yields about 800 times while it hashes a password. Among busy tasks, that takes longer than a login may.
@@ -364,7 +434,7 @@ async fn on_own_thread<T: Send + 'static>(
 }
 
 macro_rules! driver {
-    ($options:ty, $connection:ty, $cell:expr) => {
+    ($options:ty, $connection:ty, $cell:expr $(, $method:item)?) => {
         impl Driver for $options {
             fn open(&self) -> BoxFuture<'_, sqlx::Result<Box<dyn Session>>> {
                 // Statements hold the users' data.
@@ -376,6 +446,8 @@ macro_rules! driver {
         }
 
         impl Session for $connection {
+            $($method)?
+
             fn run(&mut self, sql: String) -> BoxFuture<'_, sqlx::Result<Rows>> {
                 let rows = self.fetch_all(sqlx::raw_sql(AssertSqlSafe(sql)));
                 Box::pin(async move { collect(&rows.await?, $cell) })
@@ -401,6 +473,13 @@ driver!(
         Ok(row
             .try_get_unchecked::<Option<String>, _>(index)?
             .map(String::into_bytes))
+    },
+    fn copy_in(&mut self, sql: String, data: String) -> BoxFuture<'_, sqlx::Result<()>> {
+        Box::pin(async move {
+            let mut copy = self.copy_in_raw(&sql).await?;
+            copy.send(data.into_bytes()).await?;
+            copy.finish().await.map(drop)
+        })
     }
 );
 

@@ -374,7 +374,8 @@ fn array_items(field: Typed<'_>) -> Option<&Schema> {
         .filter(|items| items.kind().is_primitive())
 }
 
-fn postgres_text(field: Typed<'_>) -> String {
+/// Returns a value as PostgreSQL reads it.
+pub(super) fn postgres_text(field: Typed<'_>) -> String {
     match field.value {
         Value::Bytes(bytes) => format!("\\x{}", to_hex(bytes)),
         Value::Array(items) if array_items(field).is_some() => {

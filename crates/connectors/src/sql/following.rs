@@ -129,7 +129,7 @@ impl Following<'_> {
 }
 
 /// Runs a statement outside of a write's transaction, whose limits the rewrite of a large table would outlast.
-pub(super) async fn alter(
+async fn alter(
     database: &mut Database,
     statement: String,
     context: &SinkTaskContext,
@@ -140,7 +140,7 @@ pub(super) async fn alter(
 }
 
 /// Returns the mark in a comment, with its topic.
-fn parse(comment: &str) -> Option<(Mark, &str)> {
+pub(super) fn parse(comment: &str) -> Option<(Mark, &str)> {
     let mut parts = comment.strip_prefix(MARK)?.splitn(5, ':');
     let mark = Mark {
         series: parts.next()?.parse().ok()?,

@@ -176,34 +176,43 @@ impl Writer for SqlSink {
     }
 
     async fn write(&mut self, records: &[SinkRecord]) -> Result<(), Error> {
-        self.advice = None;
-        let outcome = async {
-            let mut script = Script::default();
-            for record in records {
-                self.add(record, &mut script).await?;
-            }
-            self.database
-                .transact(&script.finish(), &self.context)
-                .await
+        let writing = async {
+            let statements = self.statements(records).await?;
+            self.database.transact(&statements, &self.context).await
         };
-
-        let outcome = outcome.await;
-        if let (Err(error), [record], None) = (&outcome, records, &self.advice)
-            && error.is_data()
-        {
-            self.advice = self.find_refusal(record).await;
+        match writing.await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(self.diagnose(records, error).await),
         }
-
-        let outcome = outcome.inspect_err(|_| self.tables.clear());
-        // A batch with a bad record is halved until that one is alone.
-        outcome.map_err(|error| match records {
-            [record] if error.is_data() => self.explain(record, error),
-            _ => error,
-        })
     }
 }
 
 impl SqlSink {
+    /// Returns the statements that write these records, each after a semicolon.
+    pub(super) async fn statements(&mut self, records: &[SinkRecord]) -> Result<String, Error> {
+        self.advice = None;
+        let mut script = Script::default();
+        for record in records {
+            self.add(record, &mut script).await?;
+        }
+        Ok(script.finish())
+    }
+
+    /// Returns the error of a failed write, with the table, key and column if a single record is at fault.
+    pub(super) async fn diagnose(&mut self, records: &[SinkRecord], mut error: Error) -> Error {
+        // A batch with a bad record is halved until that one is alone.
+        if let [record] = records
+            && error.is_data()
+        {
+            if self.advice.is_none() {
+                self.advice = self.find_refusal(record).await;
+            }
+            error = self.explain(record, error);
+        }
+        self.tables.clear();
+        error
+    }
+
     /// Returns a sink for this database. `jdbc` is set under the class names of Confluent's and Debezium's sinks.
     pub(super) fn with(
         config: &Config,
@@ -358,7 +367,10 @@ impl SqlSink {
                 self.widen(&table, &key).await?;
                 self.tables[&table].adapt(&mut key);
                 let is_key = true;
-                let conditions = self.tables[&table].equations(&key, is_key);
+                let mut conditions = self.tables[&table].equations(&key, is_key);
+                if self.fixed_table.is_some() {
+                    conditions.extend(self.tables[&table].spellings(&key));
+                }
                 script.statement(&format!(
                     "DELETE FROM {} WHERE {}",
                     dialect.table(&table),
@@ -653,6 +665,11 @@ impl SqlSink {
 
     /// Widens the columns that cannot hold their cells, if the sink has created the table.
     async fn widen(&mut self, table: &TableName, cells: &[Cell]) -> Result<(), Error> {
+        // A copy gives its columns their types itself.
+        if self.fixed_table.is_some() {
+            return Ok(());
+        }
+
         let dialect = self.database.dialect;
         let needed = Widening::needed(dialect, &self.tables[table], cells, self.rounds);
         let Some(first) = needed.first() else {
@@ -750,9 +767,11 @@ impl SqlSink {
         // The cells of the key come first.
         let literals: Vec<_> = cells.iter().map(|cell| cell.literal.as_str()).collect();
         let key = self.upserts.then(|| literals[..keys.len()].join(","));
+        // A copy's row takes over the spelling of its key, so that the delete of the old spelling spares it.
+        let is_respelled = |cell: &Cell| self.fixed_table.is_some() && known.has_spellings(cell);
         let assigned = cells
             .iter()
-            .filter(|cell| !cell.is_key && !cell.is_unchanged);
+            .filter(|cell| (!cell.is_key || is_respelled(cell)) && !cell.is_unchanged);
         let assigned: Vec<_> = assigned.map(|cell| dialect.name(&cell.name)).collect();
 
         let is_alike = script.head == head && (!self.upserts || script.assigned == assigned);

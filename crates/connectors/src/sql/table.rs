@@ -198,6 +198,38 @@ impl Table {
             .collect()
     }
 
+    /// Whether a cell's column in PostgreSQL may take different texts for equal, as `citext` and `interval` do.
+    pub(super) fn has_spellings(&self, cell: &Cell) -> bool {
+        const EXACT: [&str; 9] = [
+            "smallint",
+            "integer",
+            "bigint",
+            "numeric(",
+            "uuid",
+            "text",
+            "character",
+            "date",
+            "time",
+        ];
+        let is_exact = |column: &Column| {
+            EXACT
+                .iter()
+                .any(|start| column.column_type.starts_with(start))
+        };
+        self.dialect == Dialect::Postgres
+            && self.column(cell).is_some_and(|column| !is_exact(column))
+    }
+
+    /// Returns the conditions that a row's key is spelled as these cells are.
+    pub(super) fn spellings(&self, key: &[Cell]) -> impl Iterator<Item = String> {
+        let loose = key.iter().filter(|cell| self.has_spellings(cell));
+        loose.filter_map(|cell| {
+            let name = self.dialect.name(&cell.name);
+            let of = self.column_type(&cell.name)?;
+            Some(format!("{name}::text = ({}::{of})::text", cell.literal))
+        })
+    }
+
     pub(super) fn check_values(&self, cells: &[Cell]) -> Result<(), Error> {
         for cell in cells {
             if let Some(Column {

@@ -17,6 +17,26 @@ pub enum Engine {
 }
 
 impl Engine {
+    /// Returns the value of [`TYPES`](super::TYPES) for a source of this engine, or `None` if it needs none.
+    ///
+    /// Only a target of the same engine can use the source's types. Text can express every array and decimal of
+    /// PostgreSQL, but an Iceberg table needs them as such.
+    #[doc(hidden)]
+    pub fn type_fidelity(self, targets: &[String]) -> Option<&'static str> {
+        let is_same = |url: &String| Address::parse(url).is_ok_and(|target| target.engine == self);
+        match self {
+            _ if !targets.iter().any(is_same) => None,
+            Self::Postgres if targets.iter().all(is_same) => Some("text"),
+            _ => Some("native"),
+        }
+    }
+
+    /// Returns the engine of a database's URL.
+    #[doc(hidden)]
+    pub fn of_url(url: &str) -> Option<Self> {
+        Address::parse(url).ok().map(|address| address.engine)
+    }
+
     /// Returns the class of the connector that captures it.
     pub(super) fn source_class(self) -> &'static str {
         match self {

@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 
 use super::address::{Address, Engine, decoded, encoded, with_user};
-use super::{CONDITIONS, DatabaseCopy, ID, NAME, RELEASE, Role, STARTS, Settings};
+use super::{
+    CONDITIONS, DatabaseCopy, GENERATION, ID, NAME, REBUILT, RELEASE, Role, STARTS, Settings, TYPES,
+};
 
 /// PostgreSQL's limit for a slot's name, less the prefix.
 const NAME_BYTES_MAX: usize = 52;
@@ -16,7 +18,10 @@ const CENTURY_MS: &str = "3153600000000";
 const ICEBERG: &str = "iceberg:";
 const HOME: &str = "database.copy.home";
 /// The settings that `klamm database` changes while a copy runs. They are no part of its definition.
-const MANAGED: [&str; 7] = [
+const MANAGED: [&str; 10] = [
+    GENERATION,
+    REBUILT,
+    TYPES,
     CONDITIONS,
     ID,
     STARTS,

@@ -1,7 +1,7 @@
 //! The state of a copy and of each of its tables, from the facts that its tasks report.
 //!
 //! A table is current only with proof from every side: the source has read the database up to a
-//! moment ago, and each sink has written all of the table's topic.
+//! moment ago, and each sink had written all of the table's topic a moment ago.
 //!
 //! A copy of a database is a source connector and up to two sinks. Facts are JSON that Klamm's Connect adds to a task's
 //! status.
@@ -39,6 +39,14 @@ pub struct Status {
     pub problems: Vec<String>,
     /// The warnings of the tasks.
     pub warnings: Vec<String>,
+    /// Facts about the source that need no action, such as the tables that are not copied.
+    pub notes: Vec<String>,
+    /// The log that a PostgreSQL source retains for the copy, as of the last report of its task.
+    pub retained_bytes: Option<u64>,
+    /// The time up to which the source has read the database.
+    pub read_until_ms: Option<i64>,
+    /// The time of the oldest report of a sink. `None` if no sink has reported one.
+    pub sinks_checked_ms: Option<i64>,
 }
 
 /// The state of a table, from the best to the worst.
@@ -89,6 +97,8 @@ pub struct Table {
     pub iceberg_table: Option<String>,
     /// Whether it waits at a sink, and not at the source.
     pub waits_at_target: bool,
+    /// When all its rows were last compared with its topic, or sent again.
+    pub compared_ms: Option<i64>,
 }
 
 #[derive(Deserialize)]
@@ -101,10 +111,13 @@ struct SourceReport {
     rows: Option<u64>,
     rows_estimated: Option<u64>,
     complete_until_ms: Option<i64>,
+    compared_ms: Option<i64>,
 }
 
 #[derive(Deserialize)]
 struct SinkReport {
+    #[serde(default)]
+    is_migrating: bool,
     topic: String,
     schema: Option<String>,
     table: String,
@@ -148,10 +161,10 @@ impl Table {
     }
 
     /// Takes a sink's view of the table. `report` is `None` if the sink has not seen its topic.
-    fn add_sink(&mut self, role: Role, report: Option<&SinkReport>, is_running: bool) {
+    fn add_sink(&mut self, role: Role, report: Option<&SinkReport>, is_fresh: bool) {
         let lag = report.and_then(|report| report.lag);
         self.lag = self.lag.max(lag);
-        if self.state == TableState::Current && (lag != Some(0) || !is_running) {
+        if self.state == TableState::Current && (lag != Some(0) || !is_fresh) {
             self.state = TableState::Behind;
         }
 
@@ -160,6 +173,10 @@ impl Table {
             self.sql_table = Some((report.schema.clone(), report.table.clone()));
         } else {
             self.iceberg_table = Some(report.table.clone());
+        }
+        if report.is_migrating && matches!(self.state, TableState::Current | TableState::Behind) {
+            self.state = TableState::Copying;
+            self.reason = Some("the target is altering or rebuilding it".to_owned());
         }
         if let Some(error) = &report.error
             && self.state != TableState::Waiting
@@ -220,6 +237,22 @@ impl Connector {
         &self.status["tasks"][0]["facts"]["copy"]
     }
 
+    /// Returns the time of the oldest report among this sink's tasks. A worker of 0.3.0 reports none.
+    fn checked_ms(&self) -> Option<i64> {
+        let times = self
+            .jobs()
+            .filter_map(|job| job["facts"]["checked_ms"].as_i64());
+        times.min()
+    }
+
+    /// Whether this sink's reports show its target as it was a moment ago.
+    fn is_fresh(&self, now_ms: i64) -> bool {
+        let is_recent = |checked_ms: i64| now_ms - checked_ms <= CURRENT_LAG_MS_MAX;
+        self.state() == "RUNNING"
+            && self.errors().is_empty()
+            && self.checked_ms().is_none_or(is_recent)
+    }
+
     fn sink_reports(&self) -> BTreeMap<String, SinkReport> {
         let reports = self.jobs().flat_map(|job| items(&job["facts"]["tables"]));
         reports
@@ -244,8 +277,9 @@ impl DatabaseCopy {
         let mut tables = Vec::from_iter(reports.map(|report| table(report, is_fresh)));
         for (role, sink) in self.sinks() {
             let reports = sink.sink_reports();
+            let is_fresh = sink.is_fresh(now_ms);
             for table in &mut tables {
-                table.add_sink(role, reports.get(&table.topic), sink.state() == "RUNNING");
+                table.add_sink(role, reports.get(&table.topic), is_fresh);
             }
         }
 
@@ -291,6 +325,10 @@ impl DatabaseCopy {
             tables,
             problems,
             warnings,
+            notes: Vec::deserialize(&facts["notes"]).unwrap_or_default(),
+            retained_bytes: facts["retained_bytes"].as_u64(),
+            read_until_ms: facts["read_until_ms"].as_i64(),
+            sinks_checked_ms: self.sinks().filter_map(|(_, sink)| sink.checked_ms()).min(),
         }
     }
 }
@@ -314,6 +352,7 @@ fn table(report: SourceReport, is_fresh: bool) -> Table {
         sql_table: None,
         iceberg_table: None,
         waits_at_target: false,
+        compared_ms: report.compared_ms,
     }
 }
 
@@ -334,6 +373,15 @@ mod tests {
         sink_state: &str,
         sink_tables: &Value,
     ) -> (&'static str, TableState) {
+        let sink_facts = json!({ "tables": sink_tables, "checked_ms": NOW_MS });
+        state_with(read_until_ms, sink_state, sink_facts)
+    }
+
+    fn state_with(
+        read_until_ms: i64,
+        sink_state: &str,
+        sink_facts: Value,
+    ) -> (&'static str, TableState) {
         let connector = |state: &str, facts: Value| {
             json!({
                 "info": { "config": { "database.copy": "shop" } },
@@ -344,11 +392,29 @@ mod tests {
             json!([{ "schema": "public", "table": "t", "topic": "c.t", "state": "current" }]);
         let answer = json!({
             "copy-shop": connector("RUNNING", json!({ "copy": { "tables": tables, "read_until_ms": read_until_ms } })),
-            "copy-shop-sql": connector(sink_state, json!({ "tables": sink_tables })),
+            "copy-shop-sql": connector(sink_state, sink_facts),
         });
 
         let status = DatabaseCopy::all(&answer)[0].status(NOW_MS);
         (status.state, status.tables[0].state)
+    }
+
+    #[test]
+    fn an_old_report_or_a_running_rebuild_is_not_current() {
+        let facts = |checked_ms: i64, is_migrating: bool| {
+            let table =
+                json!({ "topic": "c.t", "table": "t", "lag": 0, "is_migrating": is_migrating });
+            json!({ "tables": [table], "checked_ms": checked_ms })
+        };
+        assert_eq!(
+            state_with(NOW_MS, "RUNNING", facts(NOW_MS, false)).0,
+            "current"
+        );
+        assert_eq!(state_with(NOW_MS, "RUNNING", facts(0, false)).0, "behind");
+        assert_eq!(
+            state_with(NOW_MS, "RUNNING", facts(NOW_MS, true)).0,
+            "copying"
+        );
     }
 
     #[test]

@@ -26,6 +26,12 @@ impl Budget {
         self.debt += rows as f64;
     }
 
+    /// Whether background comparisons must wait. They leave half of the budget to the tables that are in doubt.
+    pub(super) fn is_half_spent(&self) -> bool {
+        self.rows_per_hour
+            .is_some_and(|limit| 2.0 * self.debt >= limit)
+    }
+
     pub(super) fn is_spent(&self) -> bool {
         self.rows_per_hour.is_some_and(|limit| self.debt >= limit)
     }

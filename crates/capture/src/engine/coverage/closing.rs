@@ -8,6 +8,9 @@
 //! A gap that opens after the mark ends the attempt, since the rows lost in that gap may have
 //! records after the mark.
 //!
+//! A comparison differs in two ways. The worker drops the rows that the topic already has, and its orders are not
+//! stored, so an interrupted comparison starts again.
+//!
 //! A topic that has lost its start no longer has all keys, so lost rows may remain in the copies.
 //! The snapshot then closes only the gaps in which no row was lost.
 //!
@@ -54,7 +57,11 @@ impl Coverage {
             self.warn_of_remains(&table, obstacle);
             return false;
         }
-        if state.mark(&table, &output).is_some() {
+        // A comparison that was planned before the gap must not close it.
+        if job.is_comparison() && state.needs_resend(&table) {
+            return false;
+        }
+        if state.mark(&table, job, &output).is_some() {
             return false;
         }
 
@@ -66,7 +73,7 @@ impl Coverage {
             ("name", output.prefix),
             (output.table_field, table_name.as_str()),
         ];
-        let order = SweepOrder {
+        let mut order = SweepOrder {
             id: format!("{table} {}", jiff::Timestamp::now()),
             step: SweepStep::Mark,
             topic: output.topic,
@@ -75,18 +82,49 @@ impl Coverage {
                 .map(|(field, value)| (field.to_owned(), value.to_owned()))
                 .into(),
         };
+        if job.is_comparison() {
+            order = order.into_comparison();
+            state.work.loading.insert(order.id.clone());
+            state.work.unnumbered.insert(order.id.clone());
+        }
         state.order(table, order);
         true
     }
 
     /// Orders a new mark before the first row of a table without a key. The rows of an attempt that
     /// was given up may have higher numbers than the table has now, and must be swept too.
+    ///
+    /// Returns true if the rows have to wait for the worker, so that the caller must read them again.
     #[cfg(any(feature = "postgres", feature = "mysql"))]
-    pub(crate) fn begin_numbering(&self, job: &Job, output: Output<'_>) {
-        if job.is_requested && job.filter.is_none() {
-            self.state().give_up_closing(&dotted(job));
-            self.begin_closing(&Job::whole(job.table.clone()), output);
+    pub(crate) fn begin_numbering(&self, job: &Job, output: Output<'_>) -> bool {
+        if !job.is_requested || job.filter.is_some() {
+            return false;
         }
+
+        let table = dotted(job);
+        {
+            let state = &mut *self.state();
+            let id = state.mark(&table, job, &output).map(|mark| mark.id.clone());
+            if id.is_some_and(|id| state.work.unnumbered.remove(&id)) {
+                return false;
+            }
+            state.give_up_closing(&table);
+        }
+        self.begin_closing(&Job::whole(job.table.clone(), job.method), output)
+            && job.is_comparison()
+    }
+
+    /// Whether the worker is still reading the topic for the job's comparison.
+    pub(super) fn is_loading(&self, state: &mut GapLedger, job: &Job) -> bool {
+        let ready = self.sweeps.take_ready();
+        let GapLedger { work, closing, .. } = state;
+        let is_running = |id: &String| closing.values().any(|order| order.id == *id);
+        work.loading
+            .retain(|id| !ready.contains(id) && is_running(id));
+        work.unnumbered.retain(is_running);
+
+        let order = closing.get(&dotted(job));
+        job.is_comparison() && order.is_some_and(|order| work.loading.contains(&order.id))
     }
 
     /// Orders the sweep after a job's last chunk. It must not be called for a job that was given up.
@@ -94,7 +132,10 @@ impl Coverage {
         let table = dotted(job);
         let state = &mut *self.state();
         let is_complete = job.is_requested && job.filter.is_none() && output.obstacle.is_none();
-        if is_complete && let Some(mark) = state.mark(&table, output).cloned() {
+        if is_complete && let Some(known) = state.work.tables.get_mut(&table) {
+            known.awaits_numbers = false;
+        }
+        if is_complete && let Some(mark) = state.mark(&table, job, output).cloned() {
             state.order(
                 table,
                 SweepOrder {
@@ -135,6 +176,9 @@ impl Coverage {
                 && problem.is_none()
             {
                 sent.lacks_ids = false;
+                sent.compared_ms = self
+                    .is_copy()
+                    .then(|| jiff::Timestamp::now().as_millisecond());
             }
 
             match problem {
@@ -186,18 +230,20 @@ impl GapLedger {
         self.is_unstored |= self.closing.len() < count;
     }
 
-    fn has_gap(&self, table: &str) -> bool {
+    pub(super) fn has_gap(&self, table: &str) -> bool {
         self.gaps
             .iter()
             .any(|gap| [table, ALL_TABLES, FURTHER_TABLES].contains(&gap.table.as_str()))
     }
 
-    /// Returns the table's mark in this topic. A mark stays valid for later snapshots, as long as
+    /// Returns the table's mark in this topic. A mark stays valid for later snapshots of its kind, as long as
     /// no gap opens.
-    fn mark(&self, table: &str, output: &Output<'_>) -> Option<&SweepOrder> {
-        self.closing
-            .get(table)
-            .filter(|order| order.step == SweepStep::Mark && order.topic == output.topic)
+    fn mark(&self, table: &str, job: &Job, output: &Output<'_>) -> Option<&SweepOrder> {
+        self.closing.get(table).filter(|order| {
+            order.step == SweepStep::Mark
+                && order.topic == output.topic
+                && order.is_comparison() == job.is_comparison()
+        })
     }
 
     fn order(&mut self, table: String, order: SweepOrder) {
@@ -226,6 +272,7 @@ mod tests {
 
     use super::super::tests::start;
     use super::*;
+    use crate::engine::Method;
 
     fn job(is_requested: bool) -> Job {
         Job {
@@ -233,6 +280,7 @@ mod tests {
             filter: None,
             after: Vec::new(),
             is_requested,
+            method: Method::Resend,
         }
     }
 
@@ -322,6 +370,25 @@ mod tests {
             assert_eq!(messages.len(), expected, "{messages:?}");
             assert_eq!(context.gauges().gaps(), Some(usize::from(is_truncated)));
         }
+    }
+
+    #[tokio::test]
+    async fn a_comparison_waits_for_the_worker_and_is_not_continued_by_another_task() {
+        let settings = [("database.copy", "shop")];
+        let comparison = Job::whole(job(true).table, Method::Compare);
+        let (first, context) = start(&settings, None).await;
+        first.note_doubt("d.t", "7", "it was truncated");
+        assert!(first.begin_closing(&comparison, output()));
+        let mark = orders(first.take_record().as_ref()).remove(0);
+
+        assert!(!first.may_read(&comparison));
+        context.sweeps().add_ready(&mark.id);
+        assert!(first.may_read(&comparison));
+
+        first.end_closing(&comparison, &output());
+        let (second, _) = start(&settings, first.take_record()).await;
+        assert_eq!(orders(second.take_record().as_ref()), []);
+        assert!(second.state().has_gap("d.t"));
     }
 
     #[tokio::test]

@@ -5,6 +5,9 @@
 //! backlog. `klamm_columns::copy` says what the sinks do with a changed definition; each change after which they
 //! may lack values is a gap (`definitions.rs`).
 //!
+//! A snapshot is a comparison if the table is only in doubt: the worker then writes just the rows that differ from
+//! the topic. All rows are resent if a sink may have lost values that the topic still has.
+//!
 //! No event can name a row of a table without a key, since two rows may be equal. So its changes are not sent.
 //! They make a snapshot due, which numbers the rows. That is not stored, since each task reads such tables anyway.
 //!
@@ -19,20 +22,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use klamm_columns::copy;
-use klamm_connect_api::Error;
-use klamm_connect_api::config::{Config, ConfigDef, Setting};
 use klamm_connect_api::unstable::SweepStep;
 use twox_hash::XxHash3_64;
 
 use super::budget::Budget;
-use super::{ALL_TABLES, Coverage, FURTHER_TABLES, GapLedger};
-use crate::engine::{Backlog, Job, Name};
+use super::states::Inspection;
+use super::{ALL_TABLES, Coverage, FURTHER_TABLES, Gap, GapLedger};
+use crate::engine::{Backlog, Job, Method, Name};
 use crate::limits::DROPPED_TABLES_MAX;
-
-const BUDGET: &str = "database.copy.rows.per.hour";
-const RELEASE: &str = "database.copy.release";
-const NEW: &str = "database.copy.new";
+use crate::names::lettered_topic_name;
 
 const PLAN_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two snapshots of a table. It doubles while they do not close its gap.
@@ -42,16 +40,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 const PAUSE_PER_ROW: Duration = Duration::from_millis(1);
 /// It also rests for this multiple of the time of that snapshot and its sweep, which grows with the topic.
 const PAUSE_FACTOR: u32 = 2;
-
-/// The settings of a source that is part of a copy.
-#[derive(Clone, Copy)]
-pub(crate) struct CopySettings {
-    pub(super) rows_per_hour: u64,
-    /// `Some(false)` once the copy has given up a position, so that its topics are older than its offsets.
-    pub(super) release: Option<bool>,
-    /// The check is that of a copy which does not exist yet.
-    pub(super) is_new: bool,
-}
 
 /// A table of the database, as a connector finds it.
 #[derive(Default)]
@@ -78,6 +66,16 @@ pub(super) struct Work {
     /// The tables that the backlog reads whole, and those whose definitions it sends.
     pub(super) jobs: BTreeSet<String>,
     pub(super) described: BTreeSet<String>,
+    /// Those of `jobs` whose rows are all written.
+    resent: BTreeSet<String>,
+    /// The table of the last background comparison, which is not among the `jobs`.
+    pub(super) background: Option<String>,
+    /// The ids of the comparisons whose topics the worker is still reading.
+    pub(super) loading: BTreeSet<String>,
+    /// The ids of the comparisons of tables without a key that have not sent a row yet.
+    pub(super) unnumbered: BTreeSet<String>,
+    /// The last check of a database whose log does not report changes of its catalog.
+    pub(super) inspection: Option<Inspection>,
     pub(super) budget: Budget,
     planned_at: Option<Instant>,
 }
@@ -101,6 +99,14 @@ pub(super) struct Known {
     busy: Option<Range<Instant>>,
     /// The last snapshot that this task has planned has all changes from before this time.
     pub(super) snapshot_until_ms: i64,
+    /// A record has told the sinks that the topic is complete, and that is still true.
+    pub(super) is_announced: bool,
+    /// All rows were resent since the last such record, so a sink may be rebuilding the table.
+    pub(super) was_resent: bool,
+    /// It has no key, and no snapshot has numbered the rows of its present version.
+    pub(super) awaits_numbers: bool,
+    /// The last version that was found to have no key.
+    numbered_version: Option<u64>,
 }
 
 impl Work {
@@ -112,59 +118,22 @@ impl Work {
             ..Self::default()
         }
     }
-}
 
-impl CopySettings {
-    pub(super) fn config() -> ConfigDef {
-        ConfigDef::new()
-            .define(
-                Setting::string(copy::NAME)
-                    .default("")
-                    .doc("The copy that this connector is a part of; klamm database copy sets it."),
-            )
-            .define(
-                Setting::long(BUDGET)
-                    .default("36000000")
-                    .at_least(1)
-                    .doc("The rows that a copy's snapshots beside the stream may read in an hour."),
-            )
-            .define(
-                Setting::boolean(RELEASE)
-                    .optional()
-                    .doc("A copy's task drops its slot and reads nothing; klamm database sets it."),
-            )
-            .define(Setting::boolean(NEW).default("false").doc(
-                "A check refuses what another copy of this name has left; klamm database sets it.",
-            ))
-    }
+    fn note_backlog(&mut self, backlog: &Backlog) {
+        let tables_of = |is_wanted: fn(&Job) -> bool| {
+            let jobs = backlog.jobs().filter(|job| is_wanted(job));
+            BTreeSet::from_iter(jobs.map(|job| dotted(&job.table)))
+        };
+        self.jobs = tables_of(|job| !job.is_description() && job.method != Method::Background);
+        self.resent = tables_of(|job| job.filter.is_none() && !job.is_comparison());
+        self.described = tables_of(Job::is_description);
 
-    /// `None` for a connector that is no part of a copy.
-    pub(super) fn new(config: &Config) -> Result<Option<Self>, Error> {
-        if config.get::<String>(copy::NAME)?.is_empty() {
-            return Ok(None);
-        }
-        Ok(Some(Self {
-            rows_per_hour: config.get::<usize>(BUDGET)? as u64,
-            release: config.get(RELEASE)?,
-            is_new: config.get(NEW)?,
-        }))
+        // A requested snapshot replaces a background comparison.
+        self.background.take_if(|table| self.jobs.contains(table));
     }
 }
 
 impl Coverage {
-    pub(crate) fn is_copy(&self) -> bool {
-        self.copy.is_some()
-    }
-
-    pub(crate) fn is_new_copy(&self) -> bool {
-        self.copy.is_some_and(|copy| copy.is_new)
-    }
-
-    /// Whether the task is to free what it holds in the database, and then call [`Self::rest`].
-    pub(crate) fn is_released(&self) -> bool {
-        self.copy.is_some_and(|copy| copy.release == Some(true))
-    }
-
     /// Notes the tables that the first snapshot reads, for the status. An earlier task has read the first `done`.
     pub(crate) fn note_first_snapshot(&self, names: impl Iterator<Item = Name>, done: usize) {
         if self.is_copy() {
@@ -353,15 +322,50 @@ impl Coverage {
         let failures = &mut self.state().work.failures;
         match reason {
             Some(reason) if self.is_copy() => {
-                drop(failures.insert(dotted(name), format!("{reason:.400}")))
+                drop(failures.insert(dotted(name), format!("{reason:.1000}")))
             }
             _ => drop(failures.remove(&dotted(name))),
         }
     }
 
-    /// Whether the budget lets a job read its next chunk.
+    /// Whether a job can read its next chunk. It waits for the budget, and until the worker is ready to compare.
     pub(crate) fn may_read(&self, job: &Job) -> bool {
-        !self.is_copy() || job.is_description() || !self.state().work.budget.is_spent()
+        if !self.is_copy() || job.is_description() {
+            return true;
+        }
+        let state = &mut *self.state();
+        let budget = &state.work.budget;
+        let is_spent = match job.method {
+            Method::Background => budget.is_half_spent(),
+            Method::Resend | Method::Compare => budget.is_spent(),
+        };
+        !is_spent && !self.is_loading(state, job)
+    }
+
+    /// Notes a job's definition record, and returns whether that can say that the topic is complete.
+    pub(crate) fn note_description(&self, job: &Job, is_numbered: bool) -> bool {
+        let table = dotted(&job.table);
+        let state = &mut *self.state();
+        let Some(known) = state.work.tables.get_mut(&table) else {
+            return false;
+        };
+        if !job.is_description() {
+            return false;
+        }
+
+        // Each task reads each version of a table without a key.
+        let version = Some(known.seen.version);
+        if is_numbered && std::mem::replace(&mut known.numbered_version, version) != version {
+            known.awaits_numbers = true;
+            state.work.changed.insert(table.clone(), Instant::now());
+        }
+
+        let is_complete = state.is_complete(&table);
+        if let Some(known) = state.work.tables.get_mut(&table) {
+            known.is_announced = is_complete;
+            known.was_resent &= !is_complete;
+        }
+        is_complete
     }
 
     /// Whether [`Self::plan`] has anything to do now.
@@ -377,7 +381,7 @@ impl Coverage {
     /// Returns the jobs to [add](Backlog::add_planned) to the backlog, and reports the tables' states. The
     /// connector must resume a stopped table that a job reads whole.
     pub(crate) fn plan(&self, backlog: &Backlog, now: Instant) -> Vec<Job> {
-        let Some(settings) = self.copy else {
+        let Some(settings) = &self.copy else {
             return Vec::new();
         };
         let state = &mut *self.state();
@@ -388,78 +392,181 @@ impl Coverage {
             return Vec::new();
         }
 
-        // A description is a job that reads no rows, and sends only its table's definition.
-        let tables_of = |is_description: bool| {
-            let jobs = backlog
-                .jobs()
-                .filter(|job| job.is_description() == is_description);
-            BTreeSet::from_iter(jobs.map(|job| dotted(&job.table)))
-        };
-        let earlier_jobs = std::mem::replace(&mut work.jobs, tables_of(/* is_description */ false));
-        work.described = tables_of(/* is_description */ true);
+        let earlier_jobs = std::mem::take(&mut work.jobs);
+        work.note_backlog(backlog);
+        state.forget_cascades();
 
-        // A cascade is forgotten only after its job, since the worker may store the ledger without the backlog.
-        let count = state.cascaded.len();
-        state
-            .cascaded
-            .retain(|table| work.changed.contains_key(table) || work.jobs.contains(table));
-        state.is_unstored |= state.cascaded.len() < count;
-
-        let open = state.gaps.iter().filter(|gap| !gap.is_lasting);
-        let with_gaps = BTreeSet::from_iter(open.map(|gap| &gap.table));
         let mut jobs = Vec::new();
-        for (table, known) in work
-            .tables
-            .iter_mut()
-            .filter(|(_, known)| !known.seen.is_left_out)
+        let captured = state.work.tables.iter();
+        let captured = captured.filter(|(_, known)| !known.seen.is_left_out);
+        for table in Vec::from_iter(captured.map(|(table, _)| table.clone())) {
+            let snapshot = state.plan_snapshot(&table, earlier_jobs.contains(&table), now);
+            jobs.extend(state.plan_description(&table));
+            jobs.extend(snapshot);
+        }
+        if let Some(interval_ms) = settings.compare_interval_ms
+            && jobs.is_empty()
+            && backlog.jobs().next().is_none()
         {
-            let is_damaged = with_gaps.contains(table) || known.seen.stop.is_some();
-            let is_failing = work.failures.contains_key(table);
-            let is_swept = state
-                .closing
-                .get(table)
-                .is_some_and(|order| order.step == SweepStep::Sweep);
-            let is_busy = is_swept || work.jobs.contains(table);
-            if !is_damaged && !is_failing && !is_busy {
-                known.attempts = 0;
-            }
-            // This task's plans have not made the job: a user has requested it, or an earlier task has left it.
-            if work.jobs.contains(table) && !earlier_jobs.contains(table) {
-                known.begin_snapshot();
-            }
-            if is_busy {
-                known.busy.get_or_insert(now..now).end = now;
-            }
-
-            if known.described != Some(known.seen.version) && known.seen.stop.is_none() {
-                known.described = Some(known.seen.version);
-                work.described.insert(table.clone());
-                jobs.push(Job::description(known.name.clone()));
-            }
-
-            let is_due = is_damaged || work.changed.contains_key(table);
-            if is_due && !is_busy && known.has_rested(is_damaged, now) {
-                // A change is logged before queries see it, so a recent one needs a further snapshot.
-                if work
-                    .changed
-                    .get(table)
-                    .is_some_and(|at| now.saturating_duration_since(*at) >= PAUSE_MIN)
-                {
-                    work.changed.remove(table);
-                }
-                known.attempts += 1;
-                known.begun_at = Some(now);
-                known.snapshot_until_ms = (jiff::Timestamp::now() - PAUSE_MIN).as_millisecond();
-                known.begin_snapshot();
-                // The connector resumes a stopped table for this job.
-                known.seen.stop = None;
-                work.jobs.insert(table.clone());
-                jobs.push(Job::whole(known.name.clone()));
-            }
+            let now_ms = jiff::Timestamp::now().as_millisecond();
+            jobs.extend(state.plan_background(now_ms.saturating_sub(interval_ms)));
         }
 
         self.report(state);
         jobs
+    }
+}
+
+impl GapLedger {
+    /// Whether the worker is deleting the rows that a snapshot of the table did not have.
+    pub(super) fn is_swept(&self, table: &str) -> bool {
+        let order = self.closing.get(table);
+        order.is_some_and(|order| order.step == SweepStep::Sweep)
+    }
+
+    /// Whether a sink may lack values that the table's topic has, so that a comparison would not bring them.
+    pub(super) fn needs_resend(&self, table: &str) -> bool {
+        let mut gaps = self.gaps.iter();
+        gaps.any(|gap| !gap.is_doubt && !gap.is_lasting && gap.table == table)
+    }
+
+    /// Whether the topic has each row since the last event that may have emptied the table's copies.
+    fn is_complete(&self, table: &str) -> bool {
+        let work = &self.work;
+        let spelled = lettered_topic_name(table);
+        let is_loss = |gap: &Gap| {
+            let names = [table, &spelled, ALL_TABLES, FURTHER_TABLES];
+            !gap.is_doubt && names.contains(&gap.table.as_str())
+        };
+        let is_flowing = |known: &Known| known.seen.stop.is_none() && !known.awaits_numbers;
+
+        work.is_streaming
+            && work.planned_at.is_some()
+            && work.tables.get(table).is_some_and(is_flowing)
+            && !work.resent.contains(table)
+            && !self.gaps.iter().any(is_loss)
+    }
+
+    /// A cascade is forgotten only after its sweep, since a comparison does not outlast the task.
+    fn forget_cascades(&mut self) {
+        let mut cascaded = std::mem::take(&mut self.cascaded);
+        let count = cascaded.len();
+        cascaded.retain(|table| {
+            self.work.changed.contains_key(table)
+                || self.work.jobs.contains(table)
+                || self.is_swept(table)
+        });
+        self.is_unstored |= cascaded.len() < count;
+        self.cascaded = cascaded;
+    }
+
+    /// Returns the job that reads a table, if one is due. `had_job` says whether the last plan knew of a job for it.
+    fn plan_snapshot(&mut self, table: &str, had_job: bool, now: Instant) -> Option<Job> {
+        let mut gaps = self.gaps.iter();
+        let has_gap = gaps.any(|gap| !gap.is_lasting && gap.table == table);
+        let needs_resend = self.needs_resend(table);
+        let is_swept = self.is_swept(table);
+
+        let work = &mut self.work;
+        let known = work.tables.get_mut(table)?;
+        let is_damaged = has_gap || known.seen.stop.is_some();
+        let is_failing = work.failures.contains_key(table);
+        let is_busy = is_swept || work.jobs.contains(table);
+        if !is_damaged && !is_failing && !is_busy {
+            known.attempts = 0;
+        }
+        // This task's plans have not made the job: a user has requested it, or an earlier task has left it.
+        if work.jobs.contains(table) && !had_job {
+            known.begin_snapshot();
+        }
+        if is_busy {
+            known.busy.get_or_insert(now..now).end = now;
+        }
+
+        let is_due = is_damaged || work.changed.contains_key(table);
+        if !is_due || is_busy || !known.has_rested(is_damaged, now) {
+            return None;
+        }
+
+        // A change is logged before queries see it, so a recent one needs a further snapshot.
+        let changed_at = work.changed.get(table);
+        if changed_at.is_some_and(|at| now.saturating_duration_since(*at) >= PAUSE_MIN) {
+            work.changed.remove(table);
+        }
+        known.attempts += 1;
+        known.begun_at = Some(now);
+        known.snapshot_until_ms = (jiff::Timestamp::now() - PAUSE_MIN).as_millisecond();
+        known.begin_snapshot();
+
+        // The connector resumes a stopped table for this job, so the job has to be stored. After a failure, the
+        // comparison itself may be what cannot work.
+        let was_stopped = known.seen.stop.take().is_some();
+        let method = if needs_resend || was_stopped || is_failing {
+            work.resent.insert(table.to_owned());
+            Method::Resend
+        } else {
+            Method::Compare
+        };
+        work.jobs.insert(table.to_owned());
+        work.background.take_if(|other| other == table);
+        let job = Job::whole(known.name.clone(), method);
+
+        // The job replaces a background comparison, whose rows may be older than the change.
+        self.give_up_closing(table);
+        Some(job)
+    }
+
+    /// Returns the job that sends a table's definition, if it has a new one or its topic has become complete.
+    fn plan_description(&mut self, table: &str) -> Option<Job> {
+        let is_complete = self.is_complete(table);
+        let work = &mut self.work;
+        let known = work.tables.get_mut(table)?;
+        known.is_announced &= is_complete;
+        known.was_resent |= work.resent.contains(table);
+
+        let is_new = known.described != Some(known.seen.version) && known.seen.stop.is_none();
+        let is_unannounced = is_complete
+            && !known.is_announced
+            && !work.described.contains(table)
+            && !work.failures.contains_key(table);
+        if !is_new && !is_unannounced {
+            return None;
+        }
+        known.described = Some(known.seen.version);
+        work.described.insert(table.to_owned());
+        Some(Job::description(known.name.clone()))
+    }
+
+    /// Returns a comparison of the table that has had none for the longest time, unless it had one after `due_ms`.
+    fn plan_background(&mut self, due_ms: i64) -> Option<Job> {
+        let work = &self.work;
+        let is_sweeping = work
+            .background
+            .as_ref()
+            .is_some_and(|table| self.is_swept(table));
+        if is_sweeping || work.budget.is_half_spent() {
+            return None;
+        }
+
+        let healthy = work.tables.iter().filter(|(table, known)| {
+            known.is_announced
+                && !work.changed.contains_key(*table)
+                && !work.failures.contains_key(*table)
+                && !self.is_swept(table)
+                && !self.has_gap(table)
+        });
+        let aged = healthy.filter_map(|(table, known)| {
+            let read_ms = self.sent.get(table)?.read_ms();
+            (read_ms <= due_ms).then_some((read_ms, table, &known.name))
+        });
+        let (_, table, name) = aged.min()?;
+
+        let job = Job::whole(name.clone(), Method::Background);
+        let table = table.clone();
+        self.give_up_closing(&table);
+        self.work.tables.get_mut(&table)?.begin_snapshot();
+        self.work.background = Some(table);
+        Some(job)
     }
 }
 
@@ -531,6 +638,63 @@ mod tests {
             define(&coverage, key);
             assert_eq!(read(&coverage, Instant::now()), expected);
         }
+    }
+
+    /// Returns the method of the snapshot that a plan has, if it has one.
+    fn method(coverage: &Coverage) -> Option<Method> {
+        let jobs = coverage.plan(&Backlog::default(), Instant::now());
+        let snapshot = jobs.iter().find(|job| !job.is_description());
+        snapshot.map(|job| job.method)
+    }
+
+    #[tokio::test]
+    async fn a_table_is_compared_only_if_all_its_gaps_are_doubts_also_after_a_restart() {
+        for (doubts, expected) in [
+            (&[true][..], Method::Compare),
+            (&[true, true], Method::Compare),
+            (&[false, true], Method::Resend),
+            (&[true, false], Method::Resend),
+        ] {
+            let (first, _) = start(COPY, None).await;
+            for is_doubt in doubts {
+                if *is_doubt {
+                    first.note_doubt("d.t", "7", "it was truncated");
+                } else {
+                    first.open_gap("d.t", "7", "its key has changed");
+                }
+            }
+
+            let (second, _) = start(COPY, first.take_record()).await;
+            exist(&second, &["t"]);
+            assert_eq!(method(&second), Some(expected), "{doubts:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_topic_is_not_complete_until_a_new_key_has_its_rows() {
+        let (coverage, _) = start(COPY, None).await;
+        let description = Job::description(("d".to_owned(), "t".to_owned()));
+        exist(&coverage, &["t"]);
+        define(&coverage, Schema::int32());
+        assert_eq!(method(&coverage), None);
+        assert!(coverage.note_description(&description, false));
+
+        define(&coverage, Schema::string());
+        assert!(!coverage.note_description(&description, false));
+    }
+
+    #[tokio::test]
+    async fn only_a_table_that_was_not_read_for_long_is_compared_in_the_background() {
+        let (coverage, _) = start(COPY, None).await;
+        exist(&coverage, &["t"]);
+        define(&coverage, Schema::int32());
+        method(&coverage);
+        coverage.note_description(&Job::description(("d".to_owned(), "t".to_owned())), false);
+
+        let state = &mut *coverage.state();
+        assert_eq!(state.plan_background(0), None);
+        let job = state.plan_background(i64::MAX).unwrap();
+        assert_eq!(job.method, Method::Background);
     }
 
     #[tokio::test]

@@ -37,6 +37,12 @@ pub(super) struct Sent {
     /// No table has had this name since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_gone: bool,
+    /// When a copy sent the table's first definition. It is missing in the offsets of 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_ms: Option<i64>,
+    /// When a copy last brought the topic in line with all rows of the table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) compared_ms: Option<i64>,
 }
 
 /// It is stored as a list, since all tables share one record.
@@ -92,6 +98,7 @@ impl Coverage {
         sent.key = signature(definition.key);
         // The first definition has none to be compared with. Only records from before it can be in doubt.
         if earlier.key == 0 {
+            sent.first_ms = is_copy.then(|| jiff::Timestamp::now().as_millisecond());
             sent.lacks_ids |= has_records;
             reason = (has_records && is_copy)
                 .then(|| "its topic has records of an earlier table".to_owned());
@@ -113,6 +120,11 @@ impl Coverage {
 }
 
 impl Sent {
+    /// Returns when all rows of the table were last read, or 0 if that is not known.
+    pub(super) fn read_ms(&self) -> i64 {
+        self.compared_ms.or(self.first_ms).unwrap_or(0)
+    }
+
     /// Takes the columns of a row, and returns why a sink may lack values in them. Only the sinks
     /// of a copy give up values for another type, and drop each column that a record lacks.
     fn follow(&mut self, row: &Schema, is_copy: bool) -> Option<String> {

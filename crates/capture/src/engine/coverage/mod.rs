@@ -20,6 +20,7 @@
 
 mod budget;
 mod closing;
+mod copy_settings;
 mod copying;
 mod definitions;
 mod states;
@@ -38,9 +39,13 @@ use klamm_connect_api::{Error, SourceRecord, SourceTaskContext, Warnings};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::closing::{NO_TOMBSTONES, Output};
+use self::copy_settings::CopySettings;
+pub(crate) use self::copy_settings::TypeFidelity;
 pub(crate) use self::copying::Seen;
-use self::copying::{CopySettings, Work};
+use self::copying::Work;
 use self::definitions::Sent;
+#[cfg(feature = "postgres")]
+pub(crate) use self::states::Inspection;
 use super::Patterns;
 use crate::limits::{COPY_GAPS_MAX, GAPS_MAX, GAPS_SHOWN_MAX, KEYED_TABLES_MAX};
 
@@ -105,6 +110,19 @@ struct Gap {
     /// Its table's topic was deleted. Only a copy notes that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_of_topic: bool,
+    /// The sinks have what the topic has, so a comparison of the table with its topic closes it. Only a copy notes
+    /// that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_doubt: bool,
+}
+
+/// What it takes to close a gap.
+#[derive(Clone, Copy, PartialEq)]
+enum Remedy {
+    Comparison,
+    Snapshot,
+    /// Its cause remains, so no snapshot closes it.
+    Operator,
 }
 
 /// What a gap has done to the copies of its table. This is a stored format.
@@ -227,13 +245,22 @@ impl Coverage {
 
     /// Notes a gap. `place` is its position in the log, which gives it the same id when the log is read again.
     pub(crate) fn open_gap(&self, table: &str, place: &str, reason: &str) {
-        let is_lasting = table == ALL_TABLES && !self.is_copy();
-        self.add_gap(table, place, reason, Harm::Rows, is_lasting);
+        let remedy = if table == ALL_TABLES && !self.is_copy() {
+            Remedy::Operator
+        } else {
+            Remedy::Snapshot
+        };
+        self.add_gap(table, place, reason, Harm::Rows, remedy);
+    }
+
+    /// Notes a gap in which one table may have changed without events. A copy closes it with a comparison.
+    pub(crate) fn note_doubt(&self, table: &str, place: &str, reason: &str) {
+        self.add_gap(table, place, reason, Harm::Rows, Remedy::Comparison);
     }
 
     /// Notes a gap that a snapshot does not close, since its cause remains.
     pub(crate) fn open_lasting_gap(&self, table: &str, place: &str, reason: &str) {
-        self.add_gap(table, place, reason, Harm::Rows, true);
+        self.add_gap(table, place, reason, Harm::Rows, Remedy::Operator);
     }
 
     /// Notes that a table has given up its name.
@@ -243,10 +270,11 @@ impl Coverage {
             return self.forget_table(&mut self.state(), table);
         }
         let reason = "it was dropped or renamed, and its rows have no delete events";
-        self.add_gap(table, place, reason, Harm::Table, false);
+        self.add_gap(table, place, reason, Harm::Table, Remedy::Snapshot);
     }
 
-    fn add_gap(&self, table: &str, place: &str, reason: &str, harm: Harm, is_lasting: bool) {
+    fn add_gap(&self, table: &str, place: &str, reason: &str, harm: Harm, remedy: Remedy) {
+        let is_lasting = remedy == Remedy::Operator;
         // A running snapshot may have read its rows before this gap, so it can no longer close the table's gaps.
         self.state().give_up_closing(table);
 
@@ -260,6 +288,7 @@ impl Coverage {
             is_lasting,
             harm,
             is_of_topic: false,
+            is_doubt: remedy == Remedy::Comparison && self.is_copy(),
         };
         if self.accepts(&gap) {
             return tracing::warn!(target: "klamm_connectors::capture::coverage", "an accepted gap in {table}: {reason}");
@@ -267,16 +296,15 @@ impl Coverage {
 
         let state = &mut *self.state();
         // One snapshot closes all gaps of a table, and a copy needs no ids for them. So the new gap replaces the
-        // earlier one, and takes over its loss of rows.
+        // earlier one, and takes over its loss of rows and its need to resend them.
         let is_replaced = |known: &mut Gap| {
             self.is_copy() && !is_lasting && !known.is_lasting && known.table == table
         };
-        if state
-            .gaps
-            .extract_if(.., is_replaced)
-            .any(|known| known.harm != Harm::Values)
-        {
-            gap.harm = Harm::Rows;
+        for known in state.gaps.extract_if(.., is_replaced) {
+            gap.is_doubt &= known.is_doubt;
+            if known.harm != Harm::Values {
+                gap.harm = Harm::Rows;
+            }
         }
 
         // The id is known if the log is read again, or if one statement opens two gaps.
@@ -309,6 +337,7 @@ impl Coverage {
             gap.table = FURTHER_TABLES.to_owned();
             gap.reason = "the worker's log names them".to_owned();
             gap.is_lasting = true;
+            gap.is_doubt = false;
         }
 
         state.gaps.push(gap);
@@ -369,7 +398,7 @@ impl Coverage {
                 "a change of its definition may have given existing rows other values without events, in {}",
                 columns.join(", ")
             );
-            self.add_gap(table, place, &reason, Harm::Values, false);
+            self.add_gap(table, place, &reason, Harm::Values, Remedy::Comparison);
         }
     }
 
@@ -382,7 +411,7 @@ impl Coverage {
                 "its earlier rows have no value under the new name of {}",
                 columns.join(", ")
             );
-            self.add_gap(table, place, &reason, Harm::Values, false);
+            self.add_gap(table, place, &reason, Harm::Values, Remedy::Snapshot);
         }
     }
 
@@ -437,10 +466,13 @@ impl Coverage {
         if state.stopped_tables > 0 {
             offset.insert("stopped", state.stopped_tables as i64);
         }
-        if !state.closing.is_empty() {
+        // Another task would not know the rows that a comparison has dropped, and its sweep would delete them.
+        let closing = state.closing.iter();
+        let closing = BTreeMap::from_iter(closing.filter(|(_, order)| !order.is_comparison()));
+        if !closing.is_empty() {
             offset.insert(
                 "closing",
-                serde_json::to_string(&state.closing).expect("texts are JSON"),
+                serde_json::to_string(&closing).expect("texts are JSON"),
             );
         }
 

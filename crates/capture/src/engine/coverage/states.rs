@@ -6,7 +6,6 @@
 //! keys that the snapshot has not sent.
 
 use klamm_connect_api::Error;
-use klamm_connect_api::unstable::SweepStep;
 use serde_json::{Value, json};
 
 use super::copying::Known;
@@ -18,7 +17,25 @@ use crate::names::lettered_topic_name;
 /// Each change of the facts is a record of the status topic, so the time in them moves in steps.
 const TIME_STEP_MS: i64 = 5000;
 
+/// The result of a check of the source's catalog.
+pub(crate) struct Inspection {
+    /// The check has seen all changes of the catalog from before this time.
+    pub(crate) time_ms: i64,
+    /// The log that the database keeps for the copy.
+    pub(crate) retained_bytes: Option<u64>,
+    /// Facts that a user should know, and that need no action.
+    pub(crate) notes: Vec<String>,
+}
+
 impl Coverage {
+    /// Reports a check of the catalog. That goes on while the task is paused.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn note_inspection(&self, inspection: Inspection) {
+        let state = &mut *self.state();
+        state.work.inspection = Some(inspection);
+        self.report(state);
+    }
+
     /// Reports that a [released](Self::is_released) task holds nothing in the database. Never returns.
     pub(crate) async fn rest(&self) -> Result<(), Error> {
         self.gauges.set_copy_facts(json!({ "is_released": true }));
@@ -47,12 +64,16 @@ impl Coverage {
         }
 
         let now_ms = jiff::Timestamp::now().as_millisecond();
-        let read_until_ms = self
-            .gauges
-            .lag_ms(now_ms)
-            .map(|lag| (now_ms - lag) / TIME_STEP_MS * TIME_STEP_MS);
-        self.gauges
-            .set_copy_facts(json!({ "tables": tables, "read_until_ms": read_until_ms }));
+        let mut read_until_ms = self.gauges.lag_ms(now_ms).map(|lag| now_ms - lag);
+        let mut facts = json!({ "tables": tables });
+        if let Some(inspection) = &state.work.inspection {
+            // The log alone does not show that no table has changed without events.
+            read_until_ms = read_until_ms.min(Some(inspection.time_ms));
+            facts["retained_bytes"] = inspection.retained_bytes.into();
+            facts["notes"] = json!(inspection.notes);
+        }
+        facts["read_until_ms"] = read_until_ms.map(|ms| ms - ms % TIME_STEP_MS).into();
+        self.gauges.set_copy_facts(facts);
     }
 
     fn named(&self, name: &Name) -> Value {
@@ -97,10 +118,8 @@ impl Coverage {
 
         let cause = gaps.first().map(|gap| gap.reason.clone());
         let has_job = work.jobs.contains(table);
-        let is_swept = state
-            .closing
-            .get(table)
-            .is_some_and(|order| order.step == SweepStep::Sweep);
+        // A background comparison does not change the table's state.
+        let is_swept = state.is_swept(table) && work.background.as_deref() != Some(table);
         // The table's current definition is not planned yet, or still waits to be sent.
         let is_undescribed =
             known.described != Some(known.seen.version) || work.described.contains(table);
@@ -127,11 +146,15 @@ impl Coverage {
                 };
                 ("behind", Some(reason.to_owned()))
             }
-            None if is_undescribed => ("behind", None),
+            None if known.was_resent => ("copying", None),
+            None if is_undescribed || !known.is_announced => ("behind", None),
             None => ("current", None),
         };
 
         facts["state"] = word.into();
+        if let Some(compared_ms) = state.sent.get(table).and_then(|sent| sent.compared_ms) {
+            facts["compared_ms"] = compared_ms.into();
+        }
         if let Some(reason) = reason {
             facts["reason"] = reason.into();
         }

@@ -16,7 +16,10 @@ impl Coverage {
             .earlier()
             .iter()
             .any(|topic| self.table_of(topic).is_some());
-        let is_restarted = self.copy.is_some_and(|copy| copy.release.is_some());
+        let is_restarted = self
+            .copy
+            .as_ref()
+            .is_some_and(|copy| copy.release.is_some());
         if !is_noted && (has_written || is_restarted) {
             let reason = "the offsets were reset, so the rows that were deleted before the new beginning may have no \
                           events";

@@ -178,7 +178,7 @@ impl Task<'_> {
         let namespace = (database.as_str(), collection.as_str());
         // Such a job reads no documents, and only tells a copy's sinks the form of the collection's records.
         if job.is_description() {
-            let definition = self.events.definition_record(namespace)?;
+            let definition = self.events.definition_record(job)?;
             self.backlog.advance(None);
             return Ok(self.send(Vec::from_iter(definition)).await?);
         }
@@ -203,6 +203,10 @@ impl Task<'_> {
             .begin_closing(job, self.source.output(namespace))
         {
             self.send(Vec::new()).await?;
+            // A comparison reads its first chunk once the worker is ready for it.
+            if !self.source.coverage.may_read(job) {
+                return Ok(());
+            }
         }
 
         // A copy's status shows the expected number of documents.
@@ -252,10 +256,12 @@ impl Task<'_> {
             }
         }
 
+        job.offer(&mut records);
+
         // The position gets an oplog entry that is no older than this chunk, to detect a later restore from a backup.
         self.position.note_history(primary).await?;
         if newest.is_none() {
-            records.extend(self.events.definition_record(namespace)?);
+            records.extend(self.events.definition_record(job)?);
             self.source
                 .coverage
                 .end_closing(job, &self.source.output(namespace));

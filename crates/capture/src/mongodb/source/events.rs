@@ -15,7 +15,7 @@ use klamm_connect_api::{Error, SourceRecord};
 
 use super::selection::Decisions;
 use super::{Form, Source};
-use crate::engine::{Taken, Topics};
+use crate::engine::{Job, Taken, Topics};
 use crate::limits::MONGODB_NAMES_MAX;
 use crate::mongodb::extended_json::{self, malformed};
 use crate::mongodb::from_bson;
@@ -175,11 +175,9 @@ impl<'s> Events<'s> {
     }
 
     /// Returns the record with which a job of a copy ends. `None` for other connectors.
-    pub(super) fn definition_record(
-        &mut self,
-        namespace: (&str, &str),
-    ) -> Result<Option<SourceRecord>, Error> {
+    pub(super) fn definition_record(&mut self, job: &Job) -> Result<Option<SourceRecord>, Error> {
         let coverage = &self.source.coverage;
+        let namespace = (job.table.0.as_str(), job.table.1.as_str());
         let Some(collection) = self.collection(namespace)? else {
             return Ok(None);
         };
@@ -187,7 +185,10 @@ impl<'s> Events<'s> {
             return Ok(None);
         }
         coverage.note_definition(&collection.name, copy_definition());
-        Ok(Some(copy_definition().record(&collection.topic)))
+        let is_complete = coverage.note_description(job, /* is_numbered */ false);
+        Ok(Some(
+            copy_definition().record(&collection.topic, is_complete),
+        ))
     }
 
     /// Halts at a document that cannot be expressed, or skips it with a gap. The document stays in

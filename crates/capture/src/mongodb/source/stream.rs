@@ -340,7 +340,7 @@ impl Task<'_> {
         let place = time.to_string();
         for (database, collection) in [Some(from), to].into_iter().flatten() {
             if self.events.includes((database, collection))? {
-                self.source.coverage.open_gap(
+                self.source.coverage.note_doubt(
                     &format!("{database}.{collection}"),
                     &place,
                     &problem,

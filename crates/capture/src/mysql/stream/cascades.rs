@@ -5,7 +5,7 @@
 //! since, or whose parent was renamed. Those statements therefore count as changes too.
 //!
 //! A *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated.
-//! `note_cascade` makes a new snapshot of a table due.
+//! `note_cascade` makes a comparison of a table due.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -294,9 +294,12 @@ impl Stream<'_> {
         {
             let common = &self.capture.common;
             if chunk.first_number == 1 {
-                common
+                if common
                     .coverage
-                    .begin_numbering(job, common.output(&job.table));
+                    .begin_numbering(job, common.output(&job.table))
+                {
+                    return self.flush().await;
+                }
                 self.batch.records.extend(common.coverage.take_record());
             } else if common
                 .coverage
@@ -325,6 +328,7 @@ impl Stream<'_> {
 
         chunk.table.events.number_from(chunk.first_number);
         if !is_stopped {
+            let first_row = self.batch.records.len();
             for row in chunk.window.close() {
                 let source = self
                     .capture
@@ -342,6 +346,9 @@ impl Stream<'_> {
                     || Value::Null,
                     &mut self.batch.records,
                 );
+            }
+            if let Some(job) = self.chunks.backlog.current() {
+                job.offer(&mut self.batch.records[first_row..]);
             }
         }
 
@@ -361,7 +368,7 @@ impl Stream<'_> {
         let subject = format!("snapshot of {name}");
         let coverage = &self.capture.common.coverage;
         if !coverage.may_read(job) {
-            // The copy has used up its hourly budget of rows. A description behind this job needs none.
+            // The job waits for the copy's hourly budget or for the worker. A job behind it may need neither.
             self.chunks.backlog.postpone();
             self.chunks.retry_at = Some(Instant::now() + RETRY);
             return Ok(());

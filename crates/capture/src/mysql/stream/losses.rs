@@ -269,7 +269,7 @@ impl Stream<'_> {
 
     fn note_loss(&self, name: &Name, reason: &str) -> Result<(), Error> {
         if self.capture.includes(name)? {
-            self.open_gap(&dotted(name), reason);
+            self.note_doubt(&dotted(name), reason);
         }
         Ok(())
     }

@@ -531,6 +531,11 @@ impl<'c> Stream<'c> {
     }
 
     /// Notes that rows of a table have come or gone without events, at the stream's position.
+    fn note_doubt(&self, table: &str, reason: &str) {
+        let coverage = &self.capture.common.coverage;
+        coverage.note_doubt(table, &self.gap_place(), reason);
+    }
+
     fn open_gap(&self, table: &str, reason: &str) {
         self.capture
             .common

@@ -102,7 +102,7 @@ impl Stream<'_> {
         // The server is asked for today's definition only if the check fails without it.
         if self
             .catalog
-            .check_hidden(self.capture, name, definition, None)
+            .try_hidden(self.capture, name, definition)
             .is_err()
         {
             let today = self

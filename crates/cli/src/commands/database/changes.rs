@@ -8,12 +8,14 @@ use std::path::Path;
 
 use klamm_client::Admin;
 use klamm_connect::config::{Settings, is_secret};
-use klamm_operations::databases::{CopyDefinition, DatabaseCopy, ID, Password, Role};
+use klamm_operations::databases::{
+    CopyDefinition, DatabaseCopy, Engine, GENERATION, ID, Password, REBUILT, Role, TYPES,
+};
 use klamm_operations::time::now_ms;
 use klamm_text::encoding::read_file;
 use serde_json::json;
 
-use super::worker;
+use super::{exposure, worker};
 use crate::commands::connect::{Api, validate};
 #[cfg(feature = "iceberg")]
 use crate::commands::tables::locate_catalog;
@@ -30,6 +32,8 @@ pub(super) struct Changes {
     surplus: Vec<Role>,
     /// The names of the settings that change, each after its connector's word.
     differences: BTreeSet<String>,
+    /// The patterns of the hidden columns that would be copied.
+    pub(super) revealed: Vec<String>,
 }
 
 impl Changes {
@@ -53,6 +57,7 @@ impl Changes {
             wanted: BTreeMap::new(),
             surplus: Vec::new(),
             differences: BTreeSet::new(),
+            revealed: Vec::new(),
         };
         for (role, connector) in existing.into_iter().flat_map(DatabaseCopy::connectors) {
             changes.existing.push(role);
@@ -62,6 +67,10 @@ impl Changes {
             };
             // The stored secrets and the copy's state are carried over, so that they are neither lost nor a difference.
             CopyDefinition::keep(&mut settings, &connector.settings, &is_hidden);
+            if role == Role::Source {
+                choose_types(&mut settings, &definition);
+                changes.revealed = exposure::revealed(&connector.settings, &settings);
+            }
             if settings != connector.settings {
                 let names = settings.keys().chain(connector.settings.keys());
                 let differing =
@@ -75,7 +84,10 @@ impl Changes {
 
         // The remaining connectors are new. A sink's id tells its tables from those of an earlier copy with this name.
         for (role, mut settings) in wanted {
-            if role != Role::Source {
+            if role == Role::Source {
+                settings.insert(GENERATION.to_owned(), "2".to_owned());
+                choose_types(&mut settings, &definition);
+            } else {
                 settings.insert(ID.to_owned(), now_ms().to_string());
             }
             changes.wanted.insert(role, settings);
@@ -105,6 +117,11 @@ impl Changes {
                 .map(|role| format!("stop writing the {} target", role.word())),
         );
         parts.extend(self.differences.iter().cloned());
+        parts.extend(
+            self.revealed
+                .iter()
+                .map(|pattern| format!("reveal {pattern}")),
+        );
         format!("~ copy {}: {}", self.name, parts.join(", "))
     }
 
@@ -160,6 +177,19 @@ impl Changes {
         }
         Ok(())
     }
+}
+
+/// Sets how a source describes its types to the definition's targets. A copy created by 0.3.0 keeps its settings until
+/// a table is rebuilt.
+fn choose_types(source: &mut Settings, definition: &CopyDefinition) {
+    if !source.contains_key(GENERATION) && !source.contains_key(REBUILT) {
+        return;
+    }
+    let engine = Engine::of_url(&definition.from);
+    match engine.and_then(|engine| engine.type_fidelity(&definition.to)) {
+        Some(fidelity) => source.insert(TYPES.to_owned(), fidelity.to_owned()),
+        None => source.remove(TYPES),
+    };
 }
 
 /// Whether a setting's value must not be shown. A variable of the worker only names its secret.

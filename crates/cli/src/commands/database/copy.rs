@@ -80,6 +80,10 @@ pub(crate) struct CreateCopy {
     #[arg(long)]
     replace: bool,
 
+    /// With --replace, allow the new options to copy columns that are excluded or masked now
+    #[arg(long, requires = "replace")]
+    reveal: bool,
+
     /// Only check the databases
     #[arg(long)]
     dry_run: bool,
@@ -117,8 +121,20 @@ impl CreateCopy {
                 obstacles.join("\nklamm: ")
             )));
         }
+        if existing.is_some() {
+            output.line(changes.line())?;
+        }
         if self.dry_run {
             return output.line(format!("copy {name} can start; nothing was changed"));
+        }
+
+        // A value cannot be taken back out of a topic, so neither a script nor KLAMM_YES reveals one by accident.
+        if !changes.revealed.is_empty() && !self.reveal {
+            return Err(Failure::new(format!(
+                "these options would copy columns that are hidden now: {}. Nothing was changed; repeat the options \
+                 that hide them, or add --reveal",
+                changes.revealed.join(", ")
+            )));
         }
 
         changes.make(&self.api).await?;

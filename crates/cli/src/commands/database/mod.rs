@@ -4,6 +4,7 @@ mod changes;
 mod copy;
 mod declared;
 mod delete;
+mod exposure;
 mod resync;
 mod status;
 mod verify;

@@ -16,7 +16,7 @@ use crate::terminal::question::{Caution, listed};
 const EXAMPLES: &str = "\
 Examples:
   klamm database resync shop public.orders
-  # after a value that the target refused was corrected in the source
+  # after the target's table was changed by hand
   klamm database resync shop public.orders --rebuild
   # after the source was restored, or has lost its slot or its log
   klamm database resync shop --restart";
@@ -35,7 +35,7 @@ pub(crate) struct Resync {
     /// Tables as SCHEMA.TABLE [default: all]
     tables: Vec<String>,
 
-    /// Drop the targets' tables, and fill new ones
+    /// Fill the targets' tables from scratch
     #[arg(long)]
     rebuild: bool,
 
@@ -68,7 +68,8 @@ impl Resync {
             let admin = self.connection.admin()?;
             self.caution.confirm(|| {
                 format!(
-                    "The targets lose these tables until they are read again:{}",
+                    "These tables are filled from scratch. Until that is done, a SQL target keeps their old rows, and \
+                     an Iceberg target lacks them:{}",
                     listed(&names)
                 )
             })?;

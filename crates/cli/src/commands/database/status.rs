@@ -91,7 +91,7 @@ fn summary(described: &[(&DatabaseCopy, Status)]) -> Table {
 }
 
 fn print_tables(output: &mut Output, status: &Status) -> Result<(), Failure> {
-    let mut lines = Table::new(&["TABLE", "STATE", "ROWS READ", "LAG", "NOTE"]);
+    let mut lines = Table::new(&["TABLE", "STATE", "ROWS READ", "LAG", "COMPARED", "NOTE"]);
     for table in &status.tables {
         lines.row([
             table.name(),
@@ -104,15 +104,37 @@ fn print_tables(output: &mut Output, status: &Status) -> Result<(), Failure> {
                 .lag
                 .map(|records| records.to_string())
                 .unwrap_or_default(),
+            table
+                .compared_ms
+                .map(|at_ms| {
+                    format!(
+                        "{} ago",
+                        shown_duration((now_ms() - at_ms).max(0) / 1000 * 1000)
+                    )
+                })
+                .unwrap_or_default(),
             table.reason.clone().unwrap_or_default(),
         ]);
     }
     output.bytes(lines.render().as_bytes())?;
 
     if status.tables.iter().any(|table| table.waits_at_target) {
-        output.line("If a target has refused a value, correct it in the source, and resync its table with --rebuild.")?;
+        output.line("If a target has refused a value, correct it in the source. A SQL target then recovers by itself; for an Iceberg \
+             target, resync the table with --rebuild.")?;
     }
-    for (kind, messages) in [("error", &status.problems), ("warning", &status.warnings)] {
+    if let Some(bytes) = status.retained_bytes
+        && status.state != TableState::Current.word()
+    {
+        output.line(format!(
+            "The source retains {} MiB of WAL for this copy.",
+            bytes.div_ceil(1 << 20)
+        ))?;
+    }
+    for (kind, messages) in [
+        ("error", &status.problems),
+        ("warning", &status.warnings),
+        ("note", &status.notes),
+    ] {
         for message in messages {
             output.line(format!("{kind}: {}", printable(message)))?;
         }

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use klamm_client::{Admin, IsolationLevel, OffsetSpec, TopicPartition};
-use klamm_operations::databases::{CONDITIONS, Connector, DatabaseCopy, RELEASE, STARTS, Table};
+use klamm_operations::databases::{
+    CONDITIONS, Connector, DatabaseCopy, GENERATION, REBUILT, RELEASE, STARTS, TYPES, Table,
+};
 use klamm_operations::offsets::look_up;
 use klamm_operations::tables::QUERY;
 use klamm_operations::time::now_ms;
@@ -73,17 +75,21 @@ pub(super) async fn request_rows(
     tables: &[String],
     conditions: &BTreeMap<String, String>,
 ) -> Result<(), Failure> {
+    patch(api, &copy.source.name, &request(tables, conditions)).await
+}
+
+/// Returns the settings of a source that ask for a snapshot.
+fn request(tables: &[String], conditions: &BTreeMap<String, String>) -> Value {
     let patterns = Vec::from_iter(tables.iter().map(|name| exact_pattern(name)));
-    let request = json!({
+    json!({
         "snapshot.request.tables": patterns.join(","),
         "snapshot.request.id": now_ms().to_string(),
         CONDITIONS: (!conditions.is_empty()).then(|| json!(conditions).to_string()),
-    });
-    patch(api, &copy.source.name, &request).await
+    })
 }
 
 /// Has the sinks make these tables again, from a new snapshot alone. They pass over the earlier
-/// records of the topics, among which may be one that they cannot write.
+/// records of the topics.
 pub(super) async fn rebuild(
     api: &Api,
     admin: &Admin,
@@ -102,7 +108,21 @@ pub(super) async fn rebuild(
     let names = tables.iter().copied().chain(&emptied).map(Table::name);
 
     // The snapshot is requested before the sinks change. If the command ends here, the targets have lost nothing.
-    request_snapshot(api, copy, &Vec::from_iter(BTreeSet::from_iter(names))).await?;
+    let names = Vec::from_iter(BTreeSet::from_iter(names));
+    let mut settings = request(&names, &BTreeMap::new());
+    // In a copy created by 0.3.0, a rebuilt table gets the types that it would have in a new copy.
+    if !copy.source.settings.contains_key(GENERATION) {
+        let earlier = copy.source.settings.get(REBUILT).into_iter();
+        let mut rebuilt =
+            BTreeSet::from_iter(earlier.flat_map(|list| list.split(',')).map(str::to_owned));
+        rebuilt.extend(names.iter().map(|name| exact_pattern(name)));
+        settings[REBUILT] = Vec::from_iter(rebuilt).join(",").into();
+        settings[TYPES] = copy
+            .engine()
+            .and_then(|engine| engine.type_fidelity(&copy.target_urls()))
+            .into();
+    }
+    patch(api, &copy.source.name, &settings).await?;
 
     // `STARTS` has an entry `TOPIC:TOPIC_ID:OFFSET` for each rebuilt table. Those of other tables are kept.
     for (_, sink) in copy.sinks() {

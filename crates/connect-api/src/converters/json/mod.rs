@@ -24,6 +24,9 @@ const NO_ENVELOPE: &str = "JsonConverter with schemas.enable requires \"schema\"
     contain additional fields. If you are trying to deserialize plain JSON data, set schemas.enable=false in your \
     converter configuration.";
 
+const SCHEMA_MEMBER: &[u8] = b"{\"schema\":";
+const PAYLOAD_MEMBER: &[u8] = b",\"payload\":";
+
 /// A record's buffer starts with the length of the previous record, up to this bound, plus
 /// `SPARE_BYTES`.
 const RESERVED_BYTES_MAX: usize = 16 << 10;
@@ -39,7 +42,15 @@ pub(crate) struct JsonConverter {
     /// The length of the last record that was written. The next one is probably as long.
     last_length: AtomicUsize,
     read: Mutex<HashMap<String, Option<Schema>>>,
+    /// The last envelope that was read, up to its payload.
+    last_head: Mutex<Option<Head>>,
     cache_size: usize,
+}
+
+/// The bytes of an envelope before its payload, and the schema in them.
+struct Head {
+    bytes: Vec<u8>,
+    schema: Option<Schema>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -61,6 +72,40 @@ impl JsonConverter {
         }
         cache.insert(text.as_str().to_owned(), schema.clone());
         Ok(schema)
+    }
+
+    /// Returns the schema and the payload of an envelope that starts like the previous one, without scanning its
+    /// schema. `None` for anything else, including malformed JSON.
+    fn split_known<'j>(&self, bytes: &'j [u8]) -> Option<(Option<Schema>, Text<'j>)> {
+        let last_head = self.last_head.lock();
+        let head = last_head.as_ref()?;
+        let rest = bytes.strip_prefix(&*head.bytes)?.strip_suffix(b"}")?;
+
+        let payload = Text::first(rest).ok()?;
+        (payload.as_str().as_bytes() == rest).then(|| (head.schema.clone(), payload))
+    }
+
+    /// Returns the schema and the payload of any envelope.
+    fn split<'j>(&self, bytes: &'j [u8]) -> Result<(Option<Schema>, Text<'j>), Error> {
+        if let Some(parts) = self.split_known(bytes) {
+            return Ok(parts);
+        }
+
+        let node = Node::first(bytes).map_err(node::unreadable)?;
+        let (Some(text), Some(payload), 2) = (
+            node.member("schema"),
+            node.member("payload"),
+            node.members().len(),
+        ) else {
+            return Err(Error::data(NO_ENVELOPE));
+        };
+
+        let schema = self.read_schema(text)?;
+        *self.last_head.lock() = Some(Head {
+            bytes: [SCHEMA_MEMBER, text.as_str().as_bytes(), PAYLOAD_MEMBER].concat(),
+            schema: schema.clone(),
+        });
+        Ok((schema, payload))
     }
 
     fn schema_text(&self, schema: &Schema) -> Result<Arc<[u8]>, Error> {
@@ -138,6 +183,7 @@ impl ConverterPlugin for JsonConverter {
             written: SchemaCache::new(cache_size),
             last_length: AtomicUsize::new(0),
             read: Mutex::default(),
+            last_head: Mutex::default(),
             cache_size,
         })
     }
@@ -167,9 +213,9 @@ impl Converter for JsonConverter {
                 .map(|schema| self.schema_text(schema))
                 .transpose()?;
             for part in [
-                b"{\"schema\":",
+                SCHEMA_MEMBER,
                 schema.as_deref().unwrap_or(b"null"),
-                b",\"payload\":",
+                PAYLOAD_MEMBER,
             ] {
                 writer.out.extend_from_slice(part);
             }
@@ -188,23 +234,39 @@ impl Converter for JsonConverter {
             return Ok(SchemaAndValue::null());
         };
 
-        let mut node = Node::first(bytes).map_err(node::unreadable)?;
-        let mut schema = self.fixed_schema.clone();
-        if self.has_envelope && schema.is_none() {
-            let (Some(text), Some(payload), 2) = (
-                node.member("schema"),
-                node.member("payload"),
-                node.members().len(),
-            ) else {
-                return Err(Error::data(NO_ENVELOPE));
-            };
-            schema = self.read_schema(text)?;
-            node = node::open(payload)?;
-        }
+        let (schema, node) = if self.has_envelope && self.fixed_schema.is_none() {
+            let (schema, payload) = self.split(bytes)?;
+            (schema, node::open(payload)?)
+        } else {
+            let node = Node::first(bytes).map_err(node::unreadable)?;
+            (self.fixed_schema.clone(), node)
+        };
 
         Ok(SchemaAndValue {
             value: self.rules.value(schema.as_ref(), node)?,
             schema,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_schema_changes_no_result() {
+        let converter = || JsonConverter {
+            has_envelope: true,
+            ..JsonConverter::default()
+        };
+        let envelope = |rest| format!(r#"{{"schema":{{"type":"int32"}},"payload":{rest}"#);
+
+        let used = converter();
+        for rest in ["1}", "2}", " 3 }", "}", "4", "5}}", "6x}", r#"7,"more":8}"#] {
+            let bytes = envelope(rest).into_bytes();
+            let expected = converter().decode("t", Some(&bytes));
+            assert_eq!(used.decode("t", Some(&bytes)), expected, "{rest}");
+        }
+        assert!(used.split_known(envelope("9}").as_bytes()).is_some());
     }
 }

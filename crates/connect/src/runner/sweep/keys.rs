@@ -156,7 +156,7 @@ impl<'c> Census<'c> {
             .map(|event| event.value);
         let last = match (event, record.key.filter(|_| decoded.is_some())) {
             _ if record.value.is_none() => Last::Deleted,
-            (Some(event), readable_key) if self.is_own(&event) => {
+            (Some(event), readable_key) if is_own(self.order, &event) => {
                 match (event.field("op").and_then(Value::as_str), readable_key) {
                     // `t` is a truncation, which is about no single key, and `d` is a delete.
                     (Some("t"), _) => return Ok(()),
@@ -174,15 +174,13 @@ impl<'c> Census<'c> {
     pub(super) fn finish(self) -> Stale {
         self.tally.finish()
     }
+}
 
-    /// Whether the event's `source` block names the table of the snapshot.
-    fn is_own(&self, event: &Value) -> bool {
-        let text = |name: &str| event.field("source")?.field(name)?.as_str();
-        self.order
-            .origin
-            .iter()
-            .all(|(name, value)| text(name) == Some(value))
-    }
+/// Whether the event's `source` block names the table of the snapshot.
+pub(super) fn is_own(order: &SweepOrder, event: &Value) -> bool {
+    let text = |name: &str| event.field("source")?.field(name)?.as_str();
+    let mut origin = order.origin.iter();
+    origin.all(|(name, value)| text(name) == Some(value))
 }
 
 /// Returns decoded data; `None` if the bytes have another format. An unavailable registry is an

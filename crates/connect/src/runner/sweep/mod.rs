@@ -6,19 +6,26 @@
 //! never the task.
 //!
 //! The mark is the topic's end offsets before the snapshot. A sweep reads the topic in rounds, each for a range of
-//! key hashes that fits into memory.
+//! key hashes that fits into memory. A comparison (`comparison.rs`) has read the topic before its snapshot, so its
+//! sweep needs no search.
 
+mod comparison;
 mod deletes;
+mod index;
 mod keys;
 mod reading;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use klamm_client::{
     AutoOffsetReset, Consumer, ConsumerConfig, IsolationLevel, OffsetSpec, Producer,
 };
 use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
 
+pub(super) use self::comparison::Comparisons;
+use self::comparison::{Comparison, Loader};
 use self::deletes::Deletes;
 use self::keys::{Census, Hashes, Stale};
 use self::reading::{Offsets, Reading, is_only_compacted, list};
@@ -44,12 +51,16 @@ pub(super) struct Sweeper {
     /// The source belongs to a `klamm database copy`, whose sinks compare keys exactly and whose topics are
     /// compacted.
     is_copy: bool,
+    /// Lets one comparison read its topic at a time.
+    loading: Arc<Semaphore>,
 }
 
 struct Sweep {
     order: SweepOrder,
     /// The source partition that has its mark.
     partition: Map,
+    /// `None` for a sweep that searches the topic.
+    comparison: Option<Comparison>,
     /// The keys that the next round looks at.
     hashes: Hashes,
     deleted: usize,
@@ -71,11 +82,18 @@ struct Mark {
 
 /// The findings of one pass over a topic.
 struct Round {
-    /// The range that was searched.
-    hashes: Hashes,
+    /// The keys of the next round, if there is one.
+    rest: Option<Rest>,
     spared: usize,
     /// Retention has taken records, whose keys the sinks may still have.
     has_lost_start: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Rest {
+    Hashes(Hashes),
+    /// The slots of a comparison's index from this one on.
+    Slots(u64),
 }
 
 impl Sweeper {
@@ -87,10 +105,8 @@ impl Sweeper {
             warnings: context.warnings().clone(),
             queue: VecDeque::new(),
             round: None,
-            is_copy: config
-                .settings()
-                .get("database.copy")
-                .is_some_and(|name| !name.is_empty()),
+            is_copy: super::is_of_copy(config),
+            loading: Arc::new(Semaphore::new(1)),
         }
     }
 
@@ -117,12 +133,24 @@ impl Sweeper {
         ))
     }
 
+    /// Starts a comparison at the topic's end. All earlier records must be written. The sweep reports a failure.
+    pub(super) async fn compare(&self, order: SweepOrder, pipeline: &Arc<Pipeline>) -> Comparison {
+        let loader = Loader {
+            order,
+            pipeline: Arc::clone(pipeline),
+            outcomes: self.outcomes.clone(),
+            turns: Arc::clone(&self.loading),
+        };
+        Comparison::start(loader, self.consumer()).await
+    }
+
     /// `beside` is the source partition of the order's record.
-    pub(super) fn add(&mut self, order: SweepOrder, beside: &Map) {
+    pub(super) fn add(&mut self, order: SweepOrder, beside: &Map, comparison: Option<Comparison>) {
         let partition = mark_partition(&order, beside);
         self.queue.push_back(Sweep {
             order,
             partition,
+            comparison,
             hashes: Hashes::ALL,
             deleted: 0,
             spared: 0,
@@ -163,6 +191,7 @@ impl Sweeper {
         let Sweep {
             order,
             partition,
+            comparison,
             hashes,
             ..
         } = self.queue.front().expect("a sweep was announced");
@@ -170,6 +199,17 @@ impl Sweeper {
         let topic = order.topic.as_str();
         // The topic must be one that `klamm.topics` allows.
         pipeline.scope.require(topic)?;
+
+        if order.is_comparison() {
+            let unknown = || Error::new(format!("the comparison of {topic} was not started"));
+            let (places, next_slot) = comparison.as_ref().ok_or_else(unknown)?.stale().await?;
+            let round = Round {
+                rest: next_slot.map(Rest::Slots),
+                spared: 0,
+                has_lost_start: false,
+            };
+            return Ok((round, Deletes::start(consumer, topic, places)?));
+        }
 
         // The mark is stored as a source offset. One with another id belongs to another snapshot.
         let stored = self.offsets.offset(partition).await?;
@@ -252,7 +292,7 @@ impl Sweeper {
         } = census.finish();
         let deletes = Deletes::start(consumer, topic, places)?;
         let round = Round {
-            hashes,
+            rest: hashes.next().map(Rest::Hashes),
             spared,
             has_lost_start: !is_whole,
         };
@@ -298,6 +338,7 @@ impl Sweeper {
     fn end_round(&mut self, round: &Round) {
         let Some(Sweep {
             order: SweepOrder { topic, .. },
+            comparison,
             hashes,
             deleted,
             spared,
@@ -310,9 +351,10 @@ impl Sweeper {
 
         // Each key has its own proof, so a key without a delete does not stop the search for the others.
         *spared += round.spared;
-        if let Some(next) = round.hashes.next() {
-            *hashes = next;
-            return;
+        match (round.rest, comparison) {
+            (Some(Rest::Hashes(next)), _) => return *hashes = next,
+            (Some(Rest::Slots(next)), Some(comparison)) => return comparison.continue_at(next),
+            _ => {}
         }
 
         tracing::info!("{topic} got deletes for {deleted} rows that its snapshot did not have");
@@ -419,6 +461,7 @@ mod tests {
             queue: VecDeque::new(),
             round: None,
             is_copy: false,
+            loading: Arc::new(Semaphore::new(1)),
         };
         let order = SweepOrder {
             id: "1".to_owned(),
@@ -427,9 +470,9 @@ mod tests {
             origin: Vec::new(),
             shows_rows: false,
         };
-        sweeper.add(order, &Map::from([("server", "db".into())]));
-        let round = |hashes| Round {
-            hashes,
+        sweeper.add(order, &Map::from([("server", "db".into())]), None);
+        let round = |hashes: Hashes| Round {
+            rest: hashes.next().map(Rest::Hashes),
             spared: 0,
             has_lost_start: true,
         };

@@ -1,62 +1,66 @@
 //! One topic of a database's copy (`klamm database copy`), and its table.
 //!
-//! A table is created only by a task that reads its topic from the start, and whose group has no later offset. So a
-//! table that exists has every record before the committed offset, even if someone has dropped it before.
-//!
 //! A record's definition is the key and the columns that its source table had then. To align the table is to create
 //! or alter it for a definition. Some records have only a definition, and a delete has none.
+//!
+//! A feed that cannot go on pauses only its own partition. It then reads its state from the target again, and continues
+//! from the offset in that.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use klamm_columns::copy::{Definition, Destination, is_alike, is_definition, signature};
-use klamm_connect_api::{Error, SinkRecord, SinkTaskContext, TopicPartition, Writer};
+use klamm_columns::copy::{Definition, is_alike, is_complete};
+use klamm_connect_api::{Context, Error, SinkRecord, SinkTaskContext, TopicPartition, Writer};
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 
-use super::columns;
+use super::layout::Layout;
+use super::migration::Migration;
+use super::recovery::recover;
+use super::rows::RowWriter;
+use super::state::{Refusals, State};
+use super::target::Target;
 use crate::sql::dialect::{Dialect, TableName};
-use crate::sql::sink::SqlSink;
+use crate::sql::table::Table;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A quiet table is looked at this often, since someone may have dropped it.
 const EXAMINE_INTERVAL: Duration = Duration::from_secs(60);
-const BATCH_RECORDS: usize = 1000;
-const BATCH_BYTES: usize = 2 << 20;
-
-/// The database, and all that the feeds of a task share.
-pub(super) struct Target {
-    pub(super) sink: SqlSink,
-    pub(super) destination: Destination,
-    pub(super) context: SinkTaskContext,
-    pub(super) timeout: Duration,
-}
+/// A migration that takes longer goes on in the background.
+const MIGRATION_WAIT: Duration = Duration::from_millis(250);
+const MIGRATION_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) struct Feed {
     partition: TopicPartition,
+    /// The table that readers use.
     table: TableName,
-    state: TargetTable,
-    examined_at: Instant,
-    /// The last record whose definition the table was given.
-    aligned: Option<SinkRecord>,
-    /// The last failure, until a record is written or an examination shows that it is over.
+    phase: Phase,
+    /// The last failure, until the feed has got past it.
     failure: Option<Failure>,
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum TargetTable {
-    /// The table has to be looked at, once this time has come. The partition is paused until then.
+enum Phase {
+    /// The state has to be read, once this time has come.
     Unknown(Option<Instant>),
-    /// There is no table, and the topic is read from its start.
-    Missing,
-    /// The table has a key with this signature.
-    Made(u32),
+    Flowing(Box<Flow>),
+    /// The partition is paused until the migration ends.
+    Migrating(JoinSet<Result<State, Error>>),
+}
+
+struct Flow {
+    state: State,
+    rows: RowWriter,
+    /// The last record whose definition the table was given.
+    aligned: Option<SinkRecord>,
+    examined_at: Instant,
+    /// The consumer was told to seek during this call, so its position is still that from before.
+    is_seeking: bool,
 }
 
 struct Failure {
     reason: String,
     pause: Duration,
-    /// Whether it left records to be read again. Otherwise only the examination of the table failed.
-    has_unwritten: bool,
 }
 
 impl Feed {
@@ -71,10 +75,23 @@ impl Feed {
         Self {
             partition,
             table,
-            state: TargetTable::Unknown(None),
-            examined_at: Instant::now(),
-            aligned: None,
+            phase: Phase::Unknown(None),
             failure: None,
+        }
+    }
+
+    pub(super) fn is_migrating(&self) -> bool {
+        matches!(self.phase, Phase::Migrating(_))
+    }
+
+    /// Has the state read again unless the target has this version of it.
+    pub(super) fn check_version(&mut self, version: Option<i64>) {
+        if matches!(&self.phase, Phase::Flowing(flow) if Some(flow.state.version) != version) {
+            tracing::warn!(
+                "the target's state of {} has changed, as after a restore; continuing from its offset",
+                self.partition.topic
+            );
+            self.phase = Phase::Unknown(None);
         }
     }
 
@@ -84,230 +101,291 @@ impl Feed {
         target: &mut Target,
         mut records: &[SinkRecord],
     ) -> Result<(), Error> {
-        let outcome = match self.state {
-            TargetTable::Unknown(Some(due)) if Instant::now() < due => Ok(()),
-            _ => self.advance(target, &mut records).await,
-        };
+        let outcome = self.advance(target, &mut records).await;
+        let partition = std::slice::from_ref(&self.partition);
+        if let Err(error) = outcome {
+            let was_flowing = match std::mem::replace(&mut self.phase, Phase::Unknown(None)) {
+                Phase::Flowing(flow) => Some(flow.state.version),
+                _ => None,
+            };
+            // If the database is unreachable, each table would wait for a connection in turn. So the whole call fails,
+            // and the worker repeats it.
+            target.sink.database.disconnect();
+            target.sink.connect().await?;
+
+            // A restored target is no failure of the table.
+            let stored = State::read(&mut target.sink.database, &self.partition.topic).await;
+            let version = stored.ok().map(|stored| stored.map(|state| state.version));
+            if was_flowing.is_none() || version.is_none_or(|version| version == was_flowing) {
+                let failure = Failure::after(self.failure.take(), &self.partition, &error);
+                self.phase = Phase::Unknown(Some(Instant::now() + failure.pause));
+                self.failure = Some(failure);
+            }
+        }
+
+        // The group's offset must not pass a record that is not written, since `klamm database verify` relies on it.
         if let Some(unwritten) = records.first() {
             target
                 .context
                 .seek([(self.partition.clone(), unwritten.offset)]);
         }
-        let Err(error) = outcome else {
-            return Ok(());
-        };
-
-        // After a failure, the table is examined and aligned again.
-        self.state = TargetTable::Unknown(None);
-        self.aligned = None;
-        // If the database is unreachable, each table would wait for a connection in turn. So the whole call fails,
-        // and the worker repeats it.
-        if !error.is_data() {
-            target.sink.connect().await?;
+        match self.phase {
+            Phase::Flowing(_) => target.context.resume(partition),
+            _ => target.context.pause(partition),
         }
-
-        // The failure is this table's alone, so only its partition backs off. The reason is cut to 1000 characters.
-        let reason = format!("{:.1000}", error.to_string());
-        if self
-            .failure
-            .as_ref()
-            .is_none_or(|earlier| earlier.reason != reason)
-        {
-            tracing::warn!("the table of {} waits: {reason}", self.partition.topic);
-        }
-        let pause = self
-            .failure
-            .as_ref()
-            .map_or(PAUSE_MIN, |earlier| (2 * earlier.pause).min(PAUSE_MAX));
-        self.failure = Some(Failure {
-            reason,
-            pause,
-            has_unwritten: !records.is_empty(),
-        });
-        self.state = TargetTable::Unknown(Some(Instant::now() + pause));
-        target.context.pause(std::slice::from_ref(&self.partition));
         Ok(())
     }
 
-    /// Examines the table if that is due, and writes the records. Leaves in `records` those that have to be read
-    /// again.
+    /// Does the work of the present phase. Leaves in `records` those that have to be read again.
     async fn advance(
         &mut self,
         target: &mut Target,
         records: &mut &[SinkRecord],
     ) -> Result<(), Error> {
-        let is_due = match self.state {
-            TargetTable::Unknown(_) => true,
-            TargetTable::Missing => false,
-            TargetTable::Made(_) => self.examined_at.elapsed() >= EXAMINE_INTERVAL,
-        };
-        if is_due {
-            let partition = std::slice::from_ref(&self.partition);
-            self.state = self.examine(target).await?;
-            self.examined_at = Instant::now();
-            target.context.resume(partition);
-            if self.state == TargetTable::Missing {
-                target.context.seek_to_start(partition);
-                self.aligned = None;
-                // Otherwise `step` would seek to these records instead of the start.
-                *records = &[];
-                // A failed examination is over now. A failure with unwritten records, such as a refused CREATE TABLE,
-                // may repeat when they come again, so it stays in the report and its pause keeps growing.
-                self.failure = self.failure.take().filter(|failure| failure.has_unwritten);
-            } else if self.lag(&target.context) == Some(0) && records.is_empty() {
-                // No record is left whose write would clear the failure.
+        match &mut self.phase {
+            Phase::Unknown(Some(due)) if Instant::now() < *due => return Ok(()),
+            Phase::Unknown(_) => {}
+            Phase::Migrating(running) => {
+                let Some(outcome) = running.try_join_next() else {
+                    return Ok(());
+                };
+                outcome.context("a migration was cancelled")??;
                 self.failure = None;
+            }
+            Phase::Flowing(flow) => {
+                flow.is_seeking = false;
+                if flow.is_intact(target, &self.table).await? {
+                    return self.flow(target, records).await;
+                }
             }
         }
 
-        // A table that was rebuilt begins at a configured offset, and earlier records are skipped.
-        let topic = &self.partition.topic;
-        let start = target
-            .destination
-            .start(topic, target.context.topic_id(topic).as_deref());
-        *records = &records[records.partition_point(|record| record.offset < start)..];
+        self.phase = Phase::Unknown(None);
+        let state = recover(target, &self.partition, &self.table).await?;
+        let refusals = Refusals::read(&mut target.sink.database, &state.topic).await?;
+        target.sink.forget_tables();
+        target
+            .context
+            .seek([(self.partition.clone(), state.offset)]);
+        *records = &[];
 
-        while let Some(first) = records.first() {
-            let is_aligned = self
+        self.phase = Phase::Flowing(Box::new(Flow {
+            state,
+            rows: RowWriter::new(refusals),
+            aligned: None,
+            examined_at: Instant::now(),
+            is_seeking: true,
+        }));
+        Ok(())
+    }
+
+    /// Writes the records, and ends a rebuild that has all its rows. Stops early at a slow migration.
+    async fn flow(
+        &mut self,
+        target: &mut Target,
+        records: &mut &[SinkRecord],
+    ) -> Result<(), Error> {
+        while let Phase::Flowing(flow) = &mut self.phase {
+            *records =
+                &records[records.partition_point(|record| record.offset < flow.state.offset)..];
+            let Some(first) = records.first() else {
+                return self.finish_rebuild(target).await;
+            };
+
+            let is_aligned = flow
                 .aligned
                 .as_ref()
                 .is_some_and(|aligned| is_alike(aligned, first));
-            if let Some(definition) = Definition::of(first)
-                && !is_aligned
-            {
-                // The seek to the start must be committed before the table is created, or a restart would skip
-                // rows.
-                if self.state == TargetTable::Missing
-                    && !self.is_committed_before(&target.context, first).await?
-                {
-                    target.context.request_commit();
-                    return Ok(());
-                }
-                self.align(target, definition).await?;
-                self.aligned = Some(first.clone());
+            if !is_aligned && let Some(definition) = Definition::of(first) {
+                let Target { sink, context, .. } = target;
+                let wanted = Layout::of_definition(sink, definition, context.warnings()).await?;
+                let migration =
+                    Migration::to_layout(&mut sink.database, &flow.state, &self.table, wanted)
+                        .await?;
+                flow.aligned = Some(first.clone());
+                self.migrate(target, migration, first.offset).await?;
+                continue;
             }
 
-            match self.batch(records) {
-                // The first record needs no write: it has only a definition, or deletes by a key that the table
-                // does not have.
-                0 => *records = &records[1..],
-                count => self.write(target, records, count).await?,
+            if is_complete(first) {
+                flow.note_completion(target, first).await?;
             }
+            let table = flow.state.written_name(&self.table);
+            let Flow {
+                state,
+                rows,
+                aligned,
+                ..
+            } = &mut **flow;
+            let offset = state.offset;
+            let done = rows
+                .write(&mut target.sink, state, table, aligned.as_ref(), records)
+                .await?;
+            *records = &records[done..];
+            if state.offset > offset {
+                self.failure = None;
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts the shadow table in service if it is complete. All records that the task has got must be written.
+    async fn finish_rebuild(&mut self, target: &mut Target) -> Result<(), Error> {
+        let Phase::Flowing(flow) = &self.phase else {
+            return Ok(());
+        };
+        let state = &flow.state;
+        // The position also passes the markers of transactions.
+        let position = target.context.position(&self.partition).unwrap_or(0);
+
+        if let Some((served, rebuild)) = state
+            .tables
+            .served
+            .as_ref()
+            .zip(state.tables.rebuild.as_ref())
+            && let Some(shadow) = &rebuild.shadow
+            && rebuild.is_complete
+            && position.max(state.offset) >= rebuild.end_offset
+        {
+            let database = &mut target.sink.database;
+            let migration =
+                Migration::to_shadow(database, state, &self.table, served, shadow).await?;
+            return self.migrate(target, migration, state.offset).await;
+        }
+
+        if lag(&target.context, &self.partition) == Some(0) {
             self.failure = None;
         }
         Ok(())
     }
 
-    /// Returns the state of the table. One from before a rebuild, or of an earlier copy, is dropped.
-    async fn examine(&self, target: &mut Target) -> Result<TargetTable, Error> {
-        let database = &mut target.sink.database;
-        let Some(mark) = columns::mark(database, &self.table).await? else {
-            return Ok(TargetTable::Missing);
-        };
-
-        let name = database.dialect.table(&self.table);
-        match target
-            .destination
-            .key_in(&name, &self.partition.topic, &mark)?
-        {
-            Some(key) => Ok(TargetTable::Made(key)),
-            None => {
-                database
-                    .transact(&format!("; DROP TABLE {name}"), &target.context)
-                    .await?;
-                Ok(TargetTable::Missing)
-            }
-        }
-    }
-
-    async fn is_committed_before(
-        &self,
-        context: &SinkTaskContext,
-        record: &SinkRecord,
-    ) -> Result<bool, Error> {
-        let committed = context
-            .committed_offsets(std::slice::from_ref(&self.partition))
-            .await?;
-        Ok(committed.values().all(|offset| *offset <= record.offset))
-    }
-
-    async fn align(
+    /// Runs a migration. A slow one gets its own connection, so that it holds up no other table.
+    async fn migrate(
         &mut self,
         target: &mut Target,
-        definition: Definition<'_>,
+        migration: Migration,
+        offset: i64,
     ) -> Result<(), Error> {
-        let key = signature(definition.key);
-        let Target {
-            sink,
-            context,
-            destination,
-            ..
-        } = target;
-        sink.forget_tables();
-        let topic = &self.partition.topic;
-        if self.state != TargetTable::Made(key) {
-            let mark = destination.mark(topic, key);
-            let replaces = self.state != TargetTable::Missing;
-            columns::create(sink, &self.table, definition, &mark, replaces, context).await?;
-            self.state = TargetTable::Made(key);
-        }
-        columns::change(sink, &self.table, topic, definition, context).await
-    }
-
-    /// Returns how many of the leading records fit the table as it is, and one write.
-    fn batch(&self, records: &[SinkRecord]) -> usize {
-        let mut bytes = 0;
-        let fits = |record: &&SinkRecord| {
-            let has_room = bytes < BATCH_BYTES;
-            bytes += record.value.value.memory_size();
-            let is_alike = self
-                .aligned
-                .as_ref()
-                .is_some_and(|aligned| is_alike(aligned, record));
-            let is_own_delete = || {
-                let key = record.key.schema.as_ref().map(signature);
-                Definition::of(record).is_none() && key.map(TargetTable::Made) == Some(self.state)
-            };
-            has_room && !is_definition(record) && (is_alike || is_own_delete())
+        let Phase::Flowing(flow) = &mut self.phase else {
+            return Ok(());
         };
-        records.iter().take(BATCH_RECORDS).take_while(fits).count()
-    }
+        target.sink.forget_tables();
+        let state = flow.state.clone();
+        if !migration.may_be_slow(&state) {
+            flow.state = migration
+                .run(&mut target.sink.database, state, offset)
+                .await?;
+            return Ok(());
+        }
 
-    /// Writes the first `count` records, or fewer: a batch with a bad record is halved until that one is alone.
-    async fn write(
-        &self,
-        target: &mut Target,
-        records: &mut &[SinkRecord],
-        mut count: usize,
-    ) -> Result<(), Error> {
-        target.sink.fixed_table = Some(self.table.clone());
-        loop {
-            let writing =
-                tokio::time::timeout(target.timeout, target.sink.write(&records[..count]));
-            let late = |_| Error::retriable("the database did not answer within write.timeout.ms");
-            match writing.await.map_err(late)? {
-                Ok(()) => break,
-                Err(error) if error.is_data() && count > 1 => count /= 2,
-                Err(error) => return Err(error),
+        // No lock fences MySQL's DDL.
+        target.context.confirm_assignment().await?;
+        let mut database = target.sink.database.with_patience(MIGRATION_TIMEOUT);
+        let turns = Arc::clone(&target.migrations);
+        let mut running = JoinSet::from_iter([async move {
+            let _turn = turns.acquire().await;
+            migration.run(&mut database, state, offset).await
+        }]);
+
+        let Ok(Some(outcome)) = tokio::time::timeout(MIGRATION_WAIT, running.join_next()).await
+        else {
+            self.phase = Phase::Migrating(running);
+            return Ok(());
+        };
+        match outcome.context("a migration was cancelled").flatten() {
+            Ok(state) => {
+                flow.rows =
+                    RowWriter::new(Refusals::read(&mut target.sink.database, &state.topic).await?);
+                flow.state = state;
+                self.failure = None;
+                Ok(())
+            }
+            Err(error) => {
+                // The migration may have changed the state's version itself.
+                self.phase = Phase::Unknown(None);
+                Err(error)
             }
         }
-        *records = &records[count..];
-        Ok(())
-    }
-
-    fn lag(&self, context: &SinkTaskContext) -> Option<i64> {
-        Some((context.high_watermark(&self.partition)? - context.position(&self.partition)?).max(0))
     }
 
     /// Returns the members of a sink's report that `klamm_operations::databases` reads.
     pub(super) fn facts(&self, context: &SinkTaskContext) -> Value {
-        let is_made = matches!(self.state, TargetTable::Made(_));
-        json!({
+        let flow = match &self.phase {
+            Phase::Flowing(flow) => Some(flow),
+            _ => None,
+        };
+        let is_rebuilding = flow.is_some_and(|flow| flow.state.tables.rebuild.is_some());
+        let is_serving =
+            flow.is_some_and(|flow| !flow.is_seeking && flow.state.tables.served.is_some());
+
+        let failure = self.failure.as_ref().map(|failure| failure.reason.clone());
+        let mut facts = json!({
             "topic": &*self.partition.topic,
             "schema": self.table.0,
             "table": self.table.1,
-            "lag": self.lag(context).filter(|_| is_made),
-            "error": self.failure.as_ref().map(|failure| &failure.reason),
-        })
+            "lag": lag(context, &self.partition).filter(|_| is_serving),
+            "error": failure.or_else(|| flow?.rows.refusals.report()),
+        });
+        if is_rebuilding || self.is_migrating() {
+            facts["is_migrating"] = true.into();
+        }
+        facts
     }
+}
+
+impl Flow {
+    /// Whether the table still has its columns. The target is asked only from time to time.
+    async fn is_intact(&mut self, target: &mut Target, served: &TableName) -> Result<bool, Error> {
+        let Some(layout) = self
+            .state
+            .written()
+            .filter(|_| self.examined_at.elapsed() >= EXAMINE_INTERVAL)
+        else {
+            return Ok(true);
+        };
+        let table =
+            Table::read(&mut target.sink.database, &self.state.written_name(served)).await?;
+        self.examined_at = Instant::now();
+        Ok(table.is_some_and(|table| layout.missing_in(&table).is_none()))
+    }
+
+    /// Stores that the shadow table has got all rows, if there is one.
+    async fn note_completion(
+        &mut self,
+        target: &mut Target,
+        record: &SinkRecord,
+    ) -> Result<(), Error> {
+        let mut tables = self.state.tables.clone();
+        let Some(rebuild) = tables
+            .rebuild
+            .as_mut()
+            .filter(|rebuild| !rebuild.is_complete)
+        else {
+            return Ok(());
+        };
+        rebuild.is_complete = true;
+        let database = &mut target.sink.database;
+        self.state
+            .store(database, String::new(), record.offset, Some(tables))
+            .await
+    }
+}
+
+impl Failure {
+    /// Returns a failure whose pause is twice that of the `earlier` one.
+    fn after(earlier: Option<Self>, partition: &TopicPartition, error: &Error) -> Self {
+        let reason = format!("{:.1000}", error.to_string());
+        if earlier
+            .as_ref()
+            .is_none_or(|earlier| earlier.reason != reason)
+        {
+            tracing::warn!("the table of {} waits: {reason}", partition.topic);
+        }
+        let pause = earlier.map_or(PAUSE_MIN, |earlier| (2 * earlier.pause).min(PAUSE_MAX));
+        Self { reason, pause }
+    }
+}
+
+fn lag(context: &SinkTaskContext, partition: &TopicPartition) -> Option<i64> {
+    Some((context.high_watermark(partition)? - context.position(partition)?).max(0))
 }

@@ -1,10 +1,19 @@
 //! `sql-copy-sink`: the SQL sink as a part of a database's copy.
 //!
 //! It writes rows as `sql-sink` does. But it owns its tables, and gives them the definitions of their records
-//! (`columns.rs`). And a table that cannot be written waits alone, while the others go on (`feed.rs`).
+//! (`migration.rs`). The target stores each table's offset with its rows (`state.rs`). And a table that cannot be
+//! written waits alone, while the others go on (`feed.rs`).
 
-mod columns;
+mod alteration;
+mod catalog;
 mod feed;
+mod layout;
+mod migration;
+mod native;
+mod recovery;
+mod rows;
+mod state;
+mod target;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,21 +26,28 @@ use klamm_connect_api::{
     TopicPartition, Writer,
 };
 use serde_json::json;
+use tokio::sync::Semaphore;
 
-use self::feed::{Feed, Target};
+use self::feed::Feed;
+use self::target::{OFFSET_METADATA, Target};
 use super::database::{Database, cell_text};
 use super::dialect::Dialect;
 use super::sink::SqlSink;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// After a crash the tables go back to the committed offsets for a moment, so those are kept recent.
+/// The group's offsets show the lag to other tools, so they are kept recent.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+/// A statement that waits for a reader's lock makes all further readers wait behind it.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+const MIGRATIONS_MAX: usize = 4;
 
 pub(crate) struct CopySink(Config);
 
 pub(crate) struct CopyTask {
     target: Target,
     feeds: BTreeMap<Arc<str>, Feed>,
+    /// The feeds whose partitions were closed during a migration. A rebalance usually gives them back.
+    closed: BTreeMap<Arc<str>, Feed>,
     report_due: Instant,
     /// `None` while nothing was written since the last commit.
     commit_due: Option<Instant>,
@@ -129,23 +145,26 @@ fn target(config: &Config, context: SinkTaskContext) -> Result<Target, Error> {
         ));
     }
     sink.attach(&context);
+    sink.database.lock_timeout = Some(LOCK_TIMEOUT);
+    sink.database.request_timeout = config.get("write.timeout.ms")?;
     Ok(Target {
         sink,
         destination,
         context,
-        timeout: config.get("write.timeout.ms")?,
+        migrations: Arc::new(Semaphore::new(MIGRATIONS_MAX)),
     })
 }
 
 impl SinkTask for CopyTask {
     async fn start(config: Config, context: SinkTaskContext) -> Result<Self, Error> {
-        // The group has the offsets, but a table must not skip records, and its lag needs the positions.
         context.keep_offsets();
+        context.set_offset_metadata(OFFSET_METADATA);
         let mut target = target(&config, context)?;
         target.sink.connect().await?;
         Ok(Self {
             target,
             feeds: BTreeMap::new(),
+            closed: BTreeMap::new(),
             report_due: Instant::now(),
             commit_due: None,
         })
@@ -160,10 +179,9 @@ impl SinkTask for CopyTask {
                     partition.topic
                 )));
             }
-            self.feeds.insert(
-                Arc::clone(&partition.topic),
-                Feed::new(&self.target, partition.clone()),
-            );
+            let feed = self.closed.remove(&partition.topic);
+            let feed = feed.unwrap_or_else(|| Feed::new(&self.target, partition.clone()));
+            self.feeds.insert(Arc::clone(&partition.topic), feed);
         }
         self.target.context.resume(partitions);
         Ok(())
@@ -171,7 +189,9 @@ impl SinkTask for CopyTask {
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<(), Error> {
         for partition in partitions {
-            self.feeds.remove(&partition.topic);
+            let feed = self.feeds.remove_entry(&partition.topic);
+            self.closed
+                .extend(feed.filter(|(_, feed)| feed.is_migrating()));
         }
         Ok(())
     }
@@ -180,6 +200,15 @@ impl SinkTask for CopyTask {
         let now = Instant::now();
         if !records.is_empty() {
             self.commit_due.get_or_insert(now + COMMIT_INTERVAL);
+        }
+
+        // A report vouches for the quiet tables too, so the target must confirm their states first.
+        let is_report_due = now >= self.report_due;
+        if is_report_due {
+            let versions = state::versions(&mut self.target.sink.database).await?;
+            for (topic, feed) in &mut self.feeds {
+                feed.check_version(versions.get(&**topic).copied());
+            }
         }
 
         let mut by_topic: BTreeMap<Arc<str>, Vec<SinkRecord>> = BTreeMap::new();
@@ -198,7 +227,7 @@ impl SinkTask for CopyTask {
         if self.commit_due.take_if(|due| now >= *due).is_some() {
             context.request_commit();
         }
-        if now >= self.report_due {
+        if is_report_due {
             self.report_due = now + REPORT_INTERVAL;
             let tables = Vec::from_iter(self.feeds.values().map(|feed| feed.facts(context)));
             context.set_facts(json!({ "tables": tables }));

@@ -54,7 +54,8 @@ impl Verify {
             let names = Vec::from_iter(to_rebuild.iter().map(|damage| damage.table.name()));
             self.consent.confirm(|| {
                 format!(
-                    "These tables have rows that the source lacks. The targets lose them whole until they are read again:{}",
+                    "These tables have rows that the source lacks. They are filled from scratch; until that is done, an Iceberg \
+                     target lacks them:{}",
                     listed(&names)
                 )
             })?;

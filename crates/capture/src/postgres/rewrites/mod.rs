@@ -9,11 +9,15 @@
 //! writes the new file, and `VACUUM FULL` after it, which the numbers of the transaction's commands show.
 //!
 //! The stream of a partitioned table lacks the `TRUNCATE` of a partition. Its new file has no statistics, unlike that of
-//! `VACUUM FULL`, but only until it is analyzed. A copy therefore takes each new file of a partition for a loss.
+//! `VACUUM FULL`, but only until it is analyzed.
+//!
+//! A copy uses none of these proofs. It compares each table with a change that it does not understand (`doubts.rs`).
 //!
 //! A *missing value* is the default of an added column, which PostgreSQL keeps in the catalog for the older rows. A
 //! *copy* (`is_copy`) is a connector that `klamm database copy` has set up to keep a whole database replicated. A
 //! *gap* is a stored note that a table has changed without events, which `coverage` keeps.
+
+mod doubts;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,9 +49,15 @@ pub(super) struct Storage {
     tables: BTreeMap<u32, Table>,
     /// The labels of all enums by their ids, and the list of each composite type's attributes by the type's id.
     labels: BTreeMap<u32, Label>,
+    /// The partitions from which a copy has sent rows although `tables` lacks them, each after its table.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    unseen: BTreeSet<(u32, u32)>,
     /// The domains, arrays and composite types that are made of a type, by its id. It is not stored.
     #[serde(skip)]
     holders: BTreeMap<u32, BTreeSet<u32>>,
+    /// The names of a copy's partitions, by id. They are not stored either.
+    #[serde(skip)]
+    partitions: BTreeMap<u32, Name>,
 }
 
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -91,6 +101,10 @@ struct File {
     is_of_partition: bool,
     #[serde(default, skip_serializing)]
     lacks_statistics: bool,
+    /// For a copy, the sum of the transactions that have attached the partition and its ancestors. It is missing in
+    /// the offsets of 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    attachment: Option<u64>,
 }
 
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -123,22 +137,29 @@ struct Difference {
 /// table.
 pub(super) async fn read(
     connection: &mut Connection,
+    capture: &Capture,
     publication: &Publication,
 ) -> Result<Storage, Error> {
     let ids = Vec::from_iter(publication.published_ids().iter().map(u32::to_string)).join(",");
     // Each row has a kind, two ids, and a JSON array with the fields of `Column`, `File` or `Label` in their order.
     // `xmin` and `cmin` are the transaction and the command that wrote a row of the catalog. A partitioned table has
-    // no missing values of its own, so a default or `NOT NULL` counts as one there.
+    // no missing values of its own, so those of its partitions count, and so does a default or `NOT NULL`.
+    let is_copy = capture.common.coverage.is_copy();
     let query = format!(
         "SELECT 'column', attrelid, attnum::oid, json_build_array(attname, atttypid::int8, atttypmod,
              coalesce(nullif(typelem, 0), nullif(typbasetype, 0), t.oid)::int8, a.xmin::text::int8,
-             atthasmissing OR relkind = 'p' AND (atthasdef OR attnotnull), atthasdef OR attnotnull,
+             atthasmissing OR relkind = 'p' AND (atthasdef OR attnotnull OR EXISTS (
+                 SELECT FROM pg_inherits JOIN pg_attribute p ON p.attname = a.attname AND p.atthasmissing
+                 WHERE p.attrelid = inhrelid AND pg_partition_root(inhrelid) = pg_partition_root(c.oid))),
+             atthasdef OR attnotnull,
              attgenerated <> '', a.cmin::text::int8)
          FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid JOIN pg_class c ON c.oid = attrelid
          WHERE attrelid = ANY ('{{{ids}}}'::oid[]) AND attnum > 0 AND NOT attisdropped
          UNION ALL
          SELECT 'file', t.id, c.oid, json_build_array(c.relfilenode::int8, coalesce(x.xmin, c.xmin)::text::int8,
-             coalesce(x.cmin, c.cmin)::text::int8, t.id <> c.oid, t.id <> c.oid AND c.reltuples < 0)
+             coalesce(x.cmin, c.cmin)::text::int8, t.id <> c.oid, t.id <> c.oid AND c.reltuples < 0, (
+                 SELECT sum(i.xmin::text::int8) FROM pg_partition_ancestors(c.oid) JOIN pg_inherits i ON inhrelid = relid
+                 WHERE {is_copy} AND t.id <> c.oid))
          FROM pg_class c LEFT JOIN pg_index ON indrelid = c.oid AND indisprimary LEFT JOIN pg_class x ON x.oid = indexrelid
          CROSS JOIN LATERAL (
              SELECT c.oid UNION SELECT relid::oid FROM pg_partition_ancestors(c.oid) WHERE c.relispartition) t(id)
@@ -155,7 +176,10 @@ pub(super) async fn read(
          WHERE p.typtype IN ('e', 'd') OR c.relkind = 'c' OR t.typtype = 'd'
          UNION ALL
          SELECT 'holder', reltype, atttypid, 'null' FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
-         WHERE relkind = 'c' AND attnum > 0"
+         WHERE relkind = 'c' AND attnum > 0
+         UNION ALL
+         SELECT 'partition', 0::oid, c.oid, json_build_array(nspname, relname)
+         FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE {is_copy} AND relispartition AND relkind = 'r'"
     );
 
     let mut storage = Storage::default();
@@ -181,6 +205,10 @@ pub(super) async fn read(
                     .or_default()
                     .files
                     .insert(id, file);
+            }
+            "partition" => {
+                let name = serde_json::from_str(json).map_err(malformed)?;
+                storage.partitions.insert(id, name);
             }
             "holder" => {
                 // Here `table` is the id of a type that is made of the type `id`.
@@ -259,20 +287,43 @@ impl Rewrites {
         })
     }
 
-    /// Returns a number that changes with a table's columns and its primary key.
+    /// Notes that a copy sends rows of a table's partition. Returns whether no check has seen that partition yet.
+    pub(super) fn note_partition(&mut self, table: u32, partition: u32) -> bool {
+        let known = self.known.tables.get(&table);
+        let is_seen = known.is_some_and(|known| known.files.contains_key(&partition));
+        let is_new = !is_seen && self.known.unseen.insert((table, partition));
+        self.is_unstored |= is_new;
+        is_new
+    }
+
+    /// Returns the noted partitions that no check has seen, each after its table.
+    pub(super) fn unseen(&self) -> BTreeSet<(u32, u32)> {
+        self.known.unseen.clone()
+    }
+
+    /// Returns a number that changes with a table's columns, its primary key and the labels of its enums.
     pub(super) fn version(&self, id: u32) -> u64 {
-        let json =
-            serde_json::to_vec(&self.known.tables.get(&id)).expect("numbers and texts are JSON");
+        let table = self.known.tables.get(&id);
+        let columns = table.iter().flat_map(|table| table.columns.values());
+        let types = BTreeSet::from_iter(columns.map(|column| column.base_type_id));
+        let labels = self.known.labels.values();
+        let labels = Vec::from_iter(labels.filter(|label| types.contains(&label.type_id)));
+
+        let json = serde_json::to_vec(&(table, labels)).expect("numbers and texts are JSON");
         twox_hash::XxHash3_64::oneshot(&json) ^ u64::from(id)
     }
 
-    /// Returns the tables whose rows may have got other values since the last check.
+    /// Returns the tables whose change is harmless if they are empty: those that may have got other values since the
+    /// last check, or for a copy the new partitions.
     pub(super) fn suspects(
         &self,
         capture: &Capture,
         publication: &Publication,
         now: &Storage,
     ) -> Vec<Name> {
+        if capture.common.coverage.is_copy() {
+            return doubts::new_partitions(&self.known, now);
+        }
         let mut differences = self.differences(capture, publication, now);
         differences.retain(|found| {
             [&found.changed, &found.rewritten, &found.renamed]
@@ -283,20 +334,34 @@ impl Rewrites {
     }
 
     /// Opens the gaps that have arisen since the last check. `empty` are those of the
-    /// [suspects](Self::suspects) that had no rows after `now` was read.
+    /// [suspects](Self::suspects) that had no rows after `now` was read. `unseen` are the partitions that were
+    /// [unseen](Self::unseen) before it was read.
     pub(super) fn check(
         &mut self,
         capture: &Capture,
         publication: &Publication,
-        now: Storage,
+        mut now: Storage,
         empty: &BTreeSet<Name>,
+        unseen: &BTreeSet<(u32, u32)>,
     ) {
+        // A partition that was noted meanwhile may be newer than `now`, so the next check judges it.
+        now.unseen = &self.known.unseen - unseen;
         if now == self.known {
             return;
         }
 
-        for difference in self.differences(capture, publication, &now) {
-            difference.report(capture, empty.contains(&difference.table));
+        if capture.common.coverage.is_copy() {
+            let change = doubts::CatalogChange {
+                old: &self.known,
+                new: &now,
+                empty,
+                unseen,
+            };
+            change.report(capture, publication);
+        } else {
+            for difference in self.differences(capture, publication, &now) {
+                difference.report(capture, empty.contains(&difference.table));
+            }
         }
         self.known = now;
         self.is_unstored = true;
@@ -412,9 +477,8 @@ fn compare(
 
     // A statement on the whole table gives all partitions new files, and its TRUNCATE is in the stream.
     let is_partial = new_files.len() < old.files.len();
-    let has_truncated_partition = new_files.iter().any(|file| {
-        file.is_of_partition && (common.coverage.is_copy() || (is_partial && file.lacks_statistics))
-    });
+    let is_truncated = |file: &&File| file.is_of_partition && file.lacks_statistics;
+    let has_truncated_partition = is_partial && new_files.iter().any(is_truncated);
 
     Difference {
         table: name.clone(),
@@ -451,10 +515,7 @@ impl Difference {
         let place = jiff::Timestamp::now().to_string();
         coverage.note_changed_values(&dotted, &place, &self.changed);
         coverage.note_renames(&dotted, &place, &self.renamed);
-        // A copy closes a gap with a snapshot by itself, so it opens one in doubt too.
-        if coverage.is_copy() {
-            coverage.note_changed_values(&dotted, &place, &self.rewritten);
-        } else if self.changed.is_empty() && !self.rewritten.is_empty() {
+        if self.changed.is_empty() && !self.rewritten.is_empty() {
             let message = format!(
                 "{dotted} was rewritten while the definition of {} changed; if that gave existing rows other values, as \
                  USING may, request a snapshot of it",

@@ -3,18 +3,25 @@
 //! Several offsets are stored beside the position. The *identity* names the server, the slot, the publication and the
 //! captured tables. The *backlog* is the stored queue of incremental snapshots, which are read in *chunks* while the
 //! stream runs. A *gap* is a stored note that a table has changed without events, which `coverage` keeps.
+//!
+//! This file has the decisions, and `steps.rs` the queries and the writes. The task may be killed between any two
+//! steps, and between any two of its offsets, so their order matters. The tests try each of those places.
+
+mod steps;
+#[cfg(test)]
+mod tests;
 
 use klamm_connect_api::data::Map;
 use klamm_connect_api::{Error, Outbox, SourceRecord, SourceTaskContext};
-use postgres_protocol::escape::{escape_identifier, escape_literal};
 
+use self::steps::{Session, Steps};
 use super::connection::Connection;
-use super::hidden::{self, Hidden};
+use super::hidden::Hidden;
 use super::identity::{self, Identity, Publication, Slot, System};
 use super::position::{Resume, is_malformed};
-use super::rewrites::{self, Rewrites};
+use super::rewrites::Rewrites;
 use super::settings::{Capture, SnapshotMode};
-use super::{catalog, membership, publication, snapshot, watch};
+use super::{membership, snapshot, watch};
 use crate::engine::{ALL_TABLES, Backlog, Name};
 
 pub(super) const FAILOVER_VERSION: u32 = 17;
@@ -39,16 +46,30 @@ pub(super) async fn run(
     context: &SourceTaskContext,
     outbox: &mut Outbox,
 ) -> Result<Start, Error> {
-    let common = &capture.common;
-    if common.coverage.is_released() {
+    let mut session = Session {
+        capture,
+        connection,
+        outbox,
+    };
+    let coverage = &capture.common.coverage;
+    if coverage.is_released() {
         // `klamm database` has told the task to free the slot and to read nothing. `rest` does not return.
-        release(capture, connection).await?;
-        common.coverage.rest().await?;
+        session.release().await?;
+        coverage.rest().await?;
     }
+    decide(capture, context, &mut session).await
+}
+
+async fn decide(
+    capture: &Capture,
+    context: &SourceTaskContext,
+    steps: &mut impl Steps,
+) -> Result<Start, Error> {
+    let common = &capture.common;
 
     // The slot is read before the offsets. Otherwise the previous task's last confirmation could
     // look like that of another client.
-    let mut slot = catalog::slot(connection, &capture.slot).await?;
+    let mut slot = steps.slot().await?;
     let mut offset = context.offset(&common.partition()).await?;
     if offset.as_ref().is_some_and(is_malformed) {
         return Err(capture.halt("the stored offset is malformed"));
@@ -58,10 +79,9 @@ pub(super) async fn run(
     let mut stored = stored
         .map(|identity| Identity::from_offset(&identity).ok_or_else(malformed))
         .transpose()?;
-    let system = catalog::system(connection).await?;
-    let found = publication::read(connection, capture).await?;
+    let system = steps.system().await?;
+    let found = steps.publication().await?;
 
-    let mut records = Vec::new();
     if let Err(reason) = verify(
         capture,
         &system,
@@ -79,17 +99,19 @@ pub(super) async fn run(
             "{reason}; all tables are read again, but sinks keep the rows that were deleted"
         );
         common.coverage.open_gap_now(ALL_TABLES, &reason);
-        if slot.take_if(|slot| slot.is_invalid).is_some() {
-            connection
-                .query(&format!("DROP_REPLICATION_SLOT \"{}\"", capture.slot))
-                .await?;
-        }
-        offset = None;
-        stored = None;
-        records.push(SourceRecord::offset_only(
+        // A new slot or publication would hide the loss from the next start, so the loss is stored first.
+        let mut losses = Vec::from_iter(common.coverage.take_record());
+        losses.push(SourceRecord::offset_only(
             common.partition(),
             snapshot::beginning(),
         ));
+        steps.store(losses).await?;
+
+        if slot.take_if(|slot| slot.is_invalid).is_some() {
+            steps.drop_slot().await?;
+        }
+        offset = None;
+        stored = None;
     }
 
     let is_new = offset.is_none() && stored.is_none();
@@ -97,13 +119,17 @@ pub(super) async fn run(
         check_leftovers(capture, slot.as_ref(), &found)?;
     }
     // `note_beginning` opens a gap if the topics have records from before a reset of the offsets. A slot that has
-    // survived the reset still has the deletes, so it needs none.
+    // survived the reset still has the deletes, so it needs none. The next start would take the new slot for such a
+    // one, so the gap is stored first.
     if is_new && slot.is_none() {
         common.coverage.note_beginning();
+        steps
+            .store(Vec::from_iter(common.coverage.take_record()))
+            .await?;
     }
 
     let (mut identity, fresh) =
-        identify(capture, connection, system, found, stored.clone(), is_new).await?;
+        identify(capture, steps, system, found, stored.clone(), is_new).await?;
     // A newly included table has a gap if it was captured once before.
     for name @ (schema, table) in &fresh {
         if stored
@@ -115,7 +141,7 @@ pub(super) async fn run(
     }
 
     // `identify` may have added tables, so the publication is read again.
-    let prepared = publication::read(connection, capture).await?;
+    let prepared = steps.publication().await?;
     // `rewrites` compares the catalog with its stored state, and opens gaps where an ALTER TABLE has changed the rows
     // of a table that is not empty. Without an identity, that state may be another server's.
     let mut rewrites = if stored.is_some() {
@@ -123,11 +149,11 @@ pub(super) async fn run(
     } else {
         Rewrites::default()
     };
-    let storage = rewrites::read(connection, &prepared).await?;
+    let storage = steps.storage(&prepared).await?;
     let suspects = rewrites.suspects(capture, &prepared, &storage);
-    let empty = rewrites::empty_among(connection, suspects).await;
-    rewrites.check(capture, &prepared, storage, &empty);
-    records.extend(rewrites.record(capture));
+    let empty = steps.empty_among(suspects).await;
+    rewrites.check(capture, &prepared, storage, &empty, &rewrites.unseen());
+    let mut records = Vec::from_iter(rewrites.record(capture));
 
     // Until a backlog is stored, it takes over the unfinished snapshots in an offset of Debezium.
     let stored_backlog = context.offset(&common.partition_of(Backlog::PART)).await?;
@@ -148,7 +174,7 @@ pub(super) async fn run(
     let mut hidden = Hidden::load(capture, context).await?;
     if hidden.is_needed(capture) {
         let ids = prepared.published_ids();
-        let layouts = hidden::layouts(connection, capture, &ids).await?;
+        let layouts = steps.layouts(&ids).await?;
         let mut checked = hidden.check_all(capture, &layouts);
         if snapshot.is_some() {
             for layout in &layouts {
@@ -157,7 +183,7 @@ pub(super) async fn run(
         }
         if let Err(halt) = checked {
             let seen = Vec::from_iter(hidden.record(capture));
-            return Err(hidden::store_before_halt(outbox, seen, halt).await);
+            return Err(steps.store_before_halt(seen, halt).await);
         }
         records.extend(hidden.record(capture));
     }
@@ -176,8 +202,8 @@ pub(super) async fn run(
         records.push(backlog.record(common));
     }
 
-    let version = catalog::version(connection).await?;
-    let slot_lsn = begin(capture, connection, slot, version).await?;
+    let version = steps.version().await?;
+    let slot_lsn = begin(capture, steps, slot, version).await?;
     let resume = resume.unwrap_or_default();
     if stored.is_none() && resume.debezium_lsn.is_some_and(|lsn| slot_lsn > lsn) {
         let message = "the slot is ahead of Debezium's offset; that is harmless if the captured tables were quiet, and \
@@ -194,7 +220,7 @@ pub(super) async fn run(
     }
     // The gaps must be stored before the offsets that pass them.
     records.splice(..0, common.coverage.take_record());
-    outbox.send(records).await?;
+    steps.send(records).await?;
     Ok(Start {
         identity,
         hidden,
@@ -205,30 +231,6 @@ pub(super) async fn run(
         snapshot,
         version,
     })
-}
-
-/// Drops the slot of a copy, and the publication if it is the copy's own.
-async fn release(capture: &Capture, connection: &mut Connection) -> Result<(), Error> {
-    // This fails while the previous task still has the slot, and the worker then starts this one again.
-    if catalog::slot(connection, &capture.slot).await?.is_some() {
-        let slot = escape_literal(&capture.slot);
-        connection
-            .query(&format!("SELECT pg_drop_replication_slot({slot})"))
-            .await?;
-    }
-
-    let query = format!(
-        "SELECT 1 FROM pg_publication WHERE pubname = {} AND pg_get_userbyid(pubowner) = current_user",
-        escape_literal(&capture.publication)
-    );
-    if capture.publication == capture.slot && !connection.query(&query).await?.is_empty() {
-        let publication = escape_identifier(&capture.publication);
-        connection
-            .query(&format!("DROP PUBLICATION {publication}"))
-            .await?;
-    }
-
-    Ok(())
 }
 
 /// Returns why the stream cannot continue from the stored offsets.
@@ -278,7 +280,7 @@ fn check_leftovers(
 /// Prepares the publication. Returns the present identity, and the tables that were not captured before.
 async fn identify(
     capture: &Capture,
-    connection: &mut Connection,
+    steps: &mut impl Steps,
     System {
         id: system,
         timeline,
@@ -305,9 +307,8 @@ async fn identify(
         fresh.clear();
     }
 
-    publication::set_full_identities(connection, capture, &found).await?;
-    publication::prepare(connection, capture, &found, &identity, is_new).await?;
-    let prepared = publication::read(connection, capture).await?;
+    steps.prepare_publication(&found, &identity, is_new).await?;
+    let prepared = steps.publication().await?;
     identity.publication_id = prepared
         .id
         .ok_or_else(|| Error::new("the publication was dropped just now"))?;
@@ -359,11 +360,10 @@ fn plan(
 /// Begins the snapshot's transaction and returns the slot's position. A new slot starts exactly at that snapshot.
 async fn begin(
     capture: &Capture,
-    connection: &mut Connection,
+    steps: &mut impl Steps,
     slot: Option<Slot>,
     version: u32,
 ) -> Result<i64, Error> {
-    let name = &capture.slot;
     let fails_over = capture.slot_fails_over && version >= FAILOVER_VERSION;
     if capture.slot_fails_over && !fails_over {
         capture.warnings.set(
@@ -372,31 +372,23 @@ async fn begin(
         );
     }
     if fails_over && slot.as_ref().is_some_and(|slot| !slot.fails_over) {
-        connection
-            .query(&format!("ALTER_REPLICATION_SLOT \"{name}\" (FAILOVER)"))
-            .await?;
+        steps.enable_failover().await?;
     }
 
-    connection
-        .query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")
-        .await?;
+    steps.begin_snapshot().await?;
     if let Some(slot) = slot {
         return Ok(slot.confirmed_lsn);
     }
 
-    // Both forms give the transaction the slot's snapshot. Old servers know only the second.
-    let options = if fails_over {
-        "(SNAPSHOT 'use', FAILOVER)"
-    } else {
-        "USE_SNAPSHOT"
-    };
-    connection
-        .query(&format!(
-            "CREATE_REPLICATION_SLOT \"{name}\" LOGICAL pgoutput {options}"
+    steps.create_slot(fails_over).await?;
+    let gone = || {
+        Error::new(format!(
+            "the replication slot {} was dropped just now",
+            capture.slot
         ))
-        .await?;
-    let gone = || Error::new(format!("the replication slot {name} was dropped just now"));
-    catalog::slot(connection, name)
+    };
+    steps
+        .slot()
         .await?
         .map(|slot| slot.confirmed_lsn)
         .ok_or_else(gone)

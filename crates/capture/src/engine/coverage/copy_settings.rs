@@ -1,0 +1,146 @@
+//! The settings of a source that is part of a database copy. `klamm database` sets most of them.
+
+use klamm_columns::copy;
+use klamm_connect_api::Error;
+use klamm_connect_api::config::{Config, ConfigDef, Setting};
+
+use super::Coverage;
+use crate::engine::{Name, Patterns, choice, chosen};
+
+const BUDGET: &str = "database.copy.rows.per.hour";
+const COMPARE_INTERVAL: &str = "database.copy.compare.interval.ms";
+const GENERATION: &str = "database.copy.generation";
+const NEW: &str = "database.copy.new";
+const REBUILT: &str = "database.copy.rebuilt.tables";
+const RELEASE: &str = "database.copy.release";
+const TYPES: &str = "database.copy.types";
+
+const DAY_MS: i64 = 86_400_000;
+
+pub(super) struct CopySettings {
+    pub(super) rows_per_hour: u64,
+    /// `None` if tables are compared only when they are in doubt.
+    pub(super) compare_interval_ms: Option<i64>,
+    /// `Some(false)` once the copy has given up a position, so that its topics are older than its offsets.
+    pub(super) release: Option<bool>,
+    /// The check is that of a copy which does not exist yet.
+    pub(super) is_new: bool,
+    /// Release 0.3.0 created the copy, so it keeps its tables, and their types until they are rebuilt.
+    is_first_generation: bool,
+    rebuilt: Patterns,
+    types: TypeFidelity,
+}
+
+/// How much of the source's types a table's records carry.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum TypeFidelity {
+    /// Only Connect's types.
+    Portable,
+    /// The fields also name their [native](klamm_columns::native) types.
+    Native,
+    /// Like `Native`, with arrays and decimals as text, which can express all their values.
+    Text,
+}
+
+impl CopySettings {
+    pub(super) fn config() -> ConfigDef {
+        ConfigDef::new()
+            .define(
+                Setting::string(copy::NAME)
+                    .default("")
+                    .doc("The copy that this connector is a part of; klamm database copy sets it."),
+            )
+            .define(
+                Setting::long(BUDGET)
+                    .default("36000000")
+                    .at_least(1)
+                    .doc("The rows that a copy's snapshots beside the stream may read in an hour."),
+            )
+            .define(Setting::long(COMPARE_INTERVAL).optional().doc(
+                "How often a copy compares each table in the background; 0 turns that off. The default is one day, \
+                 or 0 for a copy created by 0.3.0.",
+            ))
+            .define(
+                Setting::int(GENERATION)
+                    .default("1")
+                    .at_least(1)
+                    .doc("2 for a copy created by 0.4.0 or later; klamm database sets it."),
+            )
+            .define(Setting::list(REBUILT).default("").doc(
+                "Patterns for the rebuilt tables of a copy created by 0.3.0; klamm database sets it.",
+            ))
+            .define(choice(TYPES, &["portable", "native", "text"]).doc(
+                "How a copy's records describe the source's types; klamm database sets it.",
+            ))
+            .define(
+                Setting::boolean(RELEASE)
+                    .optional()
+                    .doc("A copy's task drops its slot and reads nothing; klamm database sets it."),
+            )
+            .define(Setting::boolean(NEW).default("false").doc(
+                "A check refuses what another copy of this name has left; klamm database sets it.",
+            ))
+    }
+
+    /// `None` for a connector that is no part of a copy.
+    pub(super) fn new(config: &Config) -> Result<Option<Self>, Error> {
+        if config.get::<String>(copy::NAME)?.is_empty() {
+            return Ok(None);
+        }
+
+        let is_first_generation = config.get::<usize>(GENERATION)? == 1;
+        let interval_ms = config.get::<Option<i64>>(COMPARE_INTERVAL)?;
+        let interval_ms = interval_ms.or((!is_first_generation).then_some(DAY_MS));
+        Ok(Some(Self {
+            rows_per_hour: config.get::<usize>(BUDGET)? as u64,
+            compare_interval_ms: interval_ms.filter(|ms| *ms > 0),
+            release: config.get(RELEASE)?,
+            is_new: config.get(NEW)?,
+            is_first_generation,
+            rebuilt: Patterns::of_setting(config, REBUILT)?,
+            types: match chosen(config, TYPES)?.as_str() {
+                "native" => TypeFidelity::Native,
+                "text" => TypeFidelity::Text,
+                _ => TypeFidelity::Portable,
+            },
+        }))
+    }
+}
+
+impl Coverage {
+    pub(crate) fn is_copy(&self) -> bool {
+        self.copy.is_some()
+    }
+
+    pub(crate) fn is_new_copy(&self) -> bool {
+        self.copy.as_ref().is_some_and(|copy| copy.is_new)
+    }
+
+    /// Whether the task is to free what it holds in the database, and then call [`Self::rest`].
+    pub(crate) fn is_released(&self) -> bool {
+        let release = self.copy.as_ref().and_then(|copy| copy.release);
+        release == Some(true)
+    }
+
+    /// Whether the tables that belong to PostgreSQL's extensions are left out.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn skips_extensions(&self) -> bool {
+        let copy = self.copy.as_ref();
+        copy.is_some_and(|copy| !copy.is_first_generation)
+    }
+
+    /// Whether a table has the state of another copy, whose target is this one's source.
+    pub(crate) fn is_state_of_sink(&self, table: &str) -> bool {
+        self.is_copy() && table.starts_with(copy::OWN_TABLES)
+    }
+
+    pub(crate) fn type_fidelity(&self, (namespace, table): &Name) -> Result<TypeFidelity, Error> {
+        let Some(copy) = &self.copy else {
+            return Ok(TypeFidelity::Portable);
+        };
+        if copy.is_first_generation && !copy.rebuilt.matches(&format!("{namespace}.{table}"))? {
+            return Ok(TypeFidelity::Portable);
+        }
+        Ok(copy.types)
+    }
+}

@@ -1,0 +1,293 @@
+//! Creates, alters and rebuilds a copy's table, together with its state.
+//!
+//! A rebuild fills a shadow table, and never drops the one that readers use. PostgreSQL then replaces that table's rows
+//! in one transaction. In MySQL the shadow table starts as an empty clone of it, and takes its name in one statement.
+//! Either way, grants, indexes, views and comments stay.
+
+use klamm_connect_api::Error;
+
+use super::alteration::{Alteration, Contents};
+use super::catalog;
+use super::layout::Layout;
+use super::state::{Rebuild, Refusals, State, Tables};
+use crate::sql::database::Database;
+use crate::sql::dialect::{Dialect, TableName};
+use crate::sql::table::Table;
+
+/// The classes of SQLSTATE for a lost connection and an interrupted statement, which may have taken effect.
+const INTERRUPTIONS: [&str; 2] = ["08", "70"];
+
+/// A planned change of a table.
+pub(super) struct Migration {
+    statements: Vec<String>,
+    /// These run instead if the first statements cannot convert a value.
+    fallback: Option<Vec<String>>,
+    /// The state's tables afterwards.
+    tables: Tables,
+    /// The written table starts empty, so its refusals no longer apply.
+    is_fresh: bool,
+    /// A table that is dropped afterwards.
+    leftover: Option<TableName>,
+}
+
+impl Migration {
+    /// Plans the change that lets the topic's records have this layout. `name` is that of the served table.
+    pub(super) async fn to_layout(
+        database: &mut Database,
+        state: &State,
+        name: &TableName,
+        wanted: Layout,
+    ) -> Result<Self, Error> {
+        let dialect = database.dialect;
+        let mut migration = Self::new(state);
+        match (&state.tables.served, state.written()) {
+            (None, _) => {
+                if let TableName(Some(schema), _) = name {
+                    catalog::ensure_schema(database, schema).await?;
+                }
+                migration.statements.push(wanted.creation(dialect, name));
+                migration.tables.served = Some(wanted);
+            }
+            (Some(_), Some(written)) if written.key_signature == wanted.key_signature => {
+                let name = state.written_name(name);
+                let table = read(database, &name).await?;
+                // Otherwise the column would be added again, without its values.
+                if let Some(column) = written.missing_in(&table) {
+                    return Err(Error::new(format!("the column {column} was dropped")));
+                }
+                let plan = |contents| alter(dialect, &name, &table, written, &wanted, contents);
+
+                let (statements, layout) = plan(Contents::Converted);
+                let (fallback, _) = plan(Contents::Discarded);
+                migration.fallback = (fallback != statements).then_some(fallback);
+                migration.statements = statements;
+                match &mut migration.tables.rebuild {
+                    Some(rebuild) => rebuild.shadow = Some(layout),
+                    None => migration.tables.served = Some(layout),
+                }
+            }
+            (Some(served), _) => {
+                migration
+                    .add_shadow(database, state, name, served, wanted)
+                    .await?
+            }
+        }
+        Ok(migration)
+    }
+
+    /// Plans the end of a rebuild, in which the rows of the shadow table replace the served ones.
+    pub(super) async fn to_shadow(
+        database: &mut Database,
+        state: &State,
+        name: &TableName,
+        served: &Layout,
+        shadow: &Layout,
+    ) -> Result<Self, Error> {
+        let dialect = database.dialect;
+        let table = dialect.table(name);
+        let new = dialect.table(&state.written_name(name));
+        let mut migration = Self::new(state);
+        migration.tables.rebuild = None;
+
+        if dialect == Dialect::MySql {
+            let leftover = state.helper_name(name, "old");
+            let old = dialect.table(&leftover);
+            database
+                .query(format!("DROP TABLE IF EXISTS {old}"))
+                .await?;
+            migration.statements = vec![format!("RENAME TABLE {table} TO {old}, {new} TO {table}")];
+            migration.tables.served = Some(shadow.clone());
+            migration.leftover = Some(leftover);
+            return Ok(migration);
+        }
+
+        let key_constraint = &catalog::key_constraint(database, name).await?;
+        let found = read(database, name).await?;
+        let (changes, layout) = alter(
+            dialect,
+            name,
+            &found,
+            served,
+            shadow,
+            Contents::Absent { key_constraint },
+        );
+
+        // Readers are blocked only if the columns change. The lock comes first, so that a timeout wastes no work.
+        let statements = &mut migration.statements;
+        statements.extend((!changes.is_empty()).then(|| format!("LOCK TABLE {table}")));
+        statements.push(format!("DELETE FROM {table}"));
+        statements.extend(changes);
+        let columns = shadow.column_list(dialect);
+        statements.push(format!(
+            "INSERT INTO {table} ({columns}) SELECT {columns} FROM {new}"
+        ));
+        statements.push(format!("DROP TABLE {new}"));
+        migration.tables.served = Some(layout);
+        Ok(migration)
+    }
+
+    fn new(state: &State) -> Self {
+        Self {
+            statements: Vec::new(),
+            fallback: None,
+            tables: state.tables.clone(),
+            is_fresh: false,
+            leftover: None,
+        }
+    }
+
+    /// Adds the statements that create an empty shadow table.
+    async fn add_shadow(
+        &mut self,
+        database: &mut Database,
+        state: &State,
+        name: &TableName,
+        served: &Layout,
+        mut wanted: Layout,
+    ) -> Result<(), Error> {
+        let dialect = database.dialect;
+        let shadow = state.helper_name(name, "new");
+        let quoted = dialect.table(&shadow);
+        self.statements
+            .push(format!("DROP TABLE IF EXISTS {quoted}"));
+
+        if dialect == Dialect::Postgres {
+            self.statements.push(wanted.creation(dialect, &shadow));
+        } else {
+            let table = read(database, name).await?;
+            let empty = Contents::Absent { key_constraint: "" };
+            let changes;
+            (changes, wanted) = alter(dialect, &shadow, &table, served, &wanted, empty);
+            self.statements.push(format!(
+                "CREATE TABLE {quoted} LIKE {}",
+                dialect.table(name)
+            ));
+            self.statements.extend(changes);
+        }
+
+        let earlier = self.tables.rebuild.take().unwrap_or_default();
+        self.tables.rebuild = Some(Rebuild {
+            shadow: Some(wanted),
+            end_offset: earlier.end_offset,
+            is_complete: false,
+        });
+        self.is_fresh = true;
+        Ok(())
+    }
+
+    /// Whether it changes a table that exists, which may take long or wait for its readers.
+    pub(super) fn may_be_slow(&self, state: &State) -> bool {
+        !self.statements.is_empty() && state.tables.served.is_some()
+    }
+
+    /// Carries the change out, and returns the state afterwards. The table has all records before `offset`.
+    pub(super) async fn run(
+        self,
+        database: &mut Database,
+        mut state: State,
+        offset: i64,
+    ) -> Result<State, Error> {
+        if self.statements.is_empty() && self.tables == state.tables {
+            return Ok(state);
+        }
+
+        let mut outcome = self
+            .attempt(database, &mut state, offset, &self.statements)
+            .await;
+        if let (Err(error), Some(fallback)) = (&outcome, &self.fallback)
+            && error.is_data()
+        {
+            outcome = self.attempt(database, &mut state, offset, fallback).await;
+        }
+        outcome?;
+
+        if let Some(leftover) = &self.leftover {
+            let name = database.dialect.table(leftover);
+            if let Err(error) = database.query(format!("DROP TABLE {name}")).await {
+                tracing::warn!(
+                    "{name} has the rows from before a rebuild, and could not be dropped: {error}"
+                );
+            }
+        }
+        Ok(state)
+    }
+
+    async fn attempt(
+        &self,
+        database: &mut Database,
+        state: &mut State,
+        offset: i64,
+        statements: &[String],
+    ) -> Result<(), Error> {
+        let dialect = database.dialect;
+        let text = statements.join("; ");
+        let mut transactional = String::new();
+        if !statements.is_empty() {
+            tracing::info!("running {text:?}");
+            if dialect == Dialect::Postgres {
+                transactional = format!("; {text}");
+            } else {
+                run_alone(database, state, offset, statements).await?;
+            }
+        }
+
+        if self.is_fresh {
+            transactional += &Refusals::clearing(dialect, &state.topic);
+        }
+        state
+            .store(database, transactional, offset, Some(self.tables.clone()))
+            .await
+    }
+}
+
+/// Runs MySQL's DDL, which cannot be part of a transaction. The state says meanwhile that it cannot be trusted.
+async fn run_alone(
+    database: &mut Database,
+    state: &mut State,
+    offset: i64,
+    statements: &[String],
+) -> Result<(), Error> {
+    let before = state.tables.clone();
+    let changing = Tables {
+        is_changing: true,
+        ..before.clone()
+    };
+    state
+        .store(database, String::new(), offset, Some(changing))
+        .await?;
+
+    let Err(error) = database.query(statements.join("; ")).await else {
+        return Ok(());
+    };
+    // A single statement that the server has refused has changed nothing.
+    let is_definite = |code: &String| !INTERRUPTIONS.iter().any(|class| code.starts_with(class));
+    if statements.len() == 1 && database.refusal.as_ref().is_some_and(is_definite) {
+        state
+            .store(database, String::new(), offset, Some(before))
+            .await?;
+    }
+    Err(error)
+}
+
+fn alter(
+    dialect: Dialect,
+    name: &TableName,
+    table: &Table,
+    stored: &Layout,
+    wanted: &Layout,
+    contents: Contents<'_>,
+) -> (Vec<String>, Layout) {
+    let alteration = Alteration {
+        dialect,
+        table: name,
+        present: &catalog::reconciled(stored, table),
+        wanted,
+        comment: &|column| table.comment(column).to_owned(),
+    };
+    alteration.plan(contents)
+}
+
+async fn read(database: &mut Database, name: &TableName) -> Result<Table, Error> {
+    let found = Table::read(database, name).await?;
+    found.ok_or_else(|| Error::retriable(format!("{} was dropped", database.dialect.table(name))))
+}

@@ -1,0 +1,283 @@
+"""A copy compares the tables in doubt, keeps its position in the target, and lets no table hold up another."""
+
+from capture.test_maintenance import Superuser
+from copies.readers import Sql, differences
+from copies.test_copy import CopyCase
+from harness.databases import MariaDbWithLog, Postgres18
+from harness.servers import Postgres
+from harness.waiting import becomes, until
+
+EVENTS = """CREATE TABLE events (id int, day int, v int, PRIMARY KEY (id, day)) PARTITION BY LIST (day);
+    CREATE TABLE day1 PARTITION OF events FOR VALUES IN (1); CREATE TABLE day2 PARTITION OF events FOR VALUES IN (2);
+    INSERT INTO events SELECT n, 1 + (n > 10)::int, n FROM generate_series(1, 3000) n;"""
+OTHER = "CREATE TABLE other (id int PRIMARY KEY); INSERT INTO other VALUES (1);"
+
+
+class SqlCopyCase(CopyCase):
+    """The copy has only a SQL target."""
+
+    def begin(self, source, target, statements, *options):
+        self.source = self.started(source)
+        self.target = self.started(target)
+        source.sql(statements)
+        self.configure(*options)
+        self.settles()
+
+    def configure(self, *options):
+        return self.copy.run("copy", "--from", self.source.url, "--to", self.target.url, *options)
+
+    def settles(self, *without):
+        becomes(lambda: differences(Sql(self.source.url), Sql(self.target.url), without=without), [])
+        if not without:
+            self.copy.becomes_current()
+
+    def operations(self, table):
+        """Returns the operations of the rows in a table's topic."""
+        events = self.dev.events(f"copy-shop.{Sql(self.source.url).home}.{table}")
+        return "".join(event["op"] for event in events if event["op"] != "s")
+
+    def writes_for(self, table, statements):
+        before = len(self.operations(table))
+        self.source.sql(statements)
+        self.settles()
+        return self.operations(table)[before:]
+
+    def reports(self, kind, words):
+        until(self.copy.status, lambda status: words in "\n".join(status[kind]), what=words)
+
+
+class Comparisons(SqlCopyCase):
+    def test_a_rotation_of_partitions_writes_only_their_rows(self):
+        self.begin(Postgres(), Postgres(), EVENTS)
+        rotation = """BEGIN; CREATE TABLE day3 (LIKE events INCLUDING ALL);
+            INSERT INTO day3 SELECT n, 3, n FROM generate_series(1, 5) n;
+            ALTER TABLE events ATTACH PARTITION day3 FOR VALUES IN (3); DROP TABLE day1; COMMIT"""
+        self.assertEqual(self.writes_for("events", rotation), 5 * "r" + 10 * "d")
+
+        unseen = """CREATE TABLE day4 PARTITION OF events FOR VALUES IN (4); INSERT INTO events VALUES (1, 4, 1);
+            DROP TABLE day4; ALTER TABLE events RENAME v TO w"""
+        self.source.sql(unseen)
+        until(lambda: self.operations("events").endswith("cd"))
+
+        default = "ALTER TABLE events ADD n int DEFAULT 5; ALTER TABLE events ALTER n DROP DEFAULT"
+        self.assertEqual(self.writes_for("events", default), 2995 * "r")
+
+    def test_a_large_value_whose_column_is_renamed_before_it_is_looked_up_arrives(self):
+        self.begin(
+            Postgres(),
+            Postgres(),
+            """CREATE TABLE t (id int PRIMARY KEY, body text);
+            INSERT INTO t SELECT 1, string_agg(md5(n::text), '') FROM generate_series(1, 500) n""",
+        )
+        self.source.sql("BEGIN; UPDATE t SET id = 2; ALTER TABLE t RENAME body TO text; COMMIT")
+        self.settles()
+
+    def test_a_cascade_and_a_table_without_a_key_write_only_their_differences(self):
+        self.begin(
+            MariaDbWithLog(),
+            Postgres(),
+            """CREATE TABLE hosts (id int PRIMARY KEY); INSERT INTO hosts SELECT seq FROM seq_1_to_200;
+            CREATE TABLE items (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES hosts (id) ON DELETE CASCADE);
+            INSERT INTO items SELECT id FROM hosts; CREATE TABLE links AS SELECT id FROM hosts""",
+        )
+        self.assertEqual(self.writes_for("items", "DELETE FROM hosts WHERE id = 7"), "d")
+        self.assertEqual(self.writes_for("links", "INSERT INTO links VALUES (0)"), "r")
+
+    def test_the_background_comparison_repairs_a_change_that_nothing_reports(self):
+        self.begin(
+            MariaDbWithLog(),
+            Postgres(),
+            "CREATE TABLE t (id int PRIMARY KEY, v int, secret int); INSERT INTO t SELECT seq, 0, 0 FROM seq_1_to_50",
+        )
+        self.assertIsNone(self.copy.tables()["t"]["compared_ms"])
+        self.source.admin("SET sql_log_bin = 0; UPDATE test.t SET v = 1 WHERE id = 1; DELETE FROM test.t WHERE id = 2")
+        self.configure("--replace", "--set=source.database.copy.compare.interval.ms=3000")
+
+        self.settles()
+        first_ms = until(lambda: self.copy.tables()["t"]["compared_ms"])
+        until(lambda: self.copy.tables()["t"]["compared_ms"] > first_ms)
+        self.assertEqual(self.operations("t"), 51 * "r" + "d")
+
+
+class Targets(SqlCopyCase):
+    def restore_and_rebuild(self, target, grants):
+        self.begin(Postgres(), target, "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2)")
+        backup = target.backup()
+        self.source.sql("INSERT INTO t VALUES (3, 3); DELETE FROM t WHERE id = 1; ALTER TABLE t RENAME v TO w")
+        self.settles()
+        target.restore(backup)
+        self.settles()
+
+        # The budget holds the snapshot back after its first chunk.
+        self.source.sql("INSERT INTO t SELECT n, n FROM generate_series(4, 3001) n")
+        self.configure("--replace", "--budget=100")
+        self.settles()
+        target.sql("CREATE INDEX mine ON t (w); CREATE VIEW sums AS SELECT count(w) AS n FROM t")
+        target.admin(grants)
+        self.source.sql("ALTER TABLE t RENAME id TO t_id")
+        until(self.copy.tables, lambda tables: "budget" in str(tables["t"]["reason"]))
+        self.assertEqual(target.sql("SELECT count(id) FROM t"), "3000")
+
+        self.configure("--replace")
+        self.settles()
+        self.assertEqual(target.sql("SELECT n FROM sums"), "3000")
+
+    def test_postgres_catches_up_after_a_restore_and_keeps_what_its_readers_made(self):
+        target = Postgres18()
+        self.restore_and_rebuild(target, "\\c test\nGRANT SELECT ON t TO PUBLIC")
+        self.assertEqual(target.sql("DROP INDEX mine; SELECT has_table_privilege('public', 't', 'SELECT')"), "t")
+
+    def test_mariadb_catches_up_after_a_restore_and_keeps_what_its_readers_made(self):
+        target = MariaDbWithLog()
+        self.restore_and_rebuild(target, "CREATE USER ann; GRANT SELECT ON test.t TO ann")
+        target.sql("DROP INDEX mine ON t")
+        self.assertIn("`test`.`t`", target.admin("SHOW GRANTS FOR ann"))
+
+    def test_comments_belong_to_the_user_and_a_reader_holds_up_only_its_table(self):
+        self.begin(Postgres(), Postgres(), OTHER + "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 7)")
+        self.target.sql("COMMENT ON TABLE t IS 'Orders.'; COMMENT ON COLUMN t.v IS 'In cents.'")
+        reader = Sql(self.target.url)
+        reader.query("BEGIN; SELECT FROM t")
+
+        self.source.sql("ALTER TABLE t RENAME v TO cents")
+        self.copy.waits("t", "lock timeout")
+        self.source.sql("INSERT INTO other VALUES (2)")
+        self.settles("t")
+
+        reader.query("COMMIT")
+        self.settles()
+        self.assertEqual(self.operations("t"), "r")
+        self.assertEqual(self.target.sql("SELECT col_description('t'::regclass, 2)"), "In cents.")
+
+    def test_a_refused_row_is_reported_by_its_key_until_the_source_changes_it(self):
+        self.begin(MariaDbWithLog(), Postgres(), "CREATE TABLE t (id varchar(9) PRIMARY KEY, v text)")
+        self.source.sql(r"INSERT INTO t VALUES ('bad', 'a\0'), ('k\0', 'b'), ('good', 'c')")
+        self.copy.waits("t", "2 rows")
+        self.assertEqual(self.target.sql("SELECT id FROM t"), "good")
+
+        self.dev.kill()
+        self.source.sql("DELETE FROM t WHERE v = 'b'")
+        self.dev.start()
+        self.copy.waits("t", "1 row")
+        self.copy.waits("t", "key bad")
+        self.source.sql("UPDATE t SET v = 'a' WHERE id = 'bad'")
+        self.settles()
+
+
+class Sources(SqlCopyCase):
+    def withholds_a_suspect(self, source):
+        home = Sql(source.url).home
+        hiding = f"--exclude-columns={home}.users.token"
+        self.source = self.started(source)
+        self.target = self.started(Postgres())
+        source.sql("CREATE TABLE users (id int PRIMARY KEY, token text); INSERT INTO users VALUES (1, 'hush')")
+        self.configure(hiding)
+        self.copy.becomes_current()
+
+        source.sql("CREATE TABLE coupons (id int PRIMARY KEY, token text); INSERT INTO coupons VALUES (1, 'SALE')")
+        self.reports("warnings", f"{home}.coupons.token is not copied")
+        source.sql("INSERT INTO users VALUES (2, 'hush'); INSERT INTO coupons VALUES (2, 'SALE')")
+        becomes(lambda: self.target.sql("SELECT * FROM users JOIN coupons USING (id) ORDER BY id"), "1\n2")
+        self.assertNotIn("SALE", str(self.dev.events(f"copy-shop.{home}.coupons")))
+
+        with self.assertRaisesRegex(OSError, f"hidden now: {home}.users.token"):
+            self.configure("--replace")
+        self.configure("--replace", "--reveal", hiding, f"--set=source.column.reveal.list={home}.coupons.token")
+        self.settles("users")
+        self.assertNotIn("hush", str(self.dev.events(f"copy-shop.{home}.users")))
+
+    def test_a_column_of_postgres_that_may_be_an_excluded_one_is_left_out(self):
+        self.withholds_a_suspect(Postgres())
+
+    def test_a_column_of_mariadb_that_may_be_an_excluded_one_is_left_out(self):
+        self.withholds_a_suspect(MariaDbWithLog())
+
+    def test_the_printed_statements_give_tables_their_replica_identity(self):
+        self.begin(Postgres(), Postgres(), OTHER)
+        self.source.sql("""ALTER TABLE other DROP CONSTRAINT other_pkey;
+            CREATE TABLE codes (code text NOT NULL UNIQUE); INSERT INTO codes VALUES ('a');
+            CREATE TABLE hits (id int NOT NULL UNIQUE) PARTITION BY LIST (id);
+            CREATE TABLE all_hits PARTITION OF hits DEFAULT; INSERT INTO hits VALUES (1)""")
+        self.reports("warnings", "ALTER TABLE other REPLICA IDENTITY FULL;")
+        self.source.sql("ALTER TABLE other REPLICA IDENTITY FULL")
+        for table in ["codes", "hits"]:
+            self.copy.waits(table, "USING INDEX")
+            self.source.sql(f"DELETE FROM {table} WHERE false")
+            reason = self.copy.tables()[table]["reason"]
+            self.source.sql(reason[reason.index("ALTER TABLE") :])
+        self.settles()
+
+        self.assertEqual(self.writes_for("codes", "UPDATE codes SET code = 'b'"), "dc")
+        self.assertEqual(self.writes_for("hits", "DELETE FROM hits"), "d")
+        becomes(lambda: self.copy.status()["warnings"], [])
+
+    def test_the_status_names_inheritance_extensions_a_standby_and_the_retained_log(self):
+        self.source = self.started(Superuser())
+        self.target = self.started(Postgres())
+        self.source.sql("""CREATE TABLE pay (id int PRIMARY KEY); CREATE TABLE old (PRIMARY KEY (id)) INHERITS (pay);
+            CREATE EXTENSION citext; CREATE TABLE spatial (id int PRIMARY KEY); ALTER EXTENSION citext ADD TABLE spatial;
+            SELECT pg_create_physical_replication_slot('standby')""")
+        self.configure()
+        for words in ["own rows: public.pay", "not copied: public.spatial", "would not survive a failover"]:
+            self.reports("notes", words)
+        self.assertEqual(list(self.copy.tables()), ["old", "pay"])
+
+        self.copy.run("pause")
+        until(self.copy.status, lambda status: status["state"] == "paused")
+        self.source.sql("INSERT INTO pay SELECT generate_series(1, 100000)")
+        until(self.copy.status, lambda status: status["retained_bytes"] > 10 << 20)
+        self.assertIn("MiB of WAL", self.copy.run("status"))
+
+
+class Types(SqlCopyCase):
+    def test_postgres_gets_the_same_types(self):
+        self.source = source = self.started(Superuser())
+        self.target = target = self.started(Superuser())
+        target.sql("CREATE EXTENSION citext; CREATE EXTENSION hstore")
+        source.sql(r"""CREATE EXTENSION citext; CREATE EXTENSION hstore; CREATE EXTENSION ltree; CREATE SCHEMA eu;
+            CREATE TYPE eu.size AS ENUM ('small', 'large');
+            CREATE TABLE t (id citext PRIMARY KEY, took interval, ip inet, paid money, code char(3), name varchar(5),
+                span int4range, size eu.size, sizes eu.size[], tags hstore, raw json, grid int[], n numeric(6,2),
+                at timestamptz(3), bits bit(3), bytes bytea, f float8, note text);
+            INSERT INTO t SELECT 'Key' || n, '1 mon -9 hours', '10.0.0.9', 1234.5, 'a', 'b', '[1,4)', 'large', '{small}',
+                'a=>1', '{"b": 1,  "a": 2}', '{{1,2},{3,4}}', 'NaN', '2020-01-02 03:04:05.678', B'101', '\x5c00', 0.1,
+                E'\\N\t\n\r\\.' FROM generate_series(1, 300) n;
+            CREATE TABLE paths (id int PRIMARY KEY, path ltree)""")
+        self.configure()
+
+        def are_equal():
+            types = "SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 't'::regclass"
+            for query in ["SELECT * FROM t ORDER BY id", f"{types} ORDER BY attnum", "SELECT enum_range(NULL::eu.size)"]:
+                becomes(lambda query=query: target.sql(query), source.sql(query))
+            self.copy.becomes_current()
+
+        are_equal()
+        self.reports("warnings", "lacks the type ltree")
+        self.assertIn("300 rows equal", self.copy.run("verify"))
+
+        source.sql("""UPDATE t SET took = '1 day' WHERE id = 'key1'; ALTER TYPE eu.size ADD VALUE 'medium' AFTER 'small';
+            UPDATE t SET size = 'medium' WHERE id = 'key2'; ALTER TABLE t ALTER name TYPE varchar(9);
+            UPDATE t SET name = '123456789' WHERE id = 'key3'""")
+        are_equal()
+        self.assertEqual(self.operations("t").count("r"), 300)
+
+        # The target takes the new key for the old one, whose delete comes last.
+        source.sql("ALTER TABLE t ALTER id TYPE citext USING upper(id), ALTER ip TYPE cidr")
+        are_equal()
+
+    def test_mariadb_gets_the_same_types(self):
+        self.begin(
+            MariaDbWithLog(),
+            MariaDbWithLog(),
+            """CREATE TABLE t (id varchar(9) PRIMARY KEY, n tinyint unsigned, big bigint unsigned, code char(2), y year,
+                size enum('small', 'it''s large'), tags set('a', 'b'), bits bit(9), at datetime(3), ts timestamp NULL,
+                took time, raw binary(2));
+            INSERT INTO t VALUES ('a', 255, 18446744073709551615, 'é', 2020, 2, 'a,b', b'100000001', '2020-01-02',
+                '2020-01-02 03:04:05', '30:00:00', 'a')""",
+        )
+        self.source.sql("ALTER TABLE t MODIFY size enum('tiny', 'small', 'it''s large'); INSERT INTO t (id, size) VALUES ('b', 1)")
+        self.settles()
+
+        types = "SELECT column_type FROM information_schema.columns WHERE table_name = 't' ORDER BY ordinal_position"
+        self.assertEqual(self.target.sql(types), self.source.sql(types))
+        self.assertIn("2 rows equal", self.copy.run("verify"))
