@@ -44,8 +44,17 @@ capture/schema-migrations() {
   step python3 -m copies.measure
 }
 
+# Seeded histories, after which a copy that is `current` must be equal to its source.
+capture/histories() {
+  capture_needs
+  build_optimised
+  KLAMM=$optimised step python3 -m copies.histories postgres
+  KLAMM=$optimised step python3 -m copies.histories mysql
+}
+
 capture/speed() {
   capture_needs
   build_optimised
   KLAMM=$optimised step python3 -m capture.bench postgres mysql
+  KLAMM=$optimised step python3 -m copies.first_load
 }

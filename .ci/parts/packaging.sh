@@ -52,7 +52,7 @@ upgrade_from() {
 stored_data_tests=(upgrade.test_capture upgrade.test_tables upgrade.test_backups.Backups)
 
 # Both parts need root.
-packaging/upgrade() { upgrade_from "$release_0_3" "${stored_data_tests[@]}"; }
+packaging/upgrade() { upgrade_from "$release_0_3" "${stored_data_tests[@]}" copies.upgrade; }
 
 packaging/upgrade-from-older() {
   upgrade_from "$release_0_1" upgrade
