@@ -141,8 +141,8 @@ impl<'c> Chunks<'c> {
         self.backlog.jobs().any(|job| job.table == *name)
     }
 
-    pub(super) fn is_due(&self) -> bool {
-        self.open.is_none() && self.backlog.current().is_some() && Instant::now() >= self.due
+    pub(super) fn due(&self) -> Option<Instant> {
+        (self.open.is_none() && self.backlog.current().is_some()).then_some(self.due)
     }
 
     /// Drops a waiting chunk of this table, so that it is read again. The table's columns or all
@@ -267,6 +267,11 @@ impl<'c> Chunks<'c> {
 
         let capture = self.capture;
         let coverage = &capture.common.coverage;
+        if let Some(pause) = coverage.short_wait(&job) {
+            self.due = Instant::now() + pause;
+            return;
+        }
+
         let id = (job.table.clone(), job.filter.clone());
         let is_resting = self
             .resting

@@ -190,8 +190,9 @@ impl Changes<'_> {
         }
     }
 
-    pub(super) fn is_chunk_due(&self) -> bool {
-        self.transaction.is_none() && self.chunks.is_due()
+    /// Returns when the next chunk is to be read, if there is one.
+    pub(super) fn chunk_due(&self) -> Option<Instant> {
+        self.chunks.due().filter(|_| self.transaction.is_none())
     }
 
     pub(super) async fn read_chunk(&mut self) {

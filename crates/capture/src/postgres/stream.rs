@@ -74,6 +74,7 @@ impl<'c> Stream<'c> {
 
         loop {
             let has_room = self.changes.batch.has_room();
+            let chunk_due = self.changes.chunk_due().filter(|_| has_room);
             tokio::select! {
                 biased;
                 _ = ticks.tick() => {
@@ -99,7 +100,7 @@ impl<'c> Stream<'c> {
                     self.announce()?;
                     continue;
                 }
-                () = std::future::ready(()), if has_room && self.changes.is_chunk_due() => self.read_chunk().await?,
+                () = reach(chunk_due) => self.read_chunk().await?,
                 bytes = self.connection.receive_copy(), if has_room => {
                     self.handle(Message::parse(bytes?)?).await?;
                     // The messages that have arrived need no look at the timers.
@@ -252,6 +253,15 @@ impl<'c> Stream<'c> {
             "PostgreSQL's log lacks the last transaction that was delivered, as after a restore or a fail-over to a \
              standby that was behind",
         )
+    }
+}
+
+/// Waits until a time, or forever without one. Unlike a timer, it is ready at once if the time has passed.
+async fn reach(time: Option<Instant>) {
+    match time {
+        Some(time) if time <= Instant::now() => {}
+        Some(time) => tokio::time::sleep_until(time.into()).await,
+        None => std::future::pending().await,
     }
 }
 

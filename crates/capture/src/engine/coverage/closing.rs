@@ -18,6 +18,8 @@
 //! are the tables that sinks build from the topic. With `is_copy`, the connector is the source of `klamm database
 //! copy`, which requests its snapshots by itself.
 
+use std::time::Instant;
+
 use klamm_connect_api::unstable::{SweepOrder, SweepOutcome, SweepStep};
 
 use super::{ACCEPTED_IDS, ALL_TABLES, Coverage, FURTHER_TABLES, Gap, GapLedger, Harm};
@@ -84,7 +86,7 @@ impl Coverage {
         };
         if job.is_comparison() {
             order = order.into_comparison();
-            state.work.loading.insert(order.id.clone());
+            state.work.loading.insert(order.id.clone(), Instant::now());
             state.work.unnumbered.insert(order.id.clone());
         }
         state.order(table, order);
@@ -114,17 +116,17 @@ impl Coverage {
             && job.is_comparison()
     }
 
-    /// Whether the worker is still reading the topic for the job's comparison.
-    pub(super) fn is_loading(&self, state: &mut GapLedger, job: &Job) -> bool {
+    /// Returns the time of the mark if the worker is still reading the topic for the job's comparison.
+    pub(super) fn loading_since(&self, state: &mut GapLedger, job: &Job) -> Option<Instant> {
         let ready = self.sweeps.take_ready();
         let GapLedger { work, closing, .. } = state;
         let is_running = |id: &String| closing.values().any(|order| order.id == *id);
         work.loading
-            .retain(|id| !ready.contains(id) && is_running(id));
+            .retain(|id, _| !ready.contains(id) && is_running(id));
         work.unnumbered.retain(is_running);
 
-        let order = closing.get(&dotted(job));
-        job.is_comparison() && order.is_some_and(|order| work.loading.contains(&order.id))
+        let order = closing.get(&dotted(job)).filter(|_| job.is_comparison())?;
+        work.loading.get(&order.id).copied()
     }
 
     /// Orders the sweep after a job's last chunk. It must not be called for a job that was given up.

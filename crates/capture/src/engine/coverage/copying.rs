@@ -70,8 +70,8 @@ pub(super) struct Work {
     resent: BTreeSet<String>,
     /// The table of the last background comparison, which is not among the `jobs`.
     pub(super) background: Option<String>,
-    /// The ids of the comparisons whose topics the worker is still reading.
-    pub(super) loading: BTreeSet<String>,
+    /// The ids of the comparisons whose topics the worker is still reading, and the times of their marks.
+    pub(super) loading: BTreeMap<String, Instant>,
     /// The ids of the comparisons of tables without a key that have not sent a row yet.
     pub(super) unnumbered: BTreeSet<String>,
     /// The last check of a database whose log does not report changes of its catalog.
@@ -339,7 +339,18 @@ impl Coverage {
             Method::Background => budget.is_half_spent(),
             Method::Resend | Method::Compare => budget.is_spent(),
         };
-        !is_spent && !self.is_loading(state, job)
+        !is_spent && self.loading_since(state, job).is_none()
+    }
+
+    /// Returns when to ask again about a job that the worker will probably be ready for at once. Most topics are
+    /// small, and a job that gave way would have to wait for all the others.
+    #[cfg(any(feature = "postgres", feature = "mysql"))]
+    pub(crate) fn short_wait(&self, job: &Job) -> Option<Duration> {
+        const PATIENCE: Duration = Duration::from_millis(500);
+        const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+        let since = self.loading_since(&mut self.state(), job)?;
+        (since.elapsed() < PATIENCE).then_some(POLL_INTERVAL)
     }
 
     /// Notes a job's definition record, and returns whether that can say that the topic is complete.
@@ -483,8 +494,10 @@ impl GapLedger {
             known.busy.get_or_insert(now..now).end = now;
         }
 
+        // A job cannot read a table that was replaced while it waited. Only a new job resumes that table.
+        let is_stuck = is_failing && known.seen.stop.is_some();
         let is_due = is_damaged || work.changed.contains_key(table);
-        if !is_due || is_busy || !known.has_rested(is_damaged, now) {
+        if !is_due || (is_busy && !is_stuck) || !known.has_rested(is_damaged, now) {
             return None;
         }
 
@@ -695,6 +708,27 @@ mod tests {
         assert_eq!(state.plan_background(0), None);
         let job = state.plan_background(i64::MAX).unwrap();
         assert_eq!(job.method, Method::Background);
+    }
+
+    #[tokio::test]
+    async fn a_table_that_was_replaced_while_its_job_waited_gets_a_new_job() {
+        let (coverage, _) = start(COPY, None).await;
+        let name = ("d".to_owned(), "t".to_owned());
+        let mut backlog = Backlog::default();
+        backlog.add_planned(vec![Job::whole(name.clone(), Method::Compare)]);
+
+        let stop = Some("it was replaced".to_owned());
+        coverage.note_tables([(
+            name.clone(),
+            Seen {
+                stop,
+                ..Seen::default()
+            },
+        )]);
+        coverage.note_failure(&name, Some("it is not in the publication"));
+
+        let jobs = coverage.plan(&backlog, Instant::now());
+        assert!(jobs.contains(&Job::whole(name, Method::Resend)));
     }
 
     #[tokio::test]

@@ -367,6 +367,9 @@ impl Stream<'_> {
         let warnings = &self.capture.warnings;
         let subject = format!("snapshot of {name}");
         let coverage = &self.capture.common.coverage;
+        while let Some(pause) = coverage.short_wait(job) {
+            tokio::time::sleep(pause).await;
+        }
         if !coverage.may_read(job) {
             // The job waits for the copy's hourly budget or for the worker. A job behind it may need neither.
             self.chunks.backlog.postpone();
