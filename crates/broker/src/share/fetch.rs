@@ -135,7 +135,8 @@ impl SharedPartition {
 
         machine.set_settings(settings.records.clone());
         // A partition whose locks are all in use reads nothing, and so would not see that their records are gone.
-        if machine.next_fetch_offset().is_none() {
+        // Neither is a record read while it waits for its retry.
+        if machine.next_fetch_offset().is_none() || self.has_deleted_a_waiting_record(machine) {
             self.follow_log_start(machine, wish.shares);
         }
 
@@ -166,6 +167,15 @@ impl SharedPartition {
         // New record locks may have moved the timer's next deadline.
         self.end_step(machine);
         taken
+    }
+
+    fn has_deleted_a_waiting_record(&self, machine: &SharePartition) -> bool {
+        let log_start_offset = self.partition.log_start_offset();
+        // The first comparison spares nearly all fetches the search.
+        machine.start_offset() < log_start_offset
+            && machine
+                .waits()
+                .any(|wait| wait.first_offset < log_start_offset)
     }
 
     /// Gives up the records that the log no longer has, and reports those that were not finished.
