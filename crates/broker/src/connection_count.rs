@@ -100,8 +100,8 @@ impl ConnectionCount {
             if !is_told {
                 is_told = true;
                 tracing::warn!(
-                    "{open} connections are open, and the next one waits for a place. The limit is \
-                     max.connections, or unless that is set, almost half of the limit of open files (ulimit -n)"
+                    "{open} connections are open, so new connections have to wait. The limit is max.connections or, \
+                     if that is not set, almost half of the open file limit (ulimit -n)"
                 );
             }
             freed.await;

@@ -56,10 +56,10 @@ pub(crate) enum RequestError {
     #[error("cannot decode the request header: {0}")]
     Header(DecodeError),
     /// The API is not served on this listener.
-    #[error("{0} is not served here")]
+    #[error("{0} is not supported on this listener")]
     NotServed(ApiKey),
     /// The version is not served.
-    #[error("{api} version {version} is not served")]
+    #[error("{api} version {version} is not supported")]
     UnsupportedVersion {
         /// The API.
         api: ApiKey,
@@ -67,7 +67,7 @@ pub(crate) enum RequestError {
         version: i16,
     },
     /// The body cannot be read.
-    #[error("the {api} request cannot be read: {error}")]
+    #[error("cannot decode the {api} request: {error}")]
     Body {
         /// The API.
         api: ApiKey,
@@ -75,7 +75,7 @@ pub(crate) enum RequestError {
         error: DecodeError,
     },
     /// The answer does not exist in the request's version. A flaw of the broker.
-    #[error("the {api} answer cannot be written: {error}")]
+    #[error("cannot encode the {api} response: {error}")]
     Answer {
         /// The API.
         api: ApiKey,
@@ -83,19 +83,19 @@ pub(crate) enum RequestError {
         error: EncodeError,
     },
     /// A Produce request without acknowledgement failed; closing tells the client.
-    #[error("records sent with acks=0 were refused: {0}")]
+    #[error("records sent with acks=0 were rejected: {0}")]
     Unacknowledged(String),
     /// The client has to log in first.
-    #[error("{0} was asked for before the client had logged in")]
+    #[error("the client sent a {0} request before authenticating")]
     NotAuthenticated(ApiKey),
     /// The client's credential has ended, and it has not logged in again.
-    #[error("the session has expired, and the client has not logged in again")]
+    #[error("the session has expired, and the client has not re-authenticated")]
     SessionExpired,
     /// A login without request headers failed; closing tells the client.
-    #[error("the login failed: {0}")]
+    #[error("authentication failed: {0}")]
     LoginFailed(String),
     /// The client may not call the API, whose answers have no room for an error.
-    #[error("the client may not call {0}")]
+    #[error("the client is not authorized to call {0}")]
     NotAllowed(ApiKey),
     /// Only the active controller can do it, and that is not here.
     #[error("this node is not the active controller")]
@@ -112,10 +112,10 @@ pub(crate) enum RequestError {
     },
     /// The request has had no effect yet, and begins again on the thread for heavy requests. No connection is
     /// closed for this.
-    #[error("the request is too heavy for a worker")]
+    #[error("the request is too expensive for a worker thread")]
     Heavy,
     /// The broker has just lost its cluster, and the client would act on a stale answer for seconds.
-    #[error("the broker is cut off, so another one has to answer")]
+    #[error("the broker is degraded or partitioned, so the client must use another broker")]
     CutOff,
     /// A test has asked for the end of the connection.
     #[error("a fault was injected")]

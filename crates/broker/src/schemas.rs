@@ -77,7 +77,7 @@ impl SchemasSlot {
         match self.0.lock().clone() {
             Some(schemas) => schemas.look_up(question),
             None => Box::pin(async {
-                Answer::Unavailable("this broker is not connected to one".to_owned())
+                Answer::Unavailable("this broker is not connected to a schema registry".to_owned())
             }),
         }
     }

@@ -207,6 +207,6 @@ class Repeats(Case):
         store = {"store.url": "s3://test", "s3.endpoint": f"http://127.0.0.1:{server.server_port}", "topics": "busy"}
         login = {"aws.access.key.id": "test", "aws.secret.access.key": PASSWORD}
         self.worker.put("busy", SCHEMALESS, {"connector.class": "s3-sink"}, store, login)
-        until(self.worker.log, lambda log: "asks to wait for 600s" in log)
+        until(self.worker.log, lambda log: "asked to retry after 600s" in log)
         self.worker.rest("DELETE", "/busy")
         self.assertEqual(len(asked), 1)

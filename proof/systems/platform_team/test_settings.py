@@ -148,7 +148,7 @@ class Listeners(Case):
         becomes(self.troubles, "")
 
         self.change(self.with_added("PLAINTEXT"))
-        until(self.troubles, lambda text: "advertised.listeners lacks it" in text)
+        until(self.troubles, lambda text: "it is not in advertised.listeners" in text)
 
     def test_changes_that_would_lock_out_are_refused(self):
         self.start({"ssl.enabled.protocols": "TLSv1.2"}, "SSL")
@@ -250,7 +250,7 @@ class RequestMemory(Case):
             return False
 
         until(is_closed, pause=0.5)
-        self.nodes[0].wait_for("arrives too slowly")
+        self.nodes[0].wait_for("arriving too slowly")
         with connect(broker) as other:
             other.sendall(request)
             self.assertTrue(receive(other))
@@ -275,7 +275,7 @@ class RequestMemory(Case):
             self.assertTrue(receive(follower))
         self.assertFalse(select.select([waiting], [], [], 0)[0])
 
-        self.nodes[0].wait_for("arrives too slowly")
+        self.nodes[0].wait_for("arriving too slowly")
         for connection in stalled:
             connection.close()
         self.assertTrue(receive(waiting))

@@ -138,7 +138,7 @@ class Shares(Case):
         worker = self.work()
         becomes(lambda: received(worker), sorted(["reject-1", "release-1", "release-1", *MANY]))
         becomes(lambda: self.gauge("unwritten_dead_letters"), 2)
-        self.nodes[0].wait_for("are not in its dead-letter topic: the topic does not exist")
+        self.nodes[0].wait_for("not be written to its dead-letter topic: the topic does not exist")
         self.nodes[0].end()
         node = self.nodes[0].again()
         self.addCleanup(node.end)

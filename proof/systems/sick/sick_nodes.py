@@ -48,12 +48,12 @@ PROBATION_SECONDS_MAX = 400
 KINDS: dict[str, tuple[Callable[[Node], AbstractContextManager[None]], str]] = {
     "nearly-full": (lambda node: node.filled(30), "is nearly full"),
     "full": (lambda node: node.filled(0), "is full"),
-    "no-inodes": (Node.without_inodes, "refuses appends"),
-    "frozen": (Node.frozen, "is silent"),
-    "slow": (Node.slowed, "is (slow|silent)"),
-    "cut-off": (lambda node: node.dropping("INPUT -s {}", "OUTPUT -d {}"), "has lost its cluster"),
-    "deaf": (lambda node: node.dropping("INPUT -s {}"), "has lost its cluster"),
-    "one-way": (lambda node: node.dropping("INPUT -s {} -m conntrack --ctdir ORIGINAL"), "do not reach it"),
+    "no-inodes": (Node.without_inodes, "appends fail"),
+    "frozen": (Node.frozen, "is unresponsive"),
+    "slow": (Node.slowed, "is (slow|unresponsive)"),
+    "cut-off": (lambda node: node.dropping("INPUT -s {}", "OUTPUT -d {}"), "has lost contact with the cluster"),
+    "deaf": (lambda node: node.dropping("INPUT -s {}"), "has lost contact with the cluster"),
+    "one-way": (lambda node: node.dropping("INPUT -s {} -m conntrack --ctdir ORIGINAL"), "cannot reach it"),
 }
 
 
@@ -151,7 +151,7 @@ def last_replica(cluster: Cluster, work: Path) -> list[str]:
     begin = time.time()
     with node.filled(30):
         until(
-            lambda: any("gives way" in it["text"] for it in cluster.events_since(begin)),
+            lambda: any("is stepping down" in it["text"] for it in cluster.events_since(begin)),
             seconds=120,
             what="it to give way",
         )
@@ -193,7 +193,7 @@ def load_alone(cluster: Cluster) -> list[str]:
     cluster.wait_until_healthy()
     events = [it["text"] for it in cluster.events_since(begin)]
     print(f"load         {len(events)} events", flush=True)
-    return [text for text in events if re.search("klamm\\.|gives way|lost its cluster|do not reach", text)]
+    return [text for text in events if re.search("klamm\\.|is stepping down|lost contact with|cannot reach it", text)]
 
 
 def start_clients(stack: ExitStack, cluster: Cluster, work: Path, commands: dict[str, list[object]]) -> list[Client]:

@@ -47,7 +47,7 @@ class Bill(unittest.TestCase):
         self.addCleanup(console.end)
         page = until(lambda: http("GET", f"http://{listener}/cost")[1], lambda it: "clicks" in it, what="the page")
         self.assertIn("client.rack on its consumers", page)
-        with self.assertRaisesRegex(OSError, "own topics"):
+        with self.assertRaisesRegex(OSError, "internal topics"):
             cluster.klamm("topic", "create", "__own", "--config", f"{RELAY}=true")
 
 

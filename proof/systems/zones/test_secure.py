@@ -57,7 +57,7 @@ class Secure(unittest.TestCase):
             self.assertFalse(self.is_relayed("clicks"))
             return self.cluster.findings().get("relay-fails")
 
-        self.assertRegex(str(until(finding, what="the doctor")), "need a restart.*403.*SignatureDoesNotMatch")
+        self.assertRegex(str(until(finding, what="the doctor")), "require a restart.*403.*SignatureDoesNotMatch")
         self.restart_with(KEYS)
         until(lambda: self.is_relayed("clicks"), what="the relay")
         self.assertNotIn("relay-fails", self.cluster.findings())

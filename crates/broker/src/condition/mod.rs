@@ -339,6 +339,6 @@ impl Condition {
 }
 
 pub(crate) const HUNG: &str = "a worker thread of this node has stopped serving its connections";
-const STUCK: &str = "a thread of this node hangs in a disk operation";
+const STUCK: &str = "a thread on this node is stuck in a disk operation";
 pub(crate) const UNREACHABLE: &str =
-    "this broker reaches the other brokers, but they do not reach it";
+    "this broker can reach the other brokers, but they cannot reach it";

@@ -128,7 +128,7 @@ impl Reserve {
         if size > 0 && !self.has_warned.swap(true, Relaxed) {
             let dir = self.dir.display();
             tracing::warn!(
-                "the disk of {dir} is full, and the metadata log uses its reserve; free some room"
+                "the disk of {dir} is full, and the metadata log is using its reserved space; free some disk space"
             );
         }
         Ok(size > 0)

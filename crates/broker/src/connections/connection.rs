@@ -56,7 +56,7 @@ pub(crate) enum CloseReason {
     #[error("the broker is stopping")]
     Stopping,
     /// The broker has just lost its cluster, or is sick.
-    #[error("the broker sends its clients away")]
+    #[error("the broker is degraded or partitioned, and is closing client connections")]
     CutOff,
     /// Its listener was taken out of `listeners`.
     #[error("its listener was removed")]
@@ -71,7 +71,7 @@ pub(crate) enum CloseReason {
     #[error("{0}")]
     Io(#[from] std::io::Error),
     /// The client could not log in.
-    #[error("the client has not logged in")]
+    #[error("the client has not authenticated")]
     Unauthenticated,
     /// The peer sent an invalid frame.
     #[error("{0}")]

@@ -28,7 +28,7 @@ pub(super) async fn secure(broker: &Broker, stream: Stream, peer: &mut Peer) -> 
     let (stream, subject) = (accepted.unwrap_or_else(|late| Err(late.into())))
         .inspect_err(|error| match TlsFailure::within(error) {
             Some(failure) => audit.failed_login(peer, "TLS", None, failure),
-            None => tracing::debug!("the TLS handshake with {address} was not finished: {error}"),
+            None => tracing::debug!("the TLS handshake with {address} did not complete: {error}"),
         })
         .ok()?;
 

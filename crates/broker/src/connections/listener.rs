@@ -72,7 +72,7 @@ impl Entrance {
         let is_full = || limit().is_some_and(|limit| Arc::strong_count(self) > limit);
 
         if is_full() {
-            tracing::warn!("a connection waits for a place, because {setting} is reached");
+            tracing::warn!("new connections have to wait, because {setting} has been reached");
         }
         while is_full() {
             tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;

@@ -41,7 +41,9 @@ const BETWEEN_BROKERS: &[ApiKey] = &[
 
 /// A client holds memory that others wait for, and does not fill it.
 #[derive(Debug, thiserror::Error)]
-#[error("its request of {0} bytes arrives too slowly, while queued.max.request.bytes is used up")]
+#[error(
+    "its request of {0} bytes is arriving too slowly while queued.max.request.bytes is exhausted"
+)]
 pub(crate) struct TooSlow(usize);
 
 pub(super) struct RequestMemory {
@@ -186,7 +188,7 @@ impl RequestMemory {
                     // The longer interval only makes the warning rarer.
                     interval = ARRIVAL_MAX;
                     tracing::warn!(
-                        "a request from {} has waited {} s for memory; queued.max.request.bytes is used up",
+                        "a request from {} has waited {} s for memory; queued.max.request.bytes is exhausted",
                         peer.address,
                         self.since.elapsed().as_secs()
                     );

@@ -56,7 +56,7 @@ const UNCOUNTED: &[ApiKey] = &[ApiKey::Produce, ApiKey::Fetch, ApiKey::ShareFetc
 
 /// A client holds memory that others wait for, and does not read.
 #[derive(Debug, thiserror::Error)]
-#[error("it does not read a large response, while the memory for responses is used up")]
+#[error("the client is not reading a large response while response memory is exhausted")]
 pub(crate) struct NotReading;
 
 pub(super) struct ResponseMemory {

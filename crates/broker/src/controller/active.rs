@@ -85,7 +85,7 @@ impl LeadEnd {
     /// Returns the words that follow "controller N" in an event.
     fn text(self) -> &'static str {
         match self {
-            Self::Silent => "was silent for controller.quorum.fetch.timeout.ms",
+            Self::Silent => "did not respond within controller.quorum.fetch.timeout.ms",
             Self::ProcessEnded => "has ended",
             Self::Resigned => "has resigned",
             Self::Own => "had lost its majority or resigned",
@@ -234,7 +234,7 @@ impl Driver {
         assert_eq!(
             (slot.base_offset, slot.epoch),
             (batch.base_offset, batch.leader_epoch),
-            "the metadata log changed during a step of the controller"
+            "the metadata log changed while the controller was processing an event"
         );
         self.parts
             .log
@@ -311,7 +311,7 @@ impl Driver {
             end: LeadEnd::Own,
         }) {
             Some(FormerLeader { id, end }) => format!("controller {id} {}", end.text()),
-            None => "no other was active".to_owned(),
+            None => "no other controller was active".to_owned(),
         };
         if self.parts.quorum.current_voters().len() > 1 {
             let text = format!("controller {own_id} is elected in epoch {epoch}, because {reason}");
@@ -329,7 +329,7 @@ impl Driver {
             // This also discards a running step.
             let former = std::mem::take(&mut self.controller);
             if !matches!(former, ControllerState::Inactive) {
-                tracing::info!("the controller of this node is no longer active");
+                tracing::info!("this node is no longer the active controller");
             }
             if let Leadership::Following { leader_id, .. } = leadership {
                 // If this node succeeds that leader, its event blames silence unless it learns of another cause.

@@ -61,7 +61,7 @@ impl ConfigRules for NodeConfigRules {
             ConfigResourceType::ClientMetrics => Resource::ClientMetrics,
             ConfigResourceType::BrokerLogger | ConfigResourceType::Other(_) => {
                 return Err(format!(
-                    "resources of type {} have no settings",
+                    "resources of type {} have no configuration",
                     resource.kind.code()
                 ));
             }

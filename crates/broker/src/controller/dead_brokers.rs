@@ -226,7 +226,7 @@ async fn fence(client: &ControllerClient, incarnation: Incarnation) {
         });
     if fenced.await.is_err() {
         tracing::debug!(
-            "broker {broker_id} was not fenced: the controller is not active here any more"
+            "broker {broker_id} was not fenced: this node is no longer the active controller"
         );
     }
 }

@@ -58,7 +58,7 @@ pub(super) enum DownloadError {
     NoAddress,
     #[error(transparent)]
     Peer(#[from] PeerError),
-    #[error("the leader answers {0}")]
+    #[error("the leader returned {0}")]
     Refused(ErrorCode),
     #[error("the leader sent a chunk that does not start at byte {position}")]
     OtherPiece { position: i64 },
@@ -66,7 +66,7 @@ pub(super) enum DownloadError {
     TooLarge { size: i64 },
     #[error(transparent)]
     Log(#[from] MetadataLogError),
-    #[error("its file cannot be written: {0}")]
+    #[error("cannot write the snapshot file: {0}")]
     Write(std::io::Error),
     #[error(transparent)]
     Stopped(#[from] ExecutorStopped),

@@ -91,8 +91,8 @@ pub enum DriverError {
     Records(#[from] klamm_metadata::log_batch::LogBatchError),
     /// A log that was flushed has lost what was committed, here or at the leader.
     #[error(
-        "the active controller lacks metadata that is committed before offset {high_watermark} of this node's copy, \
-         which is left as it is. {advice}"
+        "the active controller lacks metadata that this node has committed before offset {high_watermark}; this \
+         node's metadata log is left unchanged. {advice}"
     )]
     CommittedIsMissing {
         /// Everything before it is committed here.
@@ -264,7 +264,7 @@ impl Driver {
             Ok(()) => {
                 if let Err(error) = self.write_last_snapshot().await {
                     tracing::warn!(
-                        "cannot write a metadata snapshot; the next start replays the log: {error}"
+                        "cannot write a metadata snapshot; the next startup will replay the log: {error}"
                     );
                 }
                 Ok(())

@@ -159,7 +159,7 @@ impl Changes {
                     let state = match (change.fenced, change.in_controlled_shutdown) {
                         (1, _) => FENCED,
                         (-1, _) => "is unfenced",
-                        (_, 1) => "hands over its leaders",
+                        (_, 1) => "is handing over leadership",
                         _ => continue,
                     };
                     changes.broker = Some((change.broker_id, state));
@@ -300,7 +300,7 @@ impl Changes {
                 return "followers have caught up".to_owned();
             }
             Cause::Followers => {
-                return "followers did not catch up within replica.lag.time.max.ms, or before a hand-over"
+                return "followers did not catch up within replica.lag.time.max.ms, or before a leadership handover"
                     .to_owned();
             }
             Cause::Periodic if self.unclean.count > 0 => {
@@ -309,11 +309,11 @@ impl Changes {
             Cause::Periodic => {
                 return "preferred leaders are in sync again (auto.leader.rebalance.enable), or a broker is in maintenance".to_owned();
             }
-            Cause::Upkeep => return "of the controller's upkeep".to_owned(),
-            Cause::Registration { broker_id } => (broker_id, "has started again"),
+            Cause::Upkeep => return "of routine controller maintenance".to_owned(),
+            Cause::Registration { broker_id } => (broker_id, "has restarted"),
             Cause::Heartbeat { broker_id } => (broker_id, "is ready to serve"),
             Cause::Stop { broker_id } => (broker_id, "is stopping"),
-            Cause::Sick { broker_id } => (broker_id, "is sick and gives way"),
+            Cause::Sick { broker_id } => (broker_id, "is degraded and is stepping down"),
             Cause::FailedDirectory { broker_id } => (broker_id, "has an offline log directory"),
             Cause::Overdue { broker_id } => (
                 broker_id,
@@ -322,7 +322,7 @@ impl Changes {
             Cause::Gone { broker_id } => (broker_id, "refuses connections: its process has ended"),
             Cause::Unreachable { broker_id } => (
                 broker_id,
-                "is silent and cannot be reached (klamm.cut.off.timeout.ms)",
+                "is unresponsive and unreachable (klamm.cut.off.timeout.ms)",
             ),
         };
         if self.broker.is_some_and(|(id, _)| id == broker_id) {
@@ -425,7 +425,7 @@ mod tests {
                       a new leader for t-0; broker 1 left the ISR of t-0";
         assert_eq!(due(12, 0), [fenced]);
         let shrunk = "broker 2 left the ISR of t-0 and 1 more, because followers did not catch up within \
-                      replica.lag.time.max.ms, or before a hand-over";
+                      replica.lag.time.max.ms, or before a leadership handover";
         assert_eq!(due(12, EVENT_SUM_MS), [shrunk]);
         assert_eq!(counts.all.load(Relaxed), 1);
     }

@@ -41,7 +41,7 @@ impl Driver {
             let Ok(outputs) = self.parts.quorum.raise_kraft_version(level) else {
                 return Ok(());
             };
-            tracing::info!("kraft.version is raised to {level}");
+            tracing::info!("upgraded kraft.version to {level}");
             // This appends the quorum's control records. The answer below waits for their commit too.
             self.carry_out(outputs).await?;
         }

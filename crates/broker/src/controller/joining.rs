@@ -122,13 +122,13 @@ impl VoterChangeSender {
 
         match answer {
             Ok(ErrorCode::NONE) => {
-                tracing::info!("the leader of the metadata quorum granted {wish:?}")
+                tracing::info!("the metadata quorum leader accepted {wish:?}")
             }
             Ok(error) => {
-                tracing::debug!("the leader of the metadata quorum refused {wish:?}: {error}")
+                tracing::debug!("the metadata quorum leader rejected {wish:?}: {error}")
             }
             Err(error) => {
-                tracing::debug!("the leader of the metadata quorum was not asked {wish:?}: {error}")
+                tracing::debug!("cannot send {wish:?} to the metadata quorum leader: {error}")
             }
         }
     }

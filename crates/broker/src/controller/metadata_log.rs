@@ -167,9 +167,9 @@ impl MetadataLog {
     /// Returns the next steps for a node whose copy the active controller does not continue.
     pub(super) fn last_copy_advice(&self) -> String {
         format!(
-            "If the controllers were formatted again or have lost records, {} may be the last copy of the metadata: \
-             stop all nodes, and run `klamm quorum recover --from` with it alone, which gives up what the controllers \
-             have written since. To give the copy up instead, move it and {} away",
+            "If the controllers were reformatted or have lost records, {} may be the last copy of the metadata: \
+             stop all nodes, and run `klamm quorum recover --from` with only that directory, which discards what \
+             the controllers have written since. To discard this copy instead, move it and {} away",
             self.dir.display(),
             self.dir.with_file_name(LEDGER_FILE).display()
         )
@@ -402,7 +402,7 @@ pub(crate) fn format(
 pub(crate) fn make_private(disk: &dyn Disk, dir: &Path) {
     if let Err(error) = disk.make_private(dir) {
         tracing::warn!(
-            "{} holds credentials, and cannot be closed to other users: {error}",
+            "{} contains credentials, but its permissions cannot be restricted to its owner: {error}",
             dir.display()
         );
     }

@@ -69,7 +69,7 @@ impl Driver {
         // A loss means that this node's files lack records or a vote that they once had.
         let has_loss = !quorum.loss().is_none();
         if std::mem::replace(&mut self.obstacles.had_loss, has_loss) && !has_loss {
-            let text = "the metadata log is whole again";
+            let text = "the metadata log is intact again";
             let event = Event::new(EventKind::Repair, own_id, text);
             self.parts.events.tell(self.timestamp_ms(), event);
         }
@@ -106,8 +106,8 @@ impl Driver {
                 self.parts.log.last_copy_advice()
             ),
             Refusal::OtherCluster => format!(
-                "a controller refuses this node, because its cluster id is not {}. Compare cluster.id in the \
-                 meta.properties of both nodes, and check the controllers' addresses",
+                "a controller rejected this node, because the controller's cluster id is not {}. Compare cluster.id \
+                 in the meta.properties of both nodes, and check the controllers' addresses",
                 self.outbound.config().cluster_id
             ),
         }
@@ -127,7 +127,7 @@ fn loss_text(quorum: &Quorum) -> Option<String> {
                 .to_owned()
         }
         None if loss.is_vote_lost => {
-            "has lost its quorum-state, and does not vote until the other voters have answered"
+            "has lost its quorum-state file, and does not vote until the other voters have responded"
                 .to_owned()
         }
         None => return None,

@@ -145,7 +145,7 @@ impl Driver {
         let quorum = &self.parts.quorum;
         if is_for_request && quorum.is_leader() && quorum.current_voters().len() > 1 {
             self.tell_of_repair(&format!(
-                "this controller resigns, because it cannot serve its metadata log: {damage}"
+                "this controller is resigning, because it cannot serve its metadata log: {damage}"
             ));
             let outputs = self.parts.quorum.resign(self.now_ms());
             self.carry_out(outputs).await?;
@@ -178,7 +178,7 @@ impl Driver {
             (contents, Ok(kept)) => (contents, kept),
             (_, Err(error)) => {
                 self.tell_of_repair(&format!(
-                    "the metadata log is damaged: {damage}. It cannot be written again yet: {error}"
+                    "the metadata log is damaged: {damage}. It cannot be rewritten yet: {error}"
                 ));
                 return Ok(false);
             }
@@ -204,7 +204,8 @@ impl Driver {
             format!("; the old files are kept in {}", folder.display())
         });
         self.tell_of_repair(&format!(
-            "the metadata log was damaged, and is written again from memory without a loss{kept}. The damage: {damage}"
+            "the metadata log was damaged, and has been rewritten from memory without data loss{kept}. The \
+             damage: {damage}"
         ));
         Ok(true)
     }

@@ -183,7 +183,7 @@ impl SnapshotJob {
                 if is_full(&source) =>
             {
                 tracing::warn!(
-                    "the disk is full, so the metadata snapshot {} is left out",
+                    "skipping metadata snapshot {}, because the disk is full",
                     path.display()
                 );
                 None

@@ -36,7 +36,7 @@ impl ControllerClient {
                 .into_iter()
                 .map(|name| CreationFailure {
                     name,
-                    reason: "this broker has lost its cluster".to_owned(),
+                    reason: "this broker has lost contact with the cluster".to_owned(),
                     code: None,
                 })
                 .collect();

@@ -25,7 +25,7 @@ impl GroupProtocol {
         };
         if node.image().features.level(feature) == 0 {
             return Some(format!(
-                "the cluster's feature {feature} is at level 0; upgrade it to 1"
+                "the cluster feature {feature} is at level 0; upgrade it to 1"
             ));
         }
 

@@ -145,7 +145,9 @@ fn assignors(names: &[String]) -> Vec<ConsumerAssignor> {
         };
         let assignor = ConsumerAssignor::from_name(short);
         if assignor.is_none() {
-            tracing::warn!("group.consumer.assignors: ignoring {name}, which Klamm does not have");
+            tracing::warn!(
+                "group.consumer.assignors: ignoring {name}, which Klamm does not support"
+            );
         }
         assignor
     });

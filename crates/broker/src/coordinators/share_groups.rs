@@ -173,7 +173,7 @@ impl Coordinators {
 
         if let Some(Response::ShareStateNoted(Err(error))) = reply {
             tracing::warn!(
-                "share group {group_id}: its coordinator could not store the partitions' states: {error}"
+                "share group {group_id}: the coordinator could not store the partition states: {error}"
             );
         }
     }

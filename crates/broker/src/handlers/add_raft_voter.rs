@@ -77,7 +77,7 @@ async fn add(broker: &Arc<Broker>, addition: AddVoter) -> Result<Response, Reque
         .ask_replica(|reply| ReplicaRequest::AddVoter(voter, waits, reply));
     match timeout_at(deadline, adding).await {
         Err(_) => Ok(late(
-            "the change of the voters was not committed in time".to_owned(),
+            "the voter change was not committed in time".to_owned(),
         )),
         Ok(added) => match added.map_err(|_| RequestError::NotController)?.answer {
             Ok(()) => Ok(Response::default()),
@@ -96,7 +96,7 @@ async fn described(
         .endpoints
         .iter()
         .find(|endpoint| endpoint.name == broker.controller_listener());
-    let endpoint = endpoint.ok_or("the new voter does not say where it listens")?;
+    let endpoint = endpoint.ok_or("the new voter has no endpoint for the controller listener")?;
 
     let left = deadline.saturating_duration_since(Instant::now());
     let request = ApiVersionsRequest {
@@ -109,8 +109,8 @@ async fn described(
         .controllers()
         .call(&endpoint.host, endpoint.port, &request, left)
         .await;
-    let response =
-        called.map_err(|error| format!("the new voter was not asked what it supports: {error}"))?;
+    let response = called
+        .map_err(|error| format!("cannot query the new voter's supported versions: {error}"))?;
 
     let kraft_versions = kraft_versions(&response);
     Ok(VoterNode {

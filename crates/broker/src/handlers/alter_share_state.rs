@@ -47,7 +47,10 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         if let Err(error_code) = check_topic(context, topic, &mut ranges) {
             return refuse(
                 error_code,
-                format!("the state of topic {} is refused", topic.name),
+                format!(
+                    "the requested share state for topic {} was rejected",
+                    topic.name
+                ),
             );
         }
     }

@@ -132,7 +132,10 @@ pub(crate) fn judge(
 
     let judged = resources.iter().map(|asked| {
         if repeated.contains(&(asked.resource_type, asked.resource_name)) {
-            let message = format!("'{}' is there twice in one request", asked.resource_name);
+            let message = format!(
+                "'{}' appears more than once in the request",
+                asked.resource_name
+            );
             return Verdict::Done(Err((ErrorCode::INVALID_REQUEST, message)));
         }
 
@@ -212,7 +215,7 @@ fn check_is_here(broker: &Broker, name: &str) -> Result<(), String> {
     match broker.node_id() {
         node_id if node_id == id => Ok(()),
         node_id => Err(format!(
-            "this is node {node_id}; what belongs to node {id} is changed there"
+            "this is node {node_id}; send changes for node {id} to that node"
         )),
     }
 }
@@ -226,7 +229,7 @@ fn set_log_level(
     check_is_here(broker, asked.resource_name).map_err(refused)?;
     let RequestedChanges::Single(changes) = &asked.wanted else {
         return Err(refused(
-            "loggers change one by one, with IncrementalAlterConfigs".to_owned(),
+            "log levels can only be changed with IncrementalAlterConfigs".to_owned(),
         ));
     };
 
@@ -234,18 +237,23 @@ fn set_log_level(
     for &(logger, operation, value) in changes {
         if logger != log_level::ROOT {
             let message = format!(
-                "there is no logger {logger}; the one there is, is {}",
+                "unknown logger {logger}; the only logger is {}",
                 log_level::ROOT
             );
             return Err((ErrorCode::INVALID_CONFIG, message));
         }
         if Operation::from_code(operation) != Some(Operation::Set) || level.is_some() {
             return Err(refused(format!(
-                "the level of {logger} can be set once, nothing else"
+                "the level of {logger} supports only one SET operation per request"
             )));
         }
         let value = value.unwrap_or_default();
-        let unknown = || format!("{value} is not a level; levels are {}", log_level::names());
+        let unknown = || {
+            format!(
+                "{value} is not a log level; valid levels are {}",
+                log_level::names()
+            )
+        };
         level =
             Some(log_level::named(value).ok_or_else(|| (ErrorCode::INVALID_CONFIG, unknown()))?);
     }

@@ -32,7 +32,8 @@ pub(super) fn check(
 
     let checked = context.check(Operation::Write, Resource::Topic(topic));
     checked.map_err(|error_code| {
-        let message = format!("setting {TOPIC_SETTING} requires WRITE on the topic that it names");
+        let message =
+            format!("setting {TOPIC_SETTING} requires WRITE on the topic that it specifies");
         (error_code, message)
     })
 }

@@ -129,7 +129,8 @@ fn refuse_tier_metadata(
             topic_id,
             error_code: ErrorCode::POLICY_VIOLATION,
             error_message: Some(
-                "it lists the remote segments of tiered topics; delete those topics first".into(),
+                "this topic lists the remote segments of tiered topics; delete those topics first"
+                    .into(),
             ),
         })
 }

@@ -26,7 +26,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         return context.respond(&refused(ErrorCode::SECURITY_DISABLED, NO_AUTHORIZER));
     }
     if !filter.is_known() {
-        let message = "the filter has a type that does not exist";
+        let message = "the ACL filter contains an unknown type";
         return context.respond(&refused(ErrorCode::INVALID_REQUEST, message));
     }
 

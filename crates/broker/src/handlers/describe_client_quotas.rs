@@ -99,20 +99,22 @@ fn check(components: &[ComponentData<'_>]) -> Result<(), (ErrorCode, &'static st
         if !matches!(&*component.entity_type, "user" | "client-id" | "ip") {
             return Err((
                 ErrorCode::UNSUPPORTED_VERSION,
-                "quotas are for entities user, client-id and ip",
+                "the quota entity type must be user, client-id or ip",
             ));
         }
         if components[..index]
             .iter()
             .any(|other| other.entity_type == component.entity_type)
         {
-            return invalid("an entity type is there twice");
+            return invalid("an entity type appears more than once in the filter");
         }
         match (component.match_type, &component.r#match) {
-            (EXACT, None) => return invalid("an exact match needs a name"),
-            (DEFAULT | ANY, Some(_)) => return invalid("only an exact match has a name"),
+            (EXACT, None) => return invalid("an exact match requires an entity name"),
+            (DEFAULT | ANY, Some(_)) => {
+                return invalid("an entity name is only allowed with an exact match");
+            }
             (EXACT | DEFAULT | ANY, _) => {}
-            _ => return invalid("the match type is none of 0 (exact), 1 (default) and 2 (any)"),
+            _ => return invalid("the match type must be 0 (exact), 1 (default) or 2 (any)"),
         }
     }
 

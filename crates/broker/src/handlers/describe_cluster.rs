@@ -35,8 +35,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
     // An image without features is still empty, so its version says nothing.
     let has_metadata = image.features.iter().next().is_some();
     if expected == CONTROLLERS && has_metadata && !has_registrations {
-        let message =
-            "clients can ask controllers directly from metadata.version 3.7 on; ask a broker";
+        let message = "connecting directly to a controller requires metadata.version 3.7 or later; connect to a \
+            broker instead";
         return context.respond(&DescribeClusterResponse {
             error_code: ErrorCode::UNSUPPORTED_VERSION,
             error_message: Some(message.into()),
@@ -85,15 +85,15 @@ fn wrong_endpoint_type(asked: i8) -> DescribeClusterResponse<'static> {
     let (error_code, message) = match asked {
         BROKERS => (
             ErrorCode::MISMATCHED_ENDPOINT_TYPE,
-            "this is a controller's listener; it does not describe brokers",
+            "this is a controller listener, which cannot describe brokers",
         ),
         CONTROLLERS => (
             ErrorCode::MISMATCHED_ENDPOINT_TYPE,
-            "this is a broker's listener; it does not describe controllers",
+            "this is a broker listener, which cannot describe controllers",
         ),
         _ => (
             ErrorCode::UNSUPPORTED_ENDPOINT_TYPE,
-            "the endpoint type is neither 1 (brokers) nor 2 (controllers)",
+            "the endpoint type must be 1 (brokers) or 2 (controllers)",
         ),
     };
     DescribeClusterResponse {

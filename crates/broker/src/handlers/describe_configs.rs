@@ -65,7 +65,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         .iter()
         .filter(|asked| describe_scram_keys::is_meant(asked))
         .count();
-    context.check_count(keys, 1, "resources of SCRAM keys")?;
+    context.check_count(keys, 1, "SCRAM key resources")?;
     context.leave_worker_if(keys > 0)?;
 
     let mut facts_left = FACTS.len();
@@ -140,7 +140,7 @@ fn entries(
         ConfigResourceType::Broker => Err((
             ErrorCode::INVALID_REQUEST,
             format!(
-                "this is broker {}; the settings of broker '{name}' must be asked of it",
+                "this is broker {}; request the settings of broker '{name}' from that broker",
                 broker.node_id()
             ),
         )),
@@ -160,14 +160,14 @@ fn entries(
         ConfigResourceType::BrokerLogger => Err((
             ErrorCode::INVALID_REQUEST,
             format!(
-                "this is node {}; the loggers of node '{name}' must be asked of it",
+                "this is node {}; request the loggers of node '{name}' from that node",
                 broker.node_id()
             ),
         )),
         ConfigResourceType::Other(_) => Err((
             ErrorCode::INVALID_REQUEST,
             format!(
-                "resources of type {} have no settings here",
+                "this node cannot describe the settings of resource type {}",
                 asked.resource_type
             ),
         )),

@@ -45,7 +45,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
             _ if *times > 1 => failed(
                 user,
                 ErrorCode::DUPLICATE_RESOURCE,
-                "the user is there twice",
+                "the user appears more than once in the request",
             ),
             Some(infos) => found(user, infos),
             None => {

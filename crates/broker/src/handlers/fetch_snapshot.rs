@@ -139,7 +139,7 @@ fn find(log: &MetadataLog, wanted: &SnapshotRequest) -> Result<(i64, FileSlice),
             None
         }
         id => log.open_snapshot(id).map_err(|error| {
-            tracing::error!("a metadata snapshot cannot be read for another node: {error}");
+            tracing::error!("cannot read a metadata snapshot that another node requested: {error}");
             ErrorCode::UNKNOWN_SERVER_ERROR
         })?,
     };

@@ -219,7 +219,7 @@ fn coordinator(
         },
         SHARE => Err((
             ErrorCode::INVALID_REQUEST,
-            "share partitions are looked for since version 6",
+            "finding a share coordinator requires FindCoordinator version 6 or later",
         )),
         TRANSACTION => leader(
             broker,
@@ -229,7 +229,7 @@ fn coordinator(
         ),
         _ => Err((
             ErrorCode::INVALID_REQUEST,
-            "the key type is none of 0 (group), 1 (transaction), 2 (share)",
+            "the key type must be 0 (group), 1 (transaction) or 2 (share)",
         )),
     };
 
@@ -270,7 +270,7 @@ fn leader(
     if broker.is_shunned(leader.id) {
         return Err((
             ErrorCode::COORDINATOR_NOT_AVAILABLE,
-            "this broker has lost its cluster; ask another one",
+            "this broker has lost contact with the cluster; try another broker",
         ));
     }
 

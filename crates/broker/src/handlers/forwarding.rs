@@ -198,7 +198,7 @@ impl ForwardedRequest {
         let answer = match called {
             Ok(answer) => answer,
             Err(error) => {
-                tracing::debug!("a request was not handed on: {error}");
+                tracing::debug!("cannot forward a request to the controller: {error}");
                 return Ok(None);
             }
         };
@@ -215,7 +215,7 @@ impl ForwardedRequest {
             // The error is about this node's envelope, and would say nothing true about the client's request.
             error_code => {
                 tracing::warn!(
-                    "controller {} refuses an envelope: {error_code}",
+                    "controller {} rejected a forwarded request: {error_code}",
                     controller.node_id
                 );
                 self.refuse(ErrorCode::UNKNOWN_SERVER_ERROR).map(Some)

@@ -40,7 +40,7 @@ macro_rules! describe_groups {
             if let Err(error_code) = $context.check_visible($topics(&group)) {
                 return refused(
                     error_code,
-                    Some("the group uses topics that the client may not describe"),
+                    Some("the group uses topics that the client is not authorized to describe"),
                 );
             }
 

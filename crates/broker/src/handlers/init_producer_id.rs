@@ -68,8 +68,8 @@ fn count_id(broker: &Broker, [user, client_id]: &[String; 2]) -> Result<(), Erro
     broker.coordinators().producer_id_takers().take(user, client_id, limit, now_ms).map_err(|too_many| {
         if too_many.is_first {
             let text = format!(
-                "client {client_id} of user {user} has taken {limit} producer ids within an hour, and gets no more until \
-                 that hour is over (klamm.producer.ids.per.hour.max)"
+                "client {client_id} of user {user} has requested {limit} producer ids within an hour; further \
+                 requests are rejected until that hour is over (klamm.producer.ids.per.hour.max)"
             );
             broker.tell(Event::new(EventKind::Condition, broker.node_id(), &text).warning_if(true));
         }

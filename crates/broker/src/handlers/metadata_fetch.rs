@@ -127,7 +127,9 @@ impl MetadataFetch {
                 Ok(bytes) => bytes,
                 Err(error) => {
                     // The driver says what is wrong, once it has checked the files.
-                    tracing::debug!("the metadata log cannot be read for another node: {error}");
+                    tracing::debug!(
+                        "cannot read the metadata log for another node's fetch: {error}"
+                    );
                     log.doubt(SuspectedDamage::Batches(self.fetch.offset));
                     partition.error_code = ErrorCode::UNKNOWN_SERVER_ERROR;
                     Vec::new()

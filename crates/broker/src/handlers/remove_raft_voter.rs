@@ -33,7 +33,7 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         match tokio::time::timeout(Duration::from_millis(patience_ms), removing).await {
             Err(_) => Ok(refused(
                 ErrorCode::REQUEST_TIMED_OUT,
-                "the change was not committed in time".into(),
+                "the voter change was not committed in time".into(),
             )),
             Ok(removed) => match removed.map_err(|_| RequestError::NotController)?.answer {
                 Ok(()) => Ok(Response::default()),

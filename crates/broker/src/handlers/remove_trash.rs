@@ -40,7 +40,7 @@ fn remove_all(replicas: &Replicas, request: &RemoveTrashRequest<'_>) -> Result<(
     let dirs = replicas.log_dirs();
     let now_ms = node.environment().clock.now_ms();
     let tell = |what: &str| {
-        let text = format!("{what} is removed from the trash, because a person asked for it");
+        let text = format!("{what} was removed from the trash at an operator's request");
         node.tell(Event::new(EventKind::Topic, node.node_id(), &text));
     };
 

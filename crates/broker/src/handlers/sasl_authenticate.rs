@@ -29,7 +29,8 @@ pub(crate) fn handle(context: &RequestContext<'_>, mut body: Reader<'_>) -> Hand
         }
         None => {
             let message =
-                "the client has logged in already, and has not begun to do so again".to_owned();
+                "the client is already authenticated, and has not started re-authentication"
+                    .to_owned();
             context.respond(&refusal(ErrorCode::ILLEGAL_SASL_STATE, message))
         }
     }

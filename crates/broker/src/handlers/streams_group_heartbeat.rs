@@ -78,7 +78,8 @@ fn unusable_topic(topology: &Topology<'_>) -> Option<String> {
         .flat_map(topics)
         .find_map(|name| {
             let is_internal = internal_topics::is_internal(name);
-            let internal = is_internal.then(|| format!("topic {name} is the brokers' own"));
+            let internal = is_internal
+                .then(|| format!("topic {name} is reserved for the brokers' internal use"));
             internal.or_else(|| topic_name::reason_invalid(name))
         })
 }
@@ -136,7 +137,7 @@ async fn create(
         .collect();
     if !refused.is_empty() {
         return Err(format!(
-            "Internal topics are missing, and need the right CREATE: {}.",
+            "Internal topics are missing, and creating them requires the CREATE permission: {}.",
             refused.join(", ")
         ));
     }

@@ -95,7 +95,7 @@ fn condition(metrics: &Metrics) -> Value {
     let mut troubles = node.condition().troubles();
     troubles.extend(super::health::offline_directories(metrics));
     if node.is_cut_off() {
-        troubles.push("this broker has lost its cluster".to_owned());
+        troubles.push("this broker has lost contact with the cluster".to_owned());
     }
 
     let offline = metrics

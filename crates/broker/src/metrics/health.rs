@@ -49,12 +49,12 @@ pub(crate) fn readiness_problems(metrics: &Metrics) -> Vec<String> {
     let cut_off = metrics
         .node()
         .is_cut_off()
-        .then_some("the broker has lost its cluster");
+        .then_some("the broker has lost contact with the cluster");
     let cut_off = cut_off.or(metrics
         .node()
         .condition()
         .is_closed()
-        .then_some("the broker is sick"));
+        .then_some("the broker is degraded"));
 
     let hang = metrics.node().condition().worker_hang().map(|_| HUNG);
 

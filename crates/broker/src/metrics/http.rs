@@ -98,7 +98,7 @@ fn parse(head: &[u8], guard: &Guard) -> Result<Request, Reply> {
         ));
     }
 
-    let bad = || Reply::text("400 Bad Request", "this is no HTTP request\n");
+    let bad = || Reply::text("400 Bad Request", "not a valid HTTP request\n");
     if !is_whole(head) {
         return Err(bad());
     }
@@ -117,7 +117,7 @@ fn parse(head: &[u8], guard: &Guard) -> Result<Request, Reply> {
     if !["GET", "HEAD"].contains(&method) {
         return Err(Reply::text(
             "405 Method Not Allowed",
-            "only GET and HEAD are served\n",
+            "only GET and HEAD are supported\n",
         ));
     }
 

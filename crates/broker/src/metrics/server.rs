@@ -116,7 +116,7 @@ async fn reply(metrics: Arc<Metrics>, path: String) -> Reply {
         "/ready" => verdict(&health::readiness_problems(&metrics)),
         _ => Reply::text(
             "404 Not Found",
-            "there are /metrics, /health, /ready and /in-sync\n",
+            "the available paths are /metrics, /health, /ready and /in-sync\n",
         ),
     }
 }

@@ -176,12 +176,8 @@ impl Dialer {
                 is_unwarned_for(Duration::from_millis(PEER_REFUSAL_LOG_INTERVAL_MS))
                     .then(|| error.to_string())
             }
-            _ => (lasted >= WARN_AFTER && is_unwarned_for(REPEAT_AFTER)).then(|| {
-                format!(
-                    "{error}; this node has tried for {} s, and goes on",
-                    lasted.as_secs()
-                )
-            }),
+            _ => (lasted >= WARN_AFTER && is_unwarned_for(REPEAT_AFTER))
+                .then(|| format!("{error}; still retrying after {} s", lasted.as_secs())),
         }?;
         failure.warned_at = Some(now);
         Some(warning)
@@ -236,7 +232,7 @@ mod tests {
             .filter_map(warning_at)
             .collect();
         let expected = [5, 65].map(|seconds| {
-            format!("node.test:9093 refuses connections; this node has tried for {seconds} s, and goes on")
+            format!("node.test:9093 refuses connections; still retrying after {seconds} s")
         });
         assert_eq!(warnings, expected);
         assert_eq!(

@@ -745,7 +745,7 @@ fn open_all(
             // The error was logged when the directory went offline.
             Err(CreateError::NoDirectory) => {
                 tracing::debug!(
-                    "{}-{} has no usable directory",
+                    "{}-{} has no usable log directory",
                     wanted.name,
                     wanted.id.partition
                 )
@@ -755,7 +755,7 @@ fn open_all(
                     let name = &wanted.name;
                     let index = wanted.id.partition;
                     tracing::error!(
-                        "{name}-{index} cannot be opened, and is tried again each second: {error}"
+                        "{name}-{index} cannot be opened; retrying every second: {error}"
                     );
                 }
                 unopened.insert(wanted.id, error.path);

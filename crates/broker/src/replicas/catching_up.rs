@@ -47,8 +47,8 @@ pub(crate) async fn leave_only_complete_followers(
     keep_lagging(&mut partitions).await;
     if let Some(first) = partitions.first() {
         tracing::warn!(
-            "followers lack acknowledged records of {}-{} and {} more partitions that are handed over; those that were \
-             written with acks=1 may be lost",
+            "handing over leadership of {}-{} and {} more partitions although their followers lack acknowledged \
+             records; records written with acks=1 may be lost",
             first.topic(),
             first.index(),
             partitions.len() - 1

@@ -126,10 +126,12 @@ async fn is_told(replicas: &Replicas, directories: Vec<DirectoryData>) -> bool {
     {
         Ok(response) if !response.error_code.is_error() => return true,
         Ok(response) => tracing::debug!(
-            "the directories of replicas are refused: {}",
+            "the controller rejected the replicas' log directory assignments: {}",
             response.error_code
         ),
-        Err(error) => tracing::debug!("the directories of replicas could not be told: {error}"),
+        Err(error) => tracing::debug!(
+            "cannot report the replicas' log directory assignments to the controller: {error}"
+        ),
     }
     false
 }

@@ -57,7 +57,7 @@ const TASKS: &[PeriodicTask] = &[
         work: delete_old_segments,
     },
     PeriodicTask {
-        name: "checkpoint of recovery points and log starts",
+        name: "recovery point and log start offset checkpoint",
         interval_ms: checkpoint_interval_ms,
         first_delay_ms: |replicas| replicas.node().config().log_initial_task_delay_ms,
         work: checkpoint_offsets,
@@ -101,31 +101,31 @@ const TASKS: &[PeriodicTask] = &[
         work: delete_files,
     },
     PeriodicTask {
-        name: "sweep of kept segments",
+        name: "cleanup of truncated segments",
         interval_ms: |_| SWEEP_MS,
         first_delay_ms: |_| SWEEP_MS,
         work: sweep_cuts,
     },
     PeriodicTask {
-        name: "flush by time",
+        name: "periodic flush",
         interval_ms: flush_period_ms,
         first_delay_ms: flush_period_ms,
         work: flush_by_time,
     },
     PeriodicTask {
-        name: "look for failed syncs",
+        name: "check for failed syncs",
         interval_ms: |_| SWEEP_MS,
         first_delay_ms: |_| SWEEP_MS,
         work: note_failed_syncs,
     },
     PeriodicTask {
-        name: "sync of new folders",
+        name: "sync of new directories",
         interval_ms: |_| SWEEP_MS,
         first_delay_ms: |_| SWEEP_MS,
         work: sync_new_folders,
     },
     PeriodicTask {
-        name: "release of idle tails",
+        name: "release of idle log tails",
         interval_ms: |_| IDLE_TAILS_MS,
         first_delay_ms: |_| IDLE_TAILS_MS,
         work: release_idle_tails,
@@ -218,7 +218,7 @@ async fn run(context: MaintenanceContext, task: &'static PeriodicTask) {
             .await
             .is_err()
         {
-            return tracing::debug!("no more {}: the broker is stopping", task.name);
+            return tracing::debug!("ending the task '{}': the broker is stopping", task.name);
         }
         wait_ms = (task.interval_ms)(&replicas);
     }
@@ -245,7 +245,7 @@ fn delete_old_segments(MaintenanceContext { replicas, .. }: &MaintenanceContext)
 
         match log.retention().delete_old_segments_up_to(start, now_ms) {
             Ok(deleted) if deleted.count > 0 => tracing::info!(
-                "{}-{}: {} old segments of {} bytes deleted, the log begins at {} now",
+                "{}-{}: {} old segments of {} bytes deleted; the log start offset is now {}",
                 partition.topic(),
                 partition.index(),
                 deleted.count,
@@ -288,7 +288,7 @@ fn checkpoint_high_watermarks(MaintenanceContext { replicas, .. }: &MaintenanceC
 
 fn sync_new_folders(MaintenanceContext { replicas, .. }: &MaintenanceContext) {
     if let Err(error) = replicas.log_dirs().directories().sync_new_folders() {
-        tracing::warn!("{error}; new partitions are synced one by one. Check the disk");
+        tracing::warn!("{error}; syncing new partitions individually instead. Check the disk");
     }
 }
 

@@ -115,7 +115,7 @@ pub(crate) fn leave_replicas(
 
     if !lost.is_empty() {
         tracing::error!(
-            "{} replicas are in log directories that are offline, and out of service",
+            "{} replicas are unavailable, because their log directories are offline",
             lost.len()
         );
     }
@@ -200,7 +200,7 @@ pub(crate) fn reason_to_stop(replicas: &Replicas) -> Option<String> {
         .unreported(&offline(replicas), Instant::now());
     (replicas.node().roles().broker && waiting >= limit).then(|| {
         format!(
-            "no controller has heard for {} ms that a log directory is offline",
+            "could not report an offline log directory to a controller for {} ms",
             waiting.as_millis()
         )
     })

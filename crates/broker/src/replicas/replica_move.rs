@@ -53,7 +53,7 @@ impl<T> Moves<T> {
 
 /// Moves a replica whose move the log directories know of, when its turn comes.
 pub(crate) fn start(replicas: &Arc<Replicas>, partition: Arc<Partition>, target: Uuid) {
-    tracing::info!("{} moves to log directory {target}", partition.name());
+    tracing::info!("moving {} to log directory {target}", partition.name());
     if replicas.moves.add(partition) {
         let replicas = replicas.clone();
         replicas
@@ -117,7 +117,7 @@ async fn move_one(replicas: &Arc<Replicas>, partition: Arc<Partition>) {
             Ok(Err(error)) => {
                 return tracing::error!("{name} cannot be moved: {error}");
             }
-            Err(_) => return tracing::debug!("no more moves: the broker is stopping"),
+            Err(_) => return tracing::debug!("stopping replica moves: the broker is stopping"),
         }
     }
 }

@@ -169,7 +169,7 @@ impl PendingRemovals {
             errors.extend(dirs.set_aside(name, |_| true, STRAY_REASON, now_ms).err());
         }
         for error in errors {
-            tracing::error!("a partition cannot be put into the trash: {error}");
+            tracing::error!("cannot move a partition to the trash: {error}");
         }
     }
 }
@@ -209,10 +209,14 @@ fn keep_description(
     let name = &topic.name;
     let mut writer = Writer::new();
     if let Err(error) = description.encode(&mut writer, DESCRIPTION_VERSION) {
-        return tracing::warn!("this broker cannot help to undelete topic {name}: {error}");
+        return tracing::warn!(
+            "cannot save the metadata of deleted topic {name}, which undeleting it from this broker requires: {error}"
+        );
     }
     if let Err(error) = dirs.trash().keep_deleted_topic(topic, &writer.into_bytes()) {
-        tracing::warn!("this broker cannot help to undelete topic {name}: {error}");
+        tracing::warn!(
+            "cannot save the metadata of deleted topic {name}, which undeleting it from this broker requires: {error}"
+        );
     }
 }
 
@@ -271,7 +275,7 @@ pub(super) fn sweep(replicas: &Replicas) {
         let count = dirs.trash().free_room(directory, bytes_wanted, now_ms);
         if count > 0 {
             let text = format!(
-                "{count} deleted or moved replicas have left the trash early, because the disk of {} fills",
+                "removed {count} deleted or moved replicas from the trash early, because the disk of {} is filling up",
                 directory.path().display()
             );
             node.tell(Event::new(EventKind::Topic, node.node_id(), &text));

@@ -212,17 +212,23 @@ pub(super) fn is_between_nodes(context: &RequestContext<'_>) -> bool {
 /// Returns the error message that goes with a refusal.
 pub(crate) fn reason(error_code: ErrorCode) -> &'static str {
     match error_code {
-        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => "the client may not do this to the cluster",
-        ErrorCode::TOPIC_AUTHORIZATION_FAILED => "the client may not do this to the topic",
-        ErrorCode::GROUP_AUTHORIZATION_FAILED => "the client may not do this to the group",
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
+            "the client is not authorized to perform this operation on the cluster"
+        }
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+            "the client is not authorized to perform this operation on the topic"
+        }
+        ErrorCode::GROUP_AUTHORIZATION_FAILED => {
+            "the client is not authorized to perform this operation on the group"
+        }
         ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => {
-            "the client may not use the transactional id"
+            "the client is not authorized to use the transactional id"
         }
         ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
             "there is no such topic"
         }
-        ErrorCode::ILLEGAL_SASL_STATE => "the client has not finished its login",
-        _ => "the request is refused",
+        ErrorCode::ILLEGAL_SASL_STATE => "the client has not completed authentication",
+        _ => "the request was rejected",
     }
 }
 

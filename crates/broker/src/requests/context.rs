@@ -128,7 +128,7 @@ impl<'c> RequestContext<'c> {
                 repeats += 1;
             }
         }
-        self.check_count(repeats, REPEATS_MAX, "names that it has named before")
+        self.check_count(repeats, REPEATS_MAX, "duplicate names")
     }
 
     /// Refuses a request with more than `max` of something.

@@ -15,7 +15,7 @@ pub(super) fn apply_acls(authorizer: &mut Authorizer, before: &AclsImage, after:
         }
         match after.get(id).map(|record| Acl::from_record(record)) {
             Some(Ok(acl)) => authorizer.insert(acl),
-            Some(Err(error)) => tracing::error!("ACL {id} is not in force: {error}"),
+            Some(Err(error)) => tracing::error!("ACL {id} is not enforced: {error}"),
             None => {}
         }
     }

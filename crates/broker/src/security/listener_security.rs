@@ -223,7 +223,7 @@ impl ListenerSecurity {
                 Err(SettingError::new(
                     KEY_STORE,
                     format!(
-                        "nodes show this certificate to each other as servers and as clients, but {reason}"
+                        "nodes present this certificate to each other as both server and client, but {reason}"
                     ),
                 ))
             }
@@ -252,8 +252,8 @@ impl ListenerSecurity {
             starting.set(name, file.get(name).unwrap_or_default());
         }
         tls.acceptor.check_accepts(&starting).map_err(|_| {
-            let reason = "a node that restarts could not reach the controllers with the versions and \
-                          ssl.cipher.suites of its file; change the files first";
+            let reason = "a restarted node could not reach the controllers with the TLS versions and \
+                ssl.cipher.suites in its configuration file; change the configuration files first";
             SettingError::new("ssl.enabled.protocols", reason)
         })
     }
@@ -337,7 +337,8 @@ fn asks_for_certificates(settings: &SecuritySettings) -> bool {
 fn check_revocation_lists(settings: &SecuritySettings) -> Result<(), SettingError> {
     if settings.is_true(CHECK_REVOCATION) && !Judge::new(settings)?.has_revocation_lists() {
         let reason = format!(
-            "KAFKA_OPTS sets {CHECK_REVOCATION}, and Klamm fetches no lists; name a file with them"
+            "KAFKA_OPTS sets {CHECK_REVOCATION}, but Klamm does not download certificate revocation lists; specify \
+             a file that contains them"
         );
         return Err(SettingError::new("klamm.ssl.crl.location", reason));
     }
@@ -363,7 +364,7 @@ fn outgoing(
         let enabled = enabled.join(", ");
         return Err(SettingError::new(
             setting,
-            format!("nodes cannot log in by {chosen}; choose from {enabled}"),
+            format!("nodes cannot authenticate with {chosen}; choose from {enabled}"),
         ));
     }
 

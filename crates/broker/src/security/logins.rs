@@ -109,7 +109,7 @@ impl Logins {
         let name = &listener.name;
         if let Some(TokenPolicy::Unsecured(_)) = self.tokens {
             tracing::warn!(
-                "listener {name} accepts unsecured bearer tokens, which anybody can make"
+                "listener {name} accepts unsecured bearer tokens, which anyone can forge"
             );
         }
 
@@ -119,12 +119,12 @@ impl Logins {
             && line.is_ok_and(|line| line.options_under("user_") == self.passwords);
         if self.mechanisms.contains(&Mechanism::Plain) && self.passwords.is_empty() {
             tracing::warn!(
-                "listener {name} starts without users for PLAIN; give it user_NAME options in {setting}, or in \
-                 the section KafkaServer of a JAAS file that KAFKA_OPTS names"
+                "listener {name} starts without users for PLAIN; add user_NAME options to {setting}, or to the \
+                 KafkaServer section of a JAAS file specified in KAFKA_OPTS"
             );
         } else if is_shared && !self.passwords.is_empty() {
             tracing::warn!(
-                "listener {name} lets in the users of {JAAS}, which Kafka ignores; write {setting}"
+                "listener {name} accepts the users in {JAAS}, which Kafka ignores; use {setting} instead"
             );
         }
     }
@@ -251,7 +251,7 @@ fn token_policy(
         Some(_) => {
             return Err(SettingError::new(
                 ENABLED,
-                "add OAUTHBEARER in the node's file, and restart it",
+                "add OAUTHBEARER to the node's configuration file, and restart the node",
             ));
         }
     };
@@ -326,7 +326,7 @@ fn signed_policy(
         } else {
             Err(SettingError::new(
                 name,
-                "set it, so that tokens made for other services are refused",
+                "set it, so that tokens issued for other services are rejected",
             ))
         }
     };

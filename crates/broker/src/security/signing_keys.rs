@@ -145,7 +145,7 @@ impl SigningKeys {
                 let kept = if self.keys.load().is_empty() {
                     ""
                 } else {
-                    "; keeping the keys that were fetched before"
+                    "; keeping the previously fetched keys"
                 };
                 tracing::warn!("{error}{kept}");
             }

@@ -372,8 +372,9 @@ fn warn_of_listeners_without_users(security: &Security) {
         let logins = &secured.current.load().logins;
         if !logins.mechanisms.is_empty() && !logins.has_users(has_credentials) {
             tracing::warn!(
-                "nobody can log in on listener {}: none of its mechanisms has a user; SCRAM gets them from \
-                 `klamm user create` or `klamm format --add-scram`, and PLAIN from its JAAS line",
+                "nobody can log in on listener {}: none of its SASL mechanisms has any users; add SCRAM users with \
+                 `klamm user create` or `klamm format --add-scram`, or PLAIN users in the listener's JAAS \
+                 configuration",
                 secured.listener.name
             );
         }
@@ -459,7 +460,7 @@ impl Reloadable {
                     } else if inputs.stores != loaded.inputs.stores {
                         "its files have changed"
                     } else {
-                        "that was asked for"
+                        "a reload was requested"
                     });
                     loaded.inputs = inputs;
                 }
@@ -469,7 +470,7 @@ impl Reloadable {
         let before = std::mem::replace(&mut loaded.failure, reloaded.err());
         *self.trouble.lock() = loaded.failure.clone().map(|error| {
             format!(
-                "{}; it keeps its earlier settings",
+                "{}; keeping the previous settings",
                 self.listener.error(error)
             )
         });
@@ -480,9 +481,8 @@ impl Reloadable {
             .filter(|error| is_asked || before.as_ref() != Some(error))
         {
             let error = self.listener.error(error);
-            let text = format!(
-                "{error}; keeping the certificates and credentials from before, and trying again"
-            );
+            let text =
+                format!("{error}; keeping the previous certificates and credentials, and retrying");
             return Some(Event::new(EventKind::Reload, name, &text).warning_if(true));
         }
 

@@ -47,7 +47,11 @@ fn for_file(disk: &dyn Disk, node: &NodeConfig, error: &StorageError) -> Option<
     if error.is_damage() {
         return None;
     }
-    Some("Check the disk. If it is lost, give the node an empty directory in its place, and run `klamm format`".to_owned())
+    Some(
+        "Check the disk. If it has failed, replace the directory with an empty one, and run \
+        `klamm format`"
+            .to_owned(),
+    )
 }
 
 fn for_directory(disk: &dyn Disk, node: &NodeConfig, error: &DirectoryError) -> Option<String> {
@@ -57,14 +61,15 @@ fn for_directory(disk: &dyn Disk, node: &NodeConfig, error: &DirectoryError) -> 
             format!("Set metadata.log.dir to {}", path.display())
         }
         DirectoryError::NotFormatted { path, .. } => {
-            format!("If it is this node's, write {}", identity(disk, node, path))
+            format!("If the directory belongs to this node, write {}", identity(disk, node, path))
         }
         DirectoryError::MetadataMissing { metadata_dir, .. } => format!(
             "If it is a new disk, run `klamm format --ignore-formatted`. Otherwise write {}",
             identity(disk, node, metadata_dir)
         ),
         DirectoryError::NoVoter { .. } => {
-            "Name the other controllers in controller.quorum.bootstrap.servers. If none is left, run `klamm quorum recover`"
+            "List the other controllers in controller.quorum.bootstrap.servers. If none is left, run `klamm \
+             quorum recover`"
                 .to_owned()
         }
         DirectoryError::Unformatted { .. } => {
@@ -80,12 +85,13 @@ fn for_metadata(error: &MetadataLogError) -> Option<String> {
         MetadataLogError::Snapshot { path, .. } | MetadataLogError::File { path, .. }
             if path.ends_with(KAFKA_BOOTSTRAP_FILE) =>
         {
-            let advice = "It has the cluster's first settings: copy it from another controller, or format the node again";
+            let advice = "This file holds the cluster's bootstrap metadata: copy it from another controller, or \
+                format the node again";
             Some(advice.to_owned())
         }
         // The checksums are right, so the disk is not at fault.
         MetadataLogError::Snapshot { .. } | MetadataLogError::Records { .. } => {
-            Some("A later release may have written it; start that release".to_owned())
+            Some("A newer release may have written it; start the node with that release".to_owned())
         }
         _ => None,
     }

@@ -24,7 +24,7 @@ use crate::security::peer::ListenerRole;
 use crate::security::{SecurityError, transport};
 
 const NOT_ADVERTISED: &str =
-    "but its clients find no broker, because advertised.listeners lacks it";
+    "but its clients cannot discover any broker, because it is not in advertised.listeners";
 
 /// The broker's listeners that its file does not advertise. All others never change.
 struct ChangingListeners {
@@ -156,7 +156,7 @@ impl ChangingListeners {
             let is_open = self.registration.node.advertises(&listener.name)
                 || self.open.iter().any(|open| open.listener == listener);
             if !is_open && let Err(error) = self.add(&listener).await {
-                self.failures.insert(format!("{error}; trying again"));
+                self.failures.insert(format!("{error}; retrying"));
             }
         }
         for failure in self.failures.difference(&told) {

@@ -165,10 +165,10 @@ fn set(broker: &Broker, is_cut_off: bool) {
         return;
     }
     let text = if is_cut_off {
-        "this broker has lost its cluster and sends its clients away: no controller answers, and the \
-             other brokers do not answer or have it as fenced"
+        "this broker has lost contact with the cluster and is closing client connections: no controller responds, \
+         and the other brokers do not respond or report it as fenced"
     } else {
-        "this broker has found its cluster again and serves clients"
+        "this broker has regained contact with the cluster and is serving clients again"
     };
     broker.tell(Event::new(EventKind::Condition, broker.node_id(), text).warning_if(is_cut_off));
     broker.coordinators().machines().set_cut_off(is_cut_off);

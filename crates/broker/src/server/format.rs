@@ -118,31 +118,33 @@ pub enum FormatError {
     UnexpectedCluster(String),
     /// The settings name the voters, and so do the options.
     #[error(
-        "controller.quorum.voters is set: remove it, and set controller.quorum.bootstrap.servers, to have the voters in the metadata log"
+        "controller.quorum.voters is set: to use a dynamic quorum, remove it and set \
+         controller.quorum.bootstrap.servers"
     )]
     TwoVoterSets,
     /// Neither the settings nor the options name the voters.
     #[error(
-        "controller.quorum.voters is not set on this controller: give --standalone, --initial-controllers or --no-initial-controllers"
+        "controller.quorum.voters is not set on this controller: specify --standalone, --initial-controllers or \
+         --no-initial-controllers"
     )]
     NoVoterSet,
     /// A node that is no controller cannot be the only voter.
-    #[error("only a controller can stand alone")]
+    #[error("only a controller can be formatted with --standalone")]
     NoController,
     /// Two initial controllers have one node id or one directory.
-    #[error("the initial controllers name node {0}, or its directory, twice")]
+    #[error("the initial controllers list node {0}, or its directory id, twice")]
     Repeated(i32),
     /// No such release.
     #[error(transparent)]
     Release(#[from] UnknownMetadataVersion),
     /// `metadata.version` is set by the release.
-    #[error("metadata.version is set twice: by the release and as a feature")]
+    #[error("metadata.version is specified twice: as the release version and as a feature")]
     MetadataVersionTwice,
     /// No such feature.
-    #[error("feature {0} is not known; there are {known}", known = known_features())]
+    #[error("unknown feature {0}; the supported features are {known}", known = known_features())]
     UnknownFeature(String),
     /// The feature has no such level.
-    #[error("feature {name} has no level {level}: it goes up to {max}")]
+    #[error("feature {name} has no level {level}: the highest level is {max}")]
     Level {
         /// The feature.
         name: String,
@@ -165,10 +167,12 @@ pub enum FormatError {
     #[error("SCRAM users need release 3.5 or later")]
     ScramVersion,
     /// `kraft.version` contradicts where the voters are.
-    #[error("kraft.version={0} does not fit: it is 0 with controller.quorum.voters, and else 1")]
+    #[error(
+        "kraft.version={0} does not match the quorum: it must be 0 with controller.quorum.voters, and 1 otherwise"
+    )]
     KRaftVersion(i16),
     /// A directory is formatted already.
-    #[error("log directory {} is formatted already", .0.display())]
+    #[error("log directory {} is already formatted", .0.display())]
     Formatted(PathBuf),
     /// A directory belongs to another node or cluster.
     #[error("log directory {} belongs to node {node_id} of cluster {cluster_id}", path.display())]

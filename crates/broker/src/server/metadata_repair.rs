@@ -360,7 +360,7 @@ impl Election {
             Some(file) => file,
             // A node that has never seen an election needs no file.
             None if *copy == ElectionState::default() => copy.clone(),
-            None => return Self::without_file("it is gone".to_owned(), Some(ledger)),
+            None => return Self::without_file("the file is missing".to_owned(), Some(ledger)),
         };
 
         let epoch = file.epoch.max(copy.epoch);
@@ -394,7 +394,7 @@ impl Election {
 
         let went_back = || {
             format!(
-                "it has the epoch {}, and has had {}",
+                "it has epoch {}, but previously had epoch {}",
                 file.epoch, copy.epoch
             )
         };
@@ -423,10 +423,10 @@ impl Election {
 /// Describes a loss that has left no damaged file.
 fn shortness(dir: &Path, survey: &Survey) -> Damage {
     let what = if survey.is_blank() {
-        "the metadata log is gone".to_owned()
+        "the metadata log is missing".to_owned()
     } else {
         format!(
-            "the log lacks records that it has had behind offset {}",
+            "the log has lost records after offset {}",
             survey.end.offset - 1
         )
     };
@@ -435,8 +435,8 @@ fn shortness(dir: &Path, survey: &Survey) -> Damage {
 
 fn report(finding: &Damage, kept: Option<PathBuf>, lost_from: Option<i64>) -> String {
     let outcome = match lost_from {
-        Some(offset) => format!("its records from offset {offset} on are fetched again"),
-        None => "is repaired without a loss".to_owned(),
+        Some(offset) => format!("its records from offset {offset} onward will be fetched again"),
+        None => "has been repaired without data loss".to_owned(),
     };
     let kept = kept.map_or_else(String::new, |folder| {
         format!("; the old files are kept in {}", folder.display())

@@ -209,7 +209,7 @@ fn bootstrap_records(
 
     let chosen = match log.load_kafka_bootstrap() {
         Err(error) if has_begun => {
-            tracing::warn!("{error}; the cluster needs that file no more, so it can be removed");
+            tracing::warn!("{error}; the cluster no longer needs that file, so it can be removed");
             None
         }
         loaded => loaded?,

@@ -535,7 +535,7 @@ async fn settle(broker: &Arc<Broker>) -> Result<(), StartError> {
 async fn end_of_controller(ended: &mut Receiver<Option<String>>) -> String {
     match ended.wait_for(Option::is_some).await {
         Ok(reason) => reason.clone().unwrap_or_default(),
-        Err(_) => "the controller ended without a reason".to_owned(),
+        Err(_) => "the controller stopped unexpectedly".to_owned(),
     }
 }
 

@@ -62,7 +62,7 @@ pub(super) struct AddedListeners {
 #[derive(Debug, thiserror::Error)]
 pub enum RegistrationError {
     /// The controller refused the registration.
-    #[error("the controller refuses to register broker {broker_id}: {error_code}")]
+    #[error("the controller rejected the registration of broker {broker_id}: {error_code}")]
     Refused {
         /// The broker.
         broker_id: i32,
@@ -141,7 +141,9 @@ impl Registration {
                     return Ok(());
                 }
                 Ok((error_code @ ErrorCode::DUPLICATE_BROKER_REGISTRATION, _)) => {
-                    tracing::debug!("the controller takes broker {broker_id} for alive already");
+                    tracing::debug!(
+                        "the controller still has an active registration for broker {broker_id}"
+                    );
                     error_code.to_string()
                 }
                 Ok((error_code, _)) => {
@@ -190,7 +192,7 @@ impl Registration {
         if answer.error_code.is_error() {
             let reason = answer.error_message.as_deref().unwrap_or_default();
             tracing::warn!(
-                "the controller was not registered: {} {reason}",
+                "this controller's registration failed: {} {reason}",
                 answer.error_code
             );
         }
@@ -248,7 +250,7 @@ impl Registration {
                 ErrorCode::NONE => {}
                 ErrorCode::STALE_BROKER_EPOCH => self.register_again(&broker).await,
                 code => {
-                    tracing::warn!("the controller does not accept this broker's heartbeat: {code}")
+                    tracing::warn!("the controller rejected this broker's heartbeat: {code}")
                 }
             }
         }
@@ -287,7 +289,9 @@ impl Registration {
     }
 
     async fn register_again(&self, broker: &Arc<Broker>) {
-        tracing::warn!("the controller has another epoch for this broker; registering again");
+        tracing::warn!(
+            "the controller has a different broker epoch for this broker; registering again"
+        );
         if let Err(refused) = self.register_incarnation(broker).await {
             tracing::warn!("{refused}");
         }
@@ -545,7 +549,7 @@ async fn send_heartbeat(
     let answer = match client.ask_controller(request.clone(), timeout).await {
         Ok(answer) => answer,
         Err(unavailable) => {
-            tracing::debug!("no heartbeat: {unavailable}");
+            tracing::debug!("cannot send a heartbeat: {unavailable}");
             // A degraded broker must keep its session, since `min.insync.replicas` may need it.
             let timeout = timeout.min(Duration::from_millis(REPORT_CALL_MS_MAX));
             client.ask_fallback(&request, timeout).await?

@@ -84,7 +84,7 @@ fn exposure<'s>(open: impl Iterator<Item = (&'s str, SocketAddr)>) -> Option<Str
         .join(", ");
     (!names.is_empty()).then(|| {
         format!(
-            "no authentication on {names}: other machines are let in without a login; see `klamm manual security`"
+            "no authentication on {names}: other machines can connect without credentials; see `klamm manual security`"
         )
     })
 }

@@ -71,8 +71,9 @@ pub enum DirectoryError {
     },
     /// Records of the metadata are lost, and no other controller has them.
     #[error(
-        "{finding}. This node is the only voter, so it cannot fetch the metadata from offset {end_offset} on again. \
-         Run `klamm quorum recover` with its settings, and with `--from` for the directory of each other node{}",
+        "{finding}. This node is the only voter, so it cannot fetch the metadata from offset {end_offset} onward \
+         from another node. Run `klamm quorum recover` with this node's configuration, and with `--from` for the \
+         directory of each other node{}",
         if *end_offset == 0 { ". If the cluster has never run, empty the directory instead" } else { "" }
     )]
     OnlyVoterDamaged {

@@ -39,18 +39,20 @@ enum BuryError {
     #[error("the group's settings are not valid")]
     Settings,
     #[error(
-        "the topic does not take dead letters: errors.deadletterqueue.group.enable is not true"
+        "the topic does not accept dead-letter records: errors.deadletterqueue.group.enable is not true"
     )]
     NotAllowed,
     #[error("the topic's name does not begin with {0:?}")]
     Prefix(String),
     #[error("the topic's partition has no leader")]
     NoLeader,
-    #[error("the letter has {size} bytes, and the topic's max.message.bytes is {size_max}")]
+    #[error(
+        "the dead-letter record has {size} bytes, but the topic's max.message.bytes is {size_max}"
+    )]
     TooLarge { size: usize, size_max: usize },
     #[error(transparent)]
     Stopped(#[from] ExecutorStopped),
-    #[error("the topic's leader answers {0}")]
+    #[error("the topic's leader returned {0}")]
     Refused(ErrorCode),
     #[error(transparent)]
     Peer(#[from] crate::peers::PeerError),
@@ -228,11 +230,11 @@ impl SharedPartition {
         let consequence = if is_dropped {
             ""
         } else {
-            "; they are kept, and written once that is fixed"
+            "; the records are kept, and will be written once this is fixed"
         };
         tracing::warn!(
-            "offsets {first_offset} to {last_offset} of {topic}-{index}, given up by share group {}, \
-             are not in its dead-letter topic: {error}{consequence}",
+            "offsets {first_offset} to {last_offset} of {topic}-{index}, which share group {} has given up on, \
+             could not be written to its dead-letter topic: {error}{consequence}",
             self.key().group_id
         );
     }

@@ -190,7 +190,7 @@ impl SharedPartition {
         }
 
         tracing::warn!(
-            "up to {deleted} records of {}-{} were deleted before share group {} had finished them",
+            "up to {deleted} records of {}-{} were deleted before share group {} had processed them",
             self.partition.topic(),
             self.partition.index(),
             self.key().group_id

@@ -58,7 +58,7 @@ pub(super) enum OriginalsError {
     Disk(#[from] io::Error),
     #[error(transparent)]
     Record(#[from] RecordError),
-    #[error("the log has no whole batch there")]
+    #[error("the log has no complete batch at that offset")]
     NoBatch,
     #[error(transparent)]
     Stopped(#[from] ExecutorStopped),

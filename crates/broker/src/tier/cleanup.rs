@@ -56,7 +56,9 @@ impl Tier {
         if !deleted.is_empty()
             && let Err(error) = self.recognize_store().await
         {
-            return tracing::warn!("the remote segments of deleted topics stay for now: {error}");
+            return tracing::warn!(
+                "cannot remove the remote segments of deleted topics yet: {error}"
+            );
         }
 
         let mut failures = Vec::new();
@@ -74,7 +76,7 @@ impl Tier {
 
         if let Some(first) = failures.first() {
             tracing::warn!(
-                "the remote segments of {} deleted partitions stay for now: {first}",
+                "cannot remove the remote segments of {} deleted partitions yet: {first}",
                 failures.len()
             );
         }
@@ -145,7 +147,7 @@ impl Tier {
 
         if let Some(first) = failures.first() {
             tracing::warn!(
-                "{} folders of the remote store are swept next time: {first}",
+                "postponed the cleanup of {} directories in the remote store: {first}",
                 failures.len()
             );
         }
@@ -191,7 +193,7 @@ impl Tier {
             for name in names.into_iter().filter(is_orphan) {
                 store.remove_folder(&format!("{folder}/{name}")).await?;
                 tracing::info!(
-                    "removed {folder}/{name} from the remote store: the remains of a deleted segment"
+                    "removed {folder}/{name} from the remote store: it was left over from a deleted segment"
                 );
             }
         }

@@ -163,8 +163,8 @@ impl Tier {
             .is_empty();
         if !is_created {
             tracing::warn!(
-                "nothing is tiered until {METADATA_TOPIC} exists; in a small cluster, lower \
-                 rlmm.config.remote.log.metadata.topic.replication.factor"
+                "no segments are uploaded to tiered storage until {METADATA_TOPIC} exists; in a small cluster, \
+                 lower rlmm.config.remote.log.metadata.topic.replication.factor"
             );
         }
         is_created

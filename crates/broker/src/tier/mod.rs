@@ -93,7 +93,7 @@ pub(crate) enum TierError {
     Peer(#[from] PeerError),
     #[error("{METADATA_TOPIC} is not available: {0}")]
     Metadata(ErrorCode),
-    #[error("the leader answers {0}")]
+    #[error("the leader returned {0}")]
     Leader(ErrorCode),
     #[error("{METADATA_TOPIC} lists no segment with offset {0}")]
     NoSegment(i64),
@@ -102,7 +102,7 @@ pub(crate) enum TierError {
          lost objects; segments stay on the local disk until the mount or the klamm.remote.* settings are fixed"
     )]
     OtherStore { store: String, key: String },
-    #[error("the replica changed meanwhile")]
+    #[error("the replica's state changed during the operation")]
     Outdated,
 }
 
@@ -264,7 +264,7 @@ impl Tier {
         }
         // The round goes on after a failed replay, since each task checks that its own partition's records were read.
         if let Err(error) = self.catch_up_all().await {
-            tracing::debug!("tiered storage waits for {METADATA_TOPIC}: {error}");
+            tracing::debug!("tiered storage is waiting for {METADATA_TOPIC}: {error}");
             self.state.round_due.notify_one();
         }
 

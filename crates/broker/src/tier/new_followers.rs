@@ -34,7 +34,7 @@ impl Tier {
                 match tier.start_behind_segment(partition.clone(), asked).await {
                     Ok(offset) => {
                         tracing::info!(
-                            "{}: starting at {offset}; earlier records are tiered",
+                            "{}: starting at offset {offset}; earlier records are in tiered storage",
                             partition.name()
                         )
                     }

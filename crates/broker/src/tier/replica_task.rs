@@ -32,7 +32,7 @@ pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
     if let Err(error) = &outcome
         && is_of_deletion(&tier, &partition, error).await
     {
-        return tracing::debug!("{} has left this broker: {error}", partition.name());
+        return tracing::debug!("{} is no longer on this broker: {error}", partition.name());
     }
 
     if let Err(error @ (TierError::Store(_) | TierError::OtherStore { .. })) = &outcome {
@@ -42,13 +42,19 @@ pub(super) async fn run(tier: Tier, partition: Arc<Partition>) {
         Ok(()) | Err(TierError::Outdated) => {}
         // The file of a segment that retention took meanwhile.
         Err(TierError::Storage(error)) if error.source.kind() == std::io::ErrorKind::NotFound => {
-            tracing::info!("{}: tiered storage tries again: {error}", partition.name());
+            tracing::info!(
+                "{}: a tiered storage operation failed and will be retried: {error}",
+                partition.name()
+            );
         }
         Err(TierError::Storage(error)) => tier.replicas.note_storage_error(&error),
         Err(error @ TierError::OtherStore { .. }) => {
             tracing::error!("{}: {error}", partition.name())
         }
-        Err(error) => tracing::warn!("{}: tiered storage tries again: {error}", partition.name()),
+        Err(error) => tracing::warn!(
+            "{}: a tiered storage operation failed and will be retried: {error}",
+            partition.name()
+        ),
     }
 }
 
@@ -127,7 +133,10 @@ fn note_setback(tier: &Tier, partition: &Partition, error: &TierError) -> Option
     }
 
     if !tier.has_trouble(partition) {
-        tracing::warn!("{}: tiered storage tries again: {error}", partition.name());
+        tracing::warn!(
+            "{}: a tiered storage operation failed and will be retried: {error}",
+            partition.name()
+        );
     }
     Some(error.to_string())
 }
@@ -230,7 +239,7 @@ impl<'a> Step<'a> {
                 .leader()
                 .delete_records(offset)
                 .map_err(|_| TierError::Outdated)?;
-            tracing::info!("{name}: the tiered log begins at {offset} now");
+            tracing::info!("{name}: the log start offset in tiered storage is now {offset}");
         }
         if plan.roll {
             self.on_log(|log, seen, now_ms| log.tier().roll_for_tier(seen, now_ms))
@@ -282,8 +291,8 @@ impl<'a> Step<'a> {
                 let safe = self.evictable_without_checkpoint(offset)?;
                 if safe < offset {
                     tracing::warn!(
-                        "{name}: deleted records from offset {safe} on stay on the disk until it has room to \
-                         store the log start; free some room: {error}"
+                        "{name}: deleted records from offset {safe} onward stay on disk until there is space to \
+                         store the log start offset; free some disk space: {error}"
                     );
                 }
                 offset = safe;
@@ -297,7 +306,7 @@ impl<'a> Step<'a> {
         // This checks only the log's invariants.
         self.partition.check_log();
         tracing::debug!(
-            "{name}: {} segments below {offset} left the local disk",
+            "{name}: removed {} segments below offset {offset} from the local disk",
             evicted.count
         );
         Ok(())

@@ -99,9 +99,9 @@ impl<'i> Inspection<'i> {
             _ if !self.faults.is_empty() => Verdict::Refused(self.faults),
             Some(reason) => Verdict::PutOff(reason),
             // The answers so far are remembered, so each attempt gets further.
-            None if !self.unknown.is_empty() => {
-                Verdict::PutOff("more schemas have to be looked up".to_owned())
-            }
+            None if !self.unknown.is_empty() => Verdict::PutOff(
+                "more schemas must be fetched from the schema registry first".to_owned(),
+            ),
             None => Verdict::Passed,
         };
 
@@ -113,7 +113,7 @@ impl<'i> Inspection<'i> {
             .is_behind(place, header, is_put_off, || validation.now_ms())
             && !is_put_off
         {
-            Verdict::PutOff("an earlier batch still waits for the schema registry".to_owned())
+            Verdict::PutOff("an earlier batch is still waiting for the schema registry".to_owned())
         } else {
             verdict
         }

@@ -92,7 +92,7 @@ impl Validation {
         let limit = Duration::from_millis(SCHEMA_LOOKUP_TIMEOUT_MS);
         let answer = tokio::time::timeout(limit, self.slot.look_up(question.clone())).await;
         let answer =
-            answer.unwrap_or_else(|_| Answer::Unavailable(format!("no answer within {limit:?}")));
+            answer.unwrap_or_else(|_| Answer::Unavailable(format!("no response within {limit:?}")));
 
         match &answer {
             Answer::Registered(check) => {

@@ -105,7 +105,7 @@ fn named_controllers_get_the_directories_they_are_named_with() {
     );
     assert_eq!(
         error,
-        "the initial controllers name node 1, or its directory, twice"
+        "the initial controllers list node 1, or its directory id, twice"
     );
     for text in [
         "1@h1:9093",
@@ -179,7 +179,7 @@ fn what_is_formatted_is_left_alone() {
     .unwrap();
     let again = options(InitialControllers::Standalone);
     let error = run(&disk, &["log.dirs=/a", DYNAMIC], &again).unwrap_err();
-    assert_eq!(error.to_string(), "log directory /a is formatted already");
+    assert_eq!(error.to_string(), "log directory /a is already formatted");
     let more = FormatOptions {
         ignore_formatted: true,
         ..again
@@ -247,10 +247,10 @@ fn features_begin_as_asked() {
             },
         )
     };
-    assert!(with("colour.version", 1).starts_with("feature colour.version is not known"));
+    assert!(with("colour.version", 1).starts_with("unknown feature colour.version"));
     assert_eq!(
         with("group.version", 9),
-        "feature group.version has no level 9: it goes up to 1"
+        "feature group.version has no level 9: the highest level is 1"
     );
-    assert!(with("kraft.version", 0).starts_with("kraft.version=0 does not fit"));
+    assert!(with("kraft.version", 0).starts_with("kraft.version=0 does not match"));
 }

@@ -58,8 +58,9 @@ fn lost_metadata_is_no_new_cluster() {
         "log directory /b has the metadata log, but metadata.log.dir is /a. Set metadata.log.dir to /b"
     );
     disk.rename(lost, Path::new("/lost")).unwrap();
-    let error = "/a/__cluster_metadata-0: the metadata log is gone. This node is the only voter, so it cannot fetch \
-        the metadata from offset 0 on again. Run `klamm quorum recover` with its settings, and with `--from` for the \
+    let error = "/a/__cluster_metadata-0: the metadata log is missing. This node is the only voter, so it cannot \
+        fetch the metadata from offset 0 onward from another node. Run `klamm quorum recover` with this node's \
+        configuration, and with `--from` for the \
         directory of each other node. If the cluster has never run, empty the directory instead";
     assert_eq!(refused(&disk, TWO), error);
     disk.create_dir(folder).unwrap();
@@ -122,7 +123,7 @@ fn directories_with_partitions_are_not_formatted() {
 }
 
 fn assert_unformatted(refusal: &str, cause: &str) {
-    let advised = format!("{cause}. If it is this node's, write ");
+    let advised = format!("{cause}. If the directory belongs to this node, write ");
     assert!(refusal.starts_with(&advised), "{refusal}");
 }
 
@@ -225,7 +226,8 @@ fn a_node_that_is_no_voter_does_not_wait_for_ever() {
     assert_eq!(
         refused(&disk, DYNAMIC),
         "/a/__cluster_metadata-0: node 1 with directory id AAAAAAAAAAAAAAAAAAAABw is not a voter of the metadata quorum. \
-         Name the other controllers in controller.quorum.bootstrap.servers. If none is left, run `klamm quorum recover`"
+         List the other controllers in controller.quorum.bootstrap.servers. If none is left, run `klamm \
+         quorum recover`"
     );
 }
 

@@ -59,13 +59,13 @@ impl MetadataLog {
             .snapshot
             .filter(|id| survey.snapshot_id() < Some(*id))
         {
-            return damaged(format!("{gone} is gone"));
+            return damaged(format!("{gone} is missing"));
         }
         // Bad bytes behind all that is expected are those of an append that is under way.
         if survey.end.offset < expected.end_offset || survey.intact_bytes < expected.log_bytes {
             return match survey.tail {
                 Some(tail) => Ok(Some(tail)),
-                None => damaged("a segment is gone or too short".to_owned()),
+                None => damaged("a segment is missing or truncated".to_owned()),
             };
         }
 
@@ -104,7 +104,7 @@ impl MetadataLog {
     fn check_election_state(&self) -> Result<Option<Damage>, MetadataLogError> {
         let mut ledger = self.ledger.lock();
         if ledger.restore()? {
-            tracing::info!("{LEDGER_FILE} was missing or damaged, and is written again");
+            tracing::info!("{LEDGER_FILE} was missing or damaged, and has been rewritten");
         }
 
         let what = match read_election_state(&*self.disk, &self.dir) {
@@ -113,7 +113,7 @@ impl MetadataLog {
                 if is_same_election(&stored, &ledger.ledger().election) {
                     return Ok(None);
                 }
-                "it is gone, or has been changed".to_owned()
+                "the file is missing or has been modified".to_owned()
             }
             Err(MetadataLogError::ElectionState { source, .. }) => source.to_string(),
             Err(MetadataLogError::File { source, .. }) if is_evidence(&source) => {

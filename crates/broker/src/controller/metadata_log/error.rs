@@ -60,7 +60,7 @@ pub enum MetadataLogError {
         offset: i64,
     },
     /// The indexes or checkpoints contradict the batches.
-    #[error("{}: an index or a checkpoint of the metadata log does not fit its batches", dir.display())]
+    #[error("{}: an index or checkpoint of the metadata log does not match its batches", dir.display())]
     Derived {
         /// The log's folder.
         dir: PathBuf,
@@ -74,7 +74,8 @@ pub enum MetadataLogError {
         source: LogBatchError,
     },
     /// A batch is damaged in a way that hides those behind it.
-    #[error("{}: nothing can be read from offset {offset} on, but the log ends at {end}: the disk has damaged it", dir.display())]
+    #[error("{}: nothing can be read from offset {offset} onward, although the log ends at {end}: the log is \
+        damaged on disk", dir.display())]
     Unreadable {
         /// The folder.
         dir: PathBuf,

@@ -305,7 +305,7 @@ impl Walk {
         if let Some(end_offset) = self.next_offset.filter(|end| *end != base_offset) {
             self.note(
                 path,
-                format!("the segment before it ends at offset {end_offset}"),
+                format!("the previous segment ends at offset {end_offset}"),
             );
         }
         self.next_offset = Some(base_offset);
@@ -338,7 +338,7 @@ impl Walk {
         self.next_offset = Some(next_offset);
         if header.base_offset != base_offset {
             return Some(format!(
-                "the batch at offset {base_offset} claims the offset {}",
+                "the batch at offset {base_offset} has the wrong base offset {}",
                 header.base_offset
             ));
         }
@@ -363,7 +363,7 @@ impl Walk {
                 self.drop_unconfirmed_epoch();
             }
             return Some(format!(
-                "the batch at offset {base_offset} has the leader epoch {epoch} out of order"
+                "the batch at offset {base_offset} has out-of-order leader epoch {epoch}"
             ));
         }
 

@@ -342,7 +342,7 @@ impl<M: Machine> HostedShard<M> {
     ) -> Result<AppendInfo, ErrorCode> {
         let batch = M::batch(write, self.compression, now_ms).map_err(|error| {
             tracing::error!(
-                "a coordinator's records do not fit into {}: {error}",
+                "a coordinator's records are too large for {}: {error}",
                 self.name()
             );
             ErrorCode::UNKNOWN_SERVER_ERROR
@@ -352,7 +352,7 @@ impl<M: Machine> HostedShard<M> {
             let name = self.name();
             let bytes = batch.size();
             tracing::warn!(
-                "{name} refuses {bytes} bytes from its coordinator; raise its max.message.bytes"
+                "{name} rejected a write of {bytes} bytes from its coordinator; raise its max.message.bytes"
             );
             return Err(ErrorCode::MESSAGE_TOO_LARGE);
         }
@@ -407,7 +407,7 @@ impl<M: Machine> HostedShard<M> {
         let mut state = self.state.lock();
         let uncommitted = state.uncommitted.take()?;
         let lost = |error: &ErrorCode| {
-            tracing::info!("records in {} are not committed: {error}", self.name())
+            tracing::info!("records in {} could not be committed: {error}", self.name())
         };
         let end_offset = high_watermark.inspect_err(lost).ok()?.min(uncommitted.end);
 
@@ -418,7 +418,7 @@ impl<M: Machine> HostedShard<M> {
             .has_lost(uncommitted.start..end_offset)
         {
             tracing::warn!(
-                "{} has lost records before their commit, and is loaded again",
+                "{} lost records before they were committed; reloading it",
                 self.name()
             );
             self.reload(state);

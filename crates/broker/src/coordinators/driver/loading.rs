@@ -45,12 +45,15 @@ pub(super) fn start<M: Machine>(environment: &Environment, hosted: Arc<HostedSha
         match replay(partition, &mut machine) {
             Ok(end_offset) => finish(&environment, hosted, machine, end_offset),
             Err(LoadError::Log(error)) if error.may_pass() => {
-                tracing::debug!("{} is loaded after its repair: {error}", hosted.name());
+                tracing::debug!(
+                    "{} will be loaded after it has been repaired: {error}",
+                    hosted.name()
+                );
                 start_again(&environment, hosted);
             }
             Err(error) => {
                 tracing::error!(
-                    "{} cannot be loaded, and requests for its coordinator stay refused: {error}",
+                    "{} cannot be loaded, so its coordinator keeps rejecting requests: {error}",
                     hosted.name()
                 );
                 partition

@@ -87,7 +87,7 @@ impl Coordinators {
             Ok(result) => result,
             Err(BatchError::Omitted) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
             Err(error) => {
-                tracing::debug!("a share coordinator does not answer: {error}");
+                tracing::debug!("a share coordinator is not responding: {error}");
                 Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
             }
         }

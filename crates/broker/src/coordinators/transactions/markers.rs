@@ -287,8 +287,8 @@ fn written_partitions(result: &WritableTxnMarkerResult<'_>) -> Vec<(Box<str>, i3
             ErrorCode::INVALID_PRODUCER_EPOCH => {
                 let producer_id = result.producer_id;
                 tracing::warn!(
-                    "{topic}-{index} refuses the marker of producer {producer_id}, because it has a later \
-                     epoch of that producer; the transaction counts as ended there"
+                    "{topic}-{index} rejected the transaction marker of producer {producer_id}, because it has seen \
+                     a newer producer epoch; treating the transaction as complete on that partition"
                 );
             }
             _ => continue,
@@ -343,7 +343,7 @@ async fn write_remotely(
     };
     let written = batcher.call(address, (), marker).await;
     if let Err(error) = &written {
-        tracing::info!("transaction markers are sent to broker {leader_id} again: {error}");
+        tracing::info!("resending transaction markers to broker {leader_id}: {error}");
     }
     written.ok()
 }

@@ -148,7 +148,7 @@ impl Membership {
             }
             Err(error) => {
                 tracing::info!(
-                    "the coordinator of transaction {} is not reached: {error}",
+                    "cannot reach the coordinator of transaction {}: {error}",
                     self.transactional_id
                 );
                 return self.all(ErrorCode::NETWORK_EXCEPTION);

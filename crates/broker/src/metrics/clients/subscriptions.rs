@@ -83,7 +83,7 @@ impl Rule {
     fn new(settings: &ConfigMap) -> Self {
         let config = ClientMetricsConfig::new(&values(settings.iter()))
             .inspect_err(|error| {
-                tracing::warn!("a client metrics subscription selects no client: {error}")
+                tracing::warn!("a client metrics subscription matches no clients: {error}")
             })
             .ok();
 
@@ -91,7 +91,7 @@ impl Rule {
             let (selector, pattern) = entry.split_once('=')?;
             let regex = Pattern::new(pattern.trim()).inspect_err(|error| {
                 tracing::warn!(
-                    "the client metrics subscription with match={entry:?} selects no client: {error}"
+                    "the client metrics subscription with match={entry:?} matches no clients: {error}"
                 );
             });
             Some((selector.trim().to_owned(), regex.ok()?))

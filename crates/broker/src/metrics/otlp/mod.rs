@@ -97,7 +97,7 @@ impl Telemetry {
             .partial_success
             .filter(|partial| partial.rejected > 0)?;
         Some(format!(
-            "the collector rejects {} points or spans: {:?}",
+            "the collector rejected {} data points or spans: {:?}",
             partial.rejected, partial.message
         ))
     }

@@ -95,7 +95,7 @@ impl Cleaner {
                 .blocking(move || looking.due(topics))
                 .await
             else {
-                return tracing::debug!("no more compaction: the broker is stopping");
+                return tracing::debug!("stopping compaction: the broker is stopping");
             };
             for (dirty_ratio, partition) in due {
                 self.wait_for_thread(topics).await;

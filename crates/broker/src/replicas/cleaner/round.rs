@@ -84,11 +84,11 @@ pub(super) fn run(cleaner: &Cleaner, topics: Topics, partition: &Partition) {
         }
         Err(CompactionError::Storage(error)) => replicas.note_storage_error(&error),
         Err(CompactionError::Interrupted) => {
-            tracing::debug!("{topic}-{index} is compacted another time")
+            tracing::debug!("postponed the compaction of {topic}-{index}")
         }
-        Err(error @ CompactionError::Record { .. }) => tracing::error!(
-            "{topic}-{index} cannot be compacted, and is tried again later: {error}"
-        ),
+        Err(error @ CompactionError::Record { .. }) => {
+            tracing::error!("{topic}-{index} cannot be compacted; retrying later: {error}")
+        }
     }
     // This asserts the log's invariants.
     partition.check_log();

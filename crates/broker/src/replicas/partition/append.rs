@@ -19,11 +19,11 @@ use crate::environment::Help;
 pub(crate) enum AppendError {
     /// This broker does not lead the partition.
     #[error(
-        "this broker does not lead the partition; broker {leader_id} does, in epoch {leader_epoch}"
+        "this broker is not the partition's leader; the leader is broker {leader_id} in epoch {leader_epoch}"
     )]
     NotLeader { leader_id: i32, leader_epoch: i32 },
     /// The ISR is smaller than `min.insync.replicas`, and the append has `acks=all`.
-    #[error("fewer replicas are in sync than min.insync.replicas")]
+    #[error("the partition has fewer in-sync replicas than min.insync.replicas")]
     NotEnoughReplicas,
     /// The log is being moved or deleted. The producer tries again, and then finds the new log or
     /// the new leader.
@@ -36,7 +36,7 @@ pub(crate) enum AppendError {
     ReadOnlyCopy { source_alias: String },
     /// Only a restore writes to the topic.
     #[error(
-        "the topic is read-only until its restore has ended; if that was interrupted, repeat `klamm restore`"
+        "the topic is read-only until its restore completes; if the restore was interrupted, run `klamm restore` again"
     )]
     BeingRestored,
     /// The topic's exact mirror is promoted, or about to be.

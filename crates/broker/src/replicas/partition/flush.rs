@@ -207,7 +207,7 @@ impl Flusher<'_> {
         let executors = &self.partition.environment.executors;
         executors.run_blocking(Box::new(move || {
             if let Err(error) = retirement.run() {
-                tracing::debug!("a file of the journal cannot be freed now: {error}");
+                tracing::debug!("cannot free a journal file yet: {error}");
                 log_dirs.suspects().note_error(&error);
             }
         }));

@@ -30,7 +30,7 @@ pub(crate) struct FetchedRecords<'a> {
 pub(crate) enum FollowError {
     /// Since the request was sent, the leader epoch or the log has changed, or this broker has
     /// become the leader or retired its replica.
-    #[error("the replica changed meanwhile")]
+    #[error("the replica's state changed during the operation")]
     Outdated,
     /// The log rejects the records.
     #[error(transparent)]
@@ -209,7 +209,9 @@ impl<'a> Follower<'a> {
             && log_end_offset <= log.log_start_offset().max(fetched.log_start_offset)
         {
             let name = partition.name();
-            tracing::info!("{name} starts at {found}, with the batch that holds {log_end_offset}");
+            tracing::info!(
+                "{name} starts at offset {found}, with the batch that contains offset {log_end_offset}"
+            );
             partition.read_hints.clear();
             // The log starts and ends at `found`. Its recovery point is checkpointed before the new
             // append, as after any truncation.

@@ -103,7 +103,9 @@ impl Truncator<'_> {
             }
             OutOfRange::StartOver { offset } => {
                 let name = partition.name();
-                tracing::warn!("{name}: starting over at {offset}, where the leader's log begins");
+                tracing::warn!(
+                    "{name}: restarting the log at the leader's log start offset {offset}"
+                );
                 self.start_over(&log, offset, TruncatedRecords::Dropped)
             }
         }
@@ -117,7 +119,8 @@ impl Truncator<'_> {
         let high_watermark = log.high_watermark();
         self.truncate_to(&role, leader_start, TruncatedRecords::FetchedAgain)?;
         tracing::warn!(
-            "{} is copied again, because its leader may have removed tombstones that it has not fetched",
+            "replicating {} again in full, because its leader may have removed tombstones that this replica \
+             has not fetched",
             partition.name()
         );
 
@@ -171,7 +174,7 @@ impl Truncator<'_> {
             checkpointer
                 .checkpoint_before_cut(&log)
                 .inspect_err(|error| {
-                    tracing::error!("{name}: the truncation is tried again: {error}");
+                    tracing::error!("{name}: truncation failed and will be retried: {error}");
                 })?;
         }
 
@@ -240,9 +243,9 @@ impl Truncator<'_> {
         outcome.inspect_err(|error| {
             let name = partition.name();
             if error.awaits_repair() {
-                tracing::debug!("{name}: the truncation waits: {error}")
+                tracing::debug!("{name}: truncation is postponed: {error}")
             } else if error.postpones_truncation() {
-                tracing::error!("{name}: the truncation is tried again: {error}")
+                tracing::error!("{name}: truncation failed and will be retried: {error}")
             } else {
                 partition.log_dirs.suspects().give_up(log, error)
             }

@@ -139,7 +139,9 @@ pub(super) async fn remove_old_slots(relay: Arc<Relay>) {
         if let Err(error) = &removed
             && !is_failing
         {
-            tracing::warn!("objects of the relay stay in the store until the next sweep: {error}");
+            tracing::warn!(
+                "cannot delete relay objects from the object store; retrying in the next cleanup: {error}"
+            );
         }
         is_failing = removed.is_err();
     }
@@ -196,7 +198,7 @@ pub(crate) fn start_sweeps(replicas: &Arc<Replicas>) {
                         }
                         // The tier's own sweep reports a store that cannot be reached.
                         Err(error) => {
-                            tracing::debug!("the relay's objects are swept next time: {error}")
+                            tracing::debug!("postponed the cleanup of relay objects: {error}")
                         }
                     }
                 }

@@ -103,7 +103,10 @@ impl Inbox {
         loop {
             if let Ok(mut connection) = dial().await {
                 let Err(error) = self.listen_on(&mut connection, &*store).await;
-                tracing::debug!("broker {} gives no pointers: {error}", self.leader_id);
+                tracing::debug!(
+                    "cannot fetch relay object pointers from broker {}: {error}",
+                    self.leader_id
+                );
             }
             // The numbers of beats hold only within one process of the leader, and so for one connection.
             self.change(Downloads::forget_beats);
@@ -130,7 +133,8 @@ impl Inbox {
             }
 
             let reason = format!(
-                "broker {} answers {}; it needs broker.rack, and the settings of tiered storage",
+                "broker {} returned {}; relay replication requires broker.rack and the tiered storage settings \
+                 on that broker",
                 self.leader_id, response.error_code
             );
             self.relay
@@ -175,7 +179,9 @@ impl Inbox {
             _ => None,
         };
         let Some((start, length)) = start.zip(u64::try_from(pointer.length).ok()) else {
-            return Box::pin(async move { Err(format!("the pointer to {key} is not valid")) });
+            return Box::pin(async move {
+                Err(format!("the pointer to relay object {key} is invalid"))
+            });
         };
 
         self.relay.requests.count(StoreRequest::Get, 1);
@@ -187,7 +193,7 @@ impl Inbox {
                 Ok(bytes)
             } else {
                 Err(format!(
-                    "the store has other bytes in {key} than were written"
+                    "the contents of {key} in the object store differ from what was written"
                 ))
             }
         })

@@ -72,7 +72,7 @@ impl Piece {
         {
             Ok(())
         } else {
-            Err(io::Error::other("a partition has changed its leader"))
+            Err(io::Error::other("a partition's leader has changed"))
         }
     }
 }

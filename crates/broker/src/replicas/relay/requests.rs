@@ -77,7 +77,7 @@ pub(super) fn in_time<T>(
             // An error repeats the long key several times before it tells the cause, which must not be cut off.
             Ok(answer) => answer.map_err(|error| error.to_string().replace(&key, "OBJECT")),
             Err(_) => Err(format!(
-                "the store has not answered within {RELAY_PATIENCE_MS} ms"
+                "the object store did not respond within {RELAY_PATIENCE_MS} ms"
             )),
         }
     }
@@ -127,7 +127,7 @@ impl Requests {
         let own_id = self.node.node_id();
         *self.removal_trouble.lock() = failure.map(|reason| {
             format!(
-                "broker {own_id} cannot delete in the store, so objects with records pile up there: {}",
+                "broker {own_id} cannot delete from the object store, so relay objects are accumulating there: {}",
                 brief(reason)
             )
         });
@@ -159,7 +159,9 @@ impl Requests {
         }
         trouble.latest_ms = now_ms;
         if now_ms - trouble.since_ms < RELAY_TROUBLE_MS {
-            return tracing::debug!("records of broker {leader_id} go directly: {reason}");
+            return tracing::debug!(
+                "replicating the records of broker {leader_id} directly instead of through the relay: {reason}"
+            );
         }
 
         let own_id = self.node.node_id();
@@ -171,8 +173,8 @@ impl Requests {
             ),
         };
         let text = format!(
-            "{what}, so relayed topics are replicated directly, at the full price (new settings or credentials \
-             for the store need a restart): {reason}"
+            "{what}, so relayed topics are replicated directly, at the full cross-zone cost (new object store \
+             settings or credentials require a restart): {reason}"
         );
 
         // Each failure updates the text, but only the first report is logged as an event.

@@ -107,8 +107,8 @@ pub(super) async fn run(relay: Arc<Relay>, replicas: Arc<Replicas>) {
         let way = backlog.beat(&produced, was_open, now_ms);
         if let Way::Throttled { hold_ms } = way {
             tracing::warn!(
-                "the relay throttles a producer, so this broker replicates directly for {} s; klamm cluster cost says \
-                 what the producer needs",
+                "relay replication is slowing down a producer, so this broker replicates directly for {} s; `klamm \
+                 cluster cost` shows what the producer needs",
                 hold_ms / 1000
             );
         }
@@ -306,7 +306,7 @@ impl Sender {
         };
         let objects =
             objects::read(pieces, bounds.relay_object_bytes_max).unwrap_or_else(|error| {
-                tracing::debug!("a beat of the relay goes directly: {error}");
+                tracing::debug!("replicating one round of records directly instead of through the relay: {error}");
                 // The breaker permits nothing more until it has the outcome of its probe.
                 if permit == Permit::Probe {
                     self.breaker.lock().ended(

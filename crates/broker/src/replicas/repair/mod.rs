@@ -239,7 +239,7 @@ async fn run(replicas: Arc<Replicas>) {
                 is_throttled: false,
             };
             if repair.go_on().await.is_err() {
-                return tracing::debug!("no more repairs: the broker is stopping");
+                return tracing::debug!("stopping repairs: the broker is stopping");
             }
             // A throttled repair adds many small segments, and they are joined once at its end.
             if !repair.is_throttled {
@@ -297,7 +297,7 @@ async fn join_segments(replicas: &Replicas, partition: &Arc<Partition>, offsets:
 
     if let Ok(Err(error)) = outcome {
         tracing::warn!(
-            "{}: its repaired segments are not joined: {error}",
+            "{}: cannot merge the repaired segments: {error}",
             partition.name()
         );
         note_error(replicas, &log, &error);
@@ -409,7 +409,8 @@ impl Repair<'_> {
             Outcome::Refetch => {
                 self.tell_once(
                     /* is_warning */ true,
-                    "the leader has nothing that fits its hole, or serves no repairs, so it fetches again"
+                    "the leader has no batches that fit the damaged range, or does not support repairs, so this \
+                     replica fetches the log again"
                         .to_owned(),
                 );
                 // The fetcher truncates the log only after the controller has taken this replica out of the ISR, which
@@ -457,7 +458,7 @@ impl Repair<'_> {
                 .reindexed_segments
                 .fetch_add(1, Relaxed);
             let text = format!(
-                "a segment has all its records, and its indexes are rebuilt ({})",
+                "a segment's records are intact, and its indexes have been rebuilt ({})",
                 inspected.doubt.cause
             );
             tell(
@@ -482,7 +483,7 @@ impl Repair<'_> {
                     self.replicas,
                     self.partition,
                     /* is_warning */ true,
-                    &format!("this copy is suspect: {flaw}"),
+                    &format!("this replica is suspect: {flaw}"),
                 );
             }
         }
@@ -513,7 +514,7 @@ impl Repair<'_> {
                 note_error(self.replicas, &log, &error);
                 self.tell_once(
                     /* is_warning */ true,
-                    format!("its repair is tried again: {error}"),
+                    format!("the repair failed and will be retried: {error}"),
                 );
                 Ok(None)
             }

@@ -283,7 +283,7 @@ fn finish(replicas: &Replicas, schedule: &ScrubSchedule) {
     };
     round.is_running = false;
     let text = format!(
-        "the scrub has read {} bytes, and doubts {} segments",
+        "the scrub read {} bytes, and found {} possibly damaged segments",
         round.done_bytes, round.doubted_segments
     );
     drop(status);

@@ -267,7 +267,7 @@ pub(super) async fn ask(
         Err(PeerError::Unsupported { .. }) => Err(NoOffer::ServesNoRepairs),
         Ok(response) => {
             tracing::debug!(
-                "{}: broker {broker_id} offers nothing: {}",
+                "{}: broker {broker_id} cannot supply records for the repair: {}",
                 partition.name(),
                 response.error_code
             );
@@ -275,7 +275,7 @@ pub(super) async fn ask(
         }
         Err(error) => {
             tracing::debug!(
-                "{}: broker {broker_id} offers nothing: {error}",
+                "{}: broker {broker_id} cannot supply records for the repair: {error}",
                 partition.name()
             );
             Err(NoOffer::Unavailable)

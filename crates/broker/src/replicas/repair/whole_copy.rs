@@ -20,7 +20,7 @@ use crate::replicas::Replicas;
 use crate::replicas::partition::Partition;
 use crate::replicas::replication::key_of;
 
-const NO_SPACE: &str = "the disk has no space for a second copy";
+const NO_SPACE: &str = "not enough disk space for a second copy of the log";
 
 /// A copy in progress.
 pub(super) struct WholeCopy {
@@ -203,7 +203,7 @@ async fn advance(repair: &mut Repair<'_>, mut copy: WholeCopy) -> Result<(), Shu
                 }
                 Err(NoOffer::Unavailable) => return copy.fail(repair, "it does not respond").await,
                 Err(NoOffer::ServesNoRepairs) => {
-                    return copy.fail(repair, "it serves no repairs").await;
+                    return copy.fail(repair, "it does not support repairs").await;
                 }
             };
         copy.failures = 0;
@@ -294,7 +294,7 @@ impl WholeCopy {
 /// repair continues on the same disk, and reports its errors.
 fn note_failure(repair: &mut Repair<'_>, source: i32, leader_epoch: i32, reason: impl Display) {
     repair.progress.failed_sources.insert(source, leader_epoch);
-    let text = format!("the compacted log cannot be copied whole from broker {source}: {reason}");
+    let text = format!("cannot copy the entire compacted log from broker {source}: {reason}");
     repair.tell_once(/* is_warning */ false, text);
 }
 

@@ -536,10 +536,10 @@ fn back_off(
     let index = followed.partition.index();
     if error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED && followed.failures == 0 {
         tracing::warn!(
-            "{topic}-{index} is not replicated: this broker's user needs the right Describe on the topic"
+            "{topic}-{index} is not replicated: this broker's user needs the Describe permission on the topic"
         );
     }
-    tracing::debug!("{topic}-{index} is not fetched for now: {error_code}");
+    tracing::debug!("pausing fetches for {topic}-{index}: {error_code}");
 
     go_on(fetcher, key, &followed.partition);
     let wait_ms = back_off_ms(replicas, followed.failures) as i64;

@@ -81,7 +81,7 @@ async fn send(replicas: &Arc<Replicas>, proposals: Proposals) {
             }
         }
         Ok(AlterPartitionResponse { error_code, .. }) => {
-            tracing::info!("the controller refused an ISR change: {error_code}");
+            tracing::info!("the controller rejected an ISR change: {error_code}");
             retry(
                 replicas,
                 proposals.into_values().map(|(partition, _)| partition),

@@ -83,7 +83,7 @@ pub struct CopySummary {
 pub enum RecoveryError {
     /// Only a controller can lead.
     #[error(
-        "node {0} is no controller; give the settings of one, and name this node's directory with --from"
+        "node {0} is not a controller; use a controller's configuration, and specify this node's directory with --from"
     )]
     NoController(i32),
     /// The metadata directory has no identity.
@@ -100,7 +100,7 @@ pub enum RecoveryError {
         expected: i32,
     },
     /// A named copy is another cluster's.
-    #[error("{} belongs to cluster {found}, but this node to cluster {expected}", path.display())]
+    #[error("{} belongs to cluster {found}, but this node belongs to cluster {expected}", path.display())]
     OtherCluster {
         /// The copy.
         path: PathBuf,
@@ -110,16 +110,18 @@ pub enum RecoveryError {
         expected: String,
     },
     /// A named folder has no copy.
-    #[error("{} has no metadata log; name a node's metadata.log.dir, or its __cluster_metadata-0", .0.display())]
+    #[error("{} has no metadata log; specify a node's metadata.log.dir, or its \
+        __cluster_metadata-0 directory", .0.display())]
     Blank(PathBuf),
     /// No copy has the cluster's first records.
     #[error(
-        "no copy has usable metadata; name the directories of other controllers or brokers with --from"
+        "no copy has usable metadata; specify the directories of other controllers or brokers with --from"
     )]
     NoCopy,
     /// Two named copies are not of one history.
     #[error(
-        "{} and {} have different histories, as after a controller was formatted again; name only the copies of the one to keep",
+        "{} and {} have different histories, for example because a controller was reformatted; specify only copies \
+         of the history that you want to keep",
         one.display(),
         other.display()
     )]
@@ -130,7 +132,7 @@ pub enum RecoveryError {
         other: PathBuf,
     },
     /// The metadata has static voters, and the settings do not make this node one.
-    #[error("the quorum has static voters, so controller.quorum.voters has to name node {0}")]
+    #[error("the quorum has static voters, so controller.quorum.voters must include node {0}")]
     NoStaticVoter(i32),
     /// The directory cannot be used, as while its node runs.
     #[error(transparent)]

@@ -304,7 +304,7 @@ impl WatchedDisk {
             DiskState::Well => tell(
                 broker,
                 /* is_warning */ false,
-                &format!("the disk of {path} is well again"),
+                &format!("the disk of {path} is healthy again"),
             ),
             // A silent disk counts as slow for a moment when it comes back.
             DiskState::Slow if before == DiskState::Silent => {}
@@ -315,7 +315,7 @@ impl WatchedDisk {
                 broker,
                 /* is_warning */ true,
                 &format!(
-                    "{}; its leaders move to healthier replicas, if there are any",
+                    "{}; leadership of its partitions moves to healthier replicas, if there are any",
                     self.trouble()
                 ),
             ),
@@ -332,7 +332,7 @@ impl WatchedDisk {
                 .map_or(0, |space| space.usable_bytes >> 20);
             let needed_mib = self.room.needed_bytes().div_ceil(1 << 20);
             format!(
-                "{usable_mib} MiB are free, and it is well again with {needed_mib} MiB (klamm.disk.free.bytes.min)"
+                "{usable_mib} MiB are free, and {needed_mib} MiB are needed to recover (klamm.disk.free.bytes.min)"
             )
         };
 
@@ -341,8 +341,8 @@ impl WatchedDisk {
             DiskState::NearlyFull => format!("nearly full: {}", room()),
             DiskState::Full if self.room.state() == DiskState::Full => format!("full: {}", room()),
             DiskState::Full => format!(
-                "full: it refuses {} although bytes were free a moment ago. Check its room, its inodes, its quotas and \
-                 the limit of open files",
+                "full: {} fail although space was free a moment ago. Check its free space, inodes and quotas, and \
+                 the open file limit",
                 if self.refused_ms.is_some() {
                     "appends"
                 } else {
@@ -353,7 +353,7 @@ impl WatchedDisk {
                 "slow: it completes hardly any writes (klamm.disk.timeout.ms)".to_owned()
             }
             DiskState::Silent => {
-                "silent: it completes no writes (klamm.disk.timeout.ms)".to_owned()
+                "unresponsive: it completes no writes (klamm.disk.timeout.ms)".to_owned()
             }
         };
         format!(

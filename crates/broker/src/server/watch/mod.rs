@@ -157,7 +157,7 @@ fn tell_changes(broker: &Broker, before: &Verdicts, after: &Verdicts) {
         (true, None) => tell(
             broker,
             /* is_warning */ false,
-            "all threads of this node run again",
+            "all threads on this node are running again",
         ),
         _ => {}
     }
@@ -165,7 +165,7 @@ fn tell_changes(broker: &Broker, before: &Verdicts, after: &Verdicts) {
     match (before.is_unreachable, after.is_unreachable) {
         (false, true) => {
             let text = format!(
-                "{}. Check its firewall and its advertised.listeners",
+                "{}. Check this broker's firewall and advertised.listeners",
                 condition::UNREACHABLE
             );
             tell(broker, /* is_warning */ true, &text);
@@ -173,7 +173,7 @@ fn tell_changes(broker: &Broker, before: &Verdicts, after: &Verdicts) {
         (true, false) => tell(
             broker,
             /* is_warning */ false,
-            "this broker no longer counts as unreachable",
+            "this broker is no longer considered unreachable",
         ),
         _ => {}
     }

@@ -210,9 +210,10 @@ impl<'b> Reporter<'b> {
         if closes && !was_closed || has_moved && is_node_sick {
             sleep_ms(HAND_OVER_SPREAD_MS).await;
             let text = if answer.is_fenced {
-                "the controller has fenced this broker, which sends its clients away"
+                "the controller has fenced this broker; closing client connections"
             } else {
-                "the controller has moved leaders from this broker, which sends its clients on"
+                "the controller has moved leadership away from this broker; closing client connections so that \
+                 clients find the new leaders"
             };
             tell(broker, /* is_warning */ true, text);
             broker.condition().set_closed(closes);
