@@ -92,12 +92,12 @@ impl Controller {
     /// Checks that the metadata log can hold an entry, after `created` others of the same request.
     fn check_room(&self, creation: &AclCreation<'_>, created: usize) -> Result<(), Refusal> {
         if creation.host.contains('/') && !self.image.metadata_version().supports_cidr_acls() {
-            let message = "a range of addresses as host needs metadata.version 4.4 or later";
+            let message = "a CIDR range as the ACL host requires metadata.version 4.4 or later";
             return Err(Refusal::new(ErrorCode::UNSUPPORTED_VERSION, message));
         }
         if created >= RECORDS_PER_DECISION_MAX {
             return Err(invalid(format!(
-                "a request creates at most {RECORDS_PER_DECISION_MAX} ACLs"
+                "a request can create at most {RECORDS_PER_DECISION_MAX} ACLs"
             )));
         }
         Ok(())
@@ -120,7 +120,7 @@ impl Controller {
             let mut found = Vec::new();
             let result = if comparisons_left == 0 || listed > LISTED_MAX {
                 Err(invalid(
-                    "the request has too many wide filters; send this one in another request",
+                    "the request has too many broad filters; send this filter in a separate request",
                 ))
             } else {
                 if filter.is_known() {
@@ -176,11 +176,11 @@ fn check(creation: &AclCreation<'_>) -> Result<(), Refusal> {
         )));
     }
     if creation.resource_name.is_empty() {
-        return Err(invalid("the resource's name is empty"));
+        return Err(invalid("the resource name is empty"));
     }
     if !creation.principal.contains(':') {
         let message = format!(
-            "'{}' is no principal, such as User:alice",
+            "'{}' is not a valid principal; use a form such as User:alice",
             creation.principal
         );
         return Err(invalid(message));
@@ -191,7 +191,7 @@ fn check(creation: &AclCreation<'_>) -> Result<(), Refusal> {
 /// Any text passes as a host, as in Kafka; only ranges are checked.
 fn check_host(host: &str) -> Result<(), Refusal> {
     if host.is_empty() {
-        return Err(invalid("the host is empty: write * for all hosts"));
+        return Err(invalid("the host is empty; use * for all hosts"));
     }
     let Some((address, bits)) = host.split_once('/') else {
         return Ok(());
@@ -202,31 +202,31 @@ fn check_host(host: &str) -> Result<(), Refusal> {
         // Clients' addresses are compared in IPv4's form, so a DENY for this range would deny nobody.
         Ok(IpAddr::V6(address)) if address.to_ipv4_mapped().is_some() => {
             return Err(invalid(format!(
-                "'{host}' is a range of IPv4 addresses: write it as one, such as 10.0.0.0/8"
+                "'{host}' is an IPv4 range; write it in IPv4 notation, such as 10.0.0.0/8"
             )));
         }
         Ok(IpAddr::V6(_)) => 128,
         Err(_) => {
             return Err(invalid(format!(
-                "'{host}' is no range of addresses, such as 10.0.0.0/8"
+                "'{host}' is not a valid CIDR range, such as 10.0.0.0/8"
             )));
         }
     };
     match bits.parse::<u8>() {
         Ok(bits) if bits <= bits_max => Ok(()),
         _ => Err(invalid(format!(
-            "a range of addresses has 0 to {bits_max} bits, not {bits}"
+            "the prefix length of a CIDR range must be from 0 to {bits_max}, not {bits}"
         ))),
     }
 }
 
 fn check_deletion(filter: &AclFilter<'_>, deletions: usize) -> Result<(), Refusal> {
     if !filter.is_known() {
-        return Err(invalid("the filter has a type that does not exist"));
+        return Err(invalid("the ACL filter contains an unknown type"));
     }
     if deletions > RECORDS_PER_DECISION_MAX {
         return Err(invalid(format!(
-            "a request deletes at most {RECORDS_PER_DECISION_MAX} ACLs"
+            "a request can delete at most {RECORDS_PER_DECISION_MAX} ACLs"
         )));
     }
     Ok(())

@@ -103,7 +103,7 @@ impl Controller {
             .iter()
             .find(|replica| self.is_kept_out(topic, partition, replica.id))
         {
-            let message = format!("the disk of replica {} takes no writes", sick.id);
+            let message = format!("replica {} cannot write to its disk", sick.id);
             return Err(Refusal::new(ErrorCode::INELIGIBLE_REPLICA, message));
         }
 
@@ -209,22 +209,22 @@ fn check_epochs(
     {
         return refused(
             ErrorCode::NOT_CONTROLLER,
-            "the partition is in a later epoch than this controller knows",
+            "the request has a newer epoch for the partition than this controller knows",
         );
     }
     if proposal.leader_epoch < partition.leader_epoch {
-        return refused(ErrorCode::FENCED_LEADER_EPOCH, "the leader epoch is over");
+        return refused(ErrorCode::FENCED_LEADER_EPOCH, "the leader epoch is stale");
     }
     if broker_id != partition.leader {
         return refused(
             ErrorCode::INVALID_REQUEST,
-            "only the leader changes its ISR",
+            "only the partition's leader can change its ISR",
         );
     }
     if proposal.partition_epoch < partition.partition_epoch {
         return refused(
             ErrorCode::INVALID_UPDATE_VERSION,
-            "the partition has changed meanwhile",
+            "the partition epoch is stale",
         );
     }
     Ok(())
@@ -240,23 +240,23 @@ fn check_isr(
     let ids: BTreeSet<i32> = isr.iter().map(|replica| replica.id).collect();
 
     if isr.is_empty() || ids.len() < isr.len() {
-        return invalid("the ISR is empty, or names a replica twice");
+        return invalid("the ISR is empty, or lists a replica twice");
     }
     if isr
         .iter()
         .any(|replica| !partition.replicas.contains(&replica.id))
     {
-        return invalid("the ISR names a broker that is no replica");
+        return invalid("the ISR includes a broker that is not a replica");
     }
     if !isr.iter().any(|replica| replica.id == partition.leader) {
-        return invalid("the ISR lacks the leader");
+        return invalid("the ISR does not include the leader");
     }
 
     if recovery == Recovering && isr.len() > 1 {
-        return invalid("nobody can be in sync with a leader that is still recovering");
+        return invalid("the ISR cannot include followers while the leader is recovering");
     }
     if recovery == Recovering && partition.leader_recovery_state == Recovered {
-        return invalid("a recovered leader cannot be recovering again");
+        return invalid("a leader that has recovered cannot return to the recovering state");
     }
     Ok(())
 }

@@ -136,7 +136,10 @@ impl Controller {
             is_another && is_alive && self.has_valid_session(broker.id, now_ms)
         });
         if lives_elsewhere {
-            let message = format!("another broker with id {} is alive", request.broker_id);
+            let message = format!(
+                "another broker with id {} is still active",
+                request.broker_id
+            );
             return Err(Refusal::new(
                 ErrorCode::DUPLICATE_BROKER_REGISTRATION,
                 message,
@@ -160,7 +163,7 @@ impl Controller {
     fn check_directories(&self, broker_id: i32, directories: &[Uuid]) -> Result<(), Refusal> {
         let invalid = |message| Err(Refusal::new(ErrorCode::INVALID_REGISTRATION, message));
         if directories.is_empty() {
-            return invalid("the broker names no log directory".to_owned());
+            return invalid("the broker's registration lists no log directories".to_owned());
         }
 
         let mut seen = BTreeSet::new();
@@ -169,7 +172,7 @@ impl Controller {
                 return invalid(format!("directory id {directory} is reserved"));
             }
             if !seen.insert(directory) {
-                return invalid(format!("directory id {directory} is there twice"));
+                return invalid(format!("directory id {directory} appears more than once"));
             }
             let owns = |broker: &&std::sync::Arc<BrokerRegistration>| {
                 broker.id != broker_id && broker.directories.contains(&directory)
@@ -191,13 +194,13 @@ impl Controller {
             .iter()
             .any(|feature| feature.name == MetadataVersion::FEATURE_NAME)
         {
-            let message = "the broker does not say which levels of metadata.version it supports";
+            let message = "the broker did not report which levels of metadata.version it supports";
             return Err(Refusal::new(ErrorCode::INVALID_REGISTRATION, message));
         }
 
         let unsupported = |name: &str, level, min, max| {
             let message = format!(
-                "{name} is finalized at level {level}, the broker supports levels {min} to {max}"
+                "{name} is finalized at level {level}, but the broker supports levels {min} to {max}"
             );
             Err(Refusal::new(ErrorCode::UNSUPPORTED_VERSION, message))
         };

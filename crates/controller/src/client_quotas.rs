@@ -145,7 +145,7 @@ fn quotas_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, bool)], Re
     for (kind, name) in &entity.0 {
         if !matches!(&**kind, "user" | "client-id" | "ip") {
             return Err(invalid(format!(
-                "there are no quotas for entities of type {kind}"
+                "quotas are not supported for entity type {kind}"
             )));
         }
         if name.as_deref() == Some("") {
@@ -154,13 +154,13 @@ fn quotas_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, bool)], Re
     }
 
     match entity.0.iter().find(|(kind, _)| &**kind == "ip") {
-        _ if entity.0.is_empty() => Err(invalid("the entry names no entity")),
+        _ if entity.0.is_empty() => Err(invalid("the quota entry specifies no entity")),
         None => Ok(CLIENT_QUOTAS),
         Some(_) if entity.0.len() > 1 => {
             Err(invalid("an ip cannot be combined with a user or client id"))
         }
         Some((_, Some(ip))) if ip.parse::<IpAddr>().is_err() => {
-            Err(invalid(format!("'{ip}' is no IP address")))
+            Err(invalid(format!("'{ip}' is not a valid IP address")))
         }
         Some(_) => Ok(IP_QUOTAS),
     }
@@ -168,7 +168,9 @@ fn quotas_of(entity: &QuotaEntity) -> Result<&'static [(&'static str, bool)], Re
 
 fn check_value(known: &[(&str, bool)], name: &str, value: f64) -> Result<(), Refusal> {
     let Some((_, has_fractions)) = known.iter().find(|(known, _)| *known == name) else {
-        return Err(invalid(format!("these entities have no quota {name}")));
+        return Err(invalid(format!(
+            "quota {name} is not supported for this entity type"
+        )));
     };
     if value <= 0.0 || !value.is_finite() {
         return Err(invalid(format!("quota {name} must be greater than 0")));

@@ -328,7 +328,7 @@ impl Controller {
             .filter_map(|broker| broker.rack.as_deref())
             .collect();
         let problem = if topic.name.starts_with("__") {
-            "is not for the cluster's own topics, since every client would wait for the store"
+            "cannot be used for internal topics, because every client would have to wait for the object store"
         } else if racks.len() < 2 {
             "needs brokers in at least two racks; set broker.rack on every broker"
         } else {
@@ -350,7 +350,7 @@ impl Controller {
     ) -> Result<(), Refusal> {
         let invalid = |message: &str| Err(Refusal::new(ErrorCode::INVALID_CONFIG, message));
         if !self.image.metadata_version().supports_cordoned_log_dirs() {
-            return invalid("log directories can be cordoned from metadata.version 4.3-IV0 on");
+            return invalid("cordoning log directories requires metadata.version 4.3-IV0 or later");
         }
 
         let paths = |text: &str| -> BTreeSet<String> {
@@ -364,7 +364,7 @@ impl Controller {
         let adds = !paths(value.unwrap_or_default()).is_subset(&current);
         if adds && !forwarded {
             return invalid(
-                "log directories are cordoned through their broker, not through a controller",
+                "send the request to cordon log directories to their broker, not to a controller",
             );
         }
         Ok(())
@@ -373,7 +373,7 @@ impl Controller {
     fn check_exists(&self, resource: &ConfigResource) -> Result<(), Refusal> {
         match resource.kind {
             ConfigResourceType::Topic if resource.name.is_empty() => Err(invalid_request(
-                "a topic needs a name; the defaults of topics are settings of the brokers"
+                "a topic name is required; topic defaults are set through broker settings"
                     .to_owned(),
             )),
             ConfigResourceType::Topic => match reason_invalid(&resource.name) {
@@ -398,7 +398,7 @@ impl Controller {
                 if resource.name.is_empty() =>
             {
                 Err(invalid_request(
-                    "a group or client metrics subscription needs a name".to_owned(),
+                    "a group or client metrics subscription name is required".to_owned(),
                 ))
             }
             ConfigResourceType::Broker
@@ -579,5 +579,8 @@ fn check_names_differ<'r>(names: impl Iterator<Item = &'r str>) -> Result<(), Re
 }
 
 fn twice(resource: &ConfigResource) -> Refusal {
-    invalid_request(format!("'{}' is there twice in one request", resource.name))
+    invalid_request(format!(
+        "'{}' appears more than once in the request",
+        resource.name
+    ))
 }

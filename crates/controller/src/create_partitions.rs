@@ -27,7 +27,10 @@ impl Controller {
         let mut response = CreatePartitionsResponse::default();
         for (wanted, is_repeated) in first_of_each(&request.topics, |topic| topic.name.as_ref()) {
             let result = if is_repeated {
-                let message = format!("topic '{}' is there twice in one request", wanted.name);
+                let message = format!(
+                    "topic '{}' appears more than once in the request",
+                    wanted.name
+                );
                 Err(Refusal::new(ErrorCode::INVALID_REQUEST, message))
             } else {
                 self.grow_topic(
@@ -69,14 +72,14 @@ impl Controller {
             .saturating_sub(present);
         if additional == 0 {
             let message = format!(
-                "topic '{}' has {present} partitions: {} is not more",
+                "topic '{}' already has {present} partitions; the requested count of {} must be higher",
                 topic.name, wanted.count
             );
             return Err(Refusal::new(ErrorCode::INVALID_PARTITIONS, message));
         }
         if additional > partitions_max {
             let message =
-                format!("one request creates at most {RECORDS_PER_DECISION_MAX} partitions");
+                format!("a request can create at most {RECORDS_PER_DECISION_MAX} partitions");
             return Err(Refusal::new(ErrorCode::POLICY_VIOLATION, message));
         }
 
@@ -106,7 +109,7 @@ impl Controller {
     ) -> Result<Vec<Partition>, Refusal> {
         if assignments.len() != additional {
             let message = format!(
-                "{additional} partitions to add, but {} assigned",
+                "the request adds {additional} partitions, but has replica assignments for {}",
                 assignments.len()
             );
             return Err(Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));

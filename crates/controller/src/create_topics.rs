@@ -51,16 +51,19 @@ impl Controller {
 
         for (wanted, is_repeated) in topics {
             let result = if is_repeated {
-                let message = format!("topic '{}' is there twice in one request", wanted.name);
+                let message = format!(
+                    "topic '{}' appears more than once in the request",
+                    wanted.name
+                );
                 Err(Refusal::new(ErrorCode::INVALID_REQUEST, message))
             } else if wanted.name == CLUSTER_METADATA {
                 let message = format!(
-                    "{CLUSTER_METADATA} is the log of cluster metadata, not a topic to create"
+                    "{CLUSTER_METADATA} is reserved for the cluster metadata log, and cannot be created as a topic"
                 );
                 Err(Refusal::new(ErrorCode::INVALID_REQUEST, message))
             } else if too_many {
                 let message =
-                    format!("one request creates at most {RECORDS_PER_DECISION_MAX} partitions");
+                    format!("a request can create at most {RECORDS_PER_DECISION_MAX} partitions");
                 Err(Refusal::new(ErrorCode::POLICY_VIOLATION, message))
             } else {
                 self.create_topic(step, wanted, &taken, may_describe, quota)
@@ -166,11 +169,11 @@ impl Controller {
             return self.assigned_partitions(wanted);
         }
         if wanted.replication_factor < -1 || wanted.replication_factor == 0 {
-            let message = "the replication factor has to be above 0, or -1 for the default";
+            let message = "the replication factor must be greater than 0, or -1 for the default";
             return Err(Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
         }
         if wanted.num_partitions < -1 || wanted.num_partitions == 0 {
-            let message = "the number of partitions has to be above 0, or -1 for the default";
+            let message = "the number of partitions must be greater than 0, or -1 for the default";
             return Err(Refusal::new(ErrorCode::INVALID_PARTITIONS, message));
         }
 
@@ -247,7 +250,8 @@ impl Controller {
 
     fn assigned_partitions(&self, wanted: &CreatableTopic<'_>) -> Result<Vec<Partition>, Refusal> {
         if wanted.replication_factor != -1 || wanted.num_partitions != -1 {
-            let message = "with replicas assigned by hand, replication factor and number of partitions have to be -1";
+            let message = "with a manual replica assignment, the replication factor and number of \
+                partitions must be -1";
             return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
         }
 
@@ -263,7 +267,7 @@ impl Controller {
         }
         if !by_index.keys().copied().eq(0..by_index.len() as i32) {
             return Err(invalid_assignment(
-                "partitions have to be numbered from 0 without a gap".to_owned(),
+                "partitions must be numbered consecutively from 0".to_owned(),
             ));
         }
 
@@ -297,7 +301,7 @@ impl Controller {
     ) -> Result<(), Refusal> {
         if replicas.is_empty() {
             return Err(invalid_assignment(
-                "a partition is assigned no replica".to_owned(),
+                "a partition's replica assignment is empty".to_owned(),
             ));
         }
 
@@ -319,7 +323,7 @@ impl Controller {
 
         match count {
             Some(count) if count != replicas.len() => Err(invalid_assignment(format!(
-                "a partition is assigned {} replicas, others {count}",
+                "a partition is assigned {} replicas, but other partitions have {count}",
                 replicas.len()
             ))),
             _ => Ok(()),

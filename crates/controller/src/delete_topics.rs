@@ -63,7 +63,9 @@ impl Controller {
                 Ok(topic) => result(
                     naming.name,
                     topic.id,
-                    Err(invalid("the topic is also named by its id")),
+                    Err(invalid(
+                        "the request specifies the same topic by both name and id",
+                    )),
                 ),
                 Err(refusal) => result(naming.name, naming.id, Err(refusal)),
             });
@@ -87,13 +89,13 @@ impl Controller {
 
         let topic = match *naming {
             TopicRef { name: Some(_), id } if id != Uuid::ZERO => Err(invalid(
-                "a topic is named by its name or by its id, not both",
+                "specify either the topic name or the topic id, not both",
             )),
             TopicRef {
                 name: None,
                 id: Uuid::ZERO,
-            } => Err(invalid("neither name nor id of a topic")),
-            _ if is_repeated => Err(invalid("the topic is there twice in one request")),
+            } => Err(invalid("neither a topic name nor a topic id was specified")),
+            _ if is_repeated => Err(invalid("the topic appears more than once in the request")),
             TopicRef {
                 name: Some(name), ..
             } => self.topic(name),

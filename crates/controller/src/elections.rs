@@ -112,7 +112,7 @@ impl Controller {
         if !is_needed {
             return Err(Refusal::new(
                 ErrorCode::ELECTION_NOT_NEEDED,
-                "the leader is the one wanted",
+                "the partition already has the leader that this election would choose",
             ));
         }
 
@@ -129,7 +129,7 @@ impl Controller {
                 ),
                 _ => {
                     let message =
-                        "the first replica is not alive, not in sync, sick, or in maintenance";
+                        "the preferred replica is offline, out of sync, degraded, or in maintenance";
                     Refusal::new(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, message)
                 }
             })

@@ -170,12 +170,12 @@ impl Controller {
         };
         if level < current && upgrade_type == UpgradeType::Upgrade {
             return invalid(format!(
-                "it is at level {current}, and the update does not allow lowering it"
+                "it is at level {current}, and the request does not allow a downgrade"
             ));
         }
         if level > current && upgrade_type != UpgradeType::Upgrade {
             return invalid(format!(
-                "it is at level {current}: this would not be a downgrade"
+                "it is at level {current}, so this is not a downgrade"
             ));
         }
 
@@ -203,7 +203,9 @@ impl Controller {
         let version = MetadataVersion::from_level(level).map_err(|error| error.to_string())?;
         let current = self.image.metadata_version();
         if version < current && version.records_differ(current) {
-            return Err(format!("{current} has metadata that {version} cannot hold"));
+            return Err(format!(
+                "{current} has metadata that {version} cannot represent"
+            ));
         }
         Ok(())
     }
@@ -233,7 +235,7 @@ impl Controller {
 
         let local = self.config.features.get(name).copied();
         let Some(local) = local else {
-            return Some("this node does not know the feature".to_owned());
+            return Some("this node does not support the feature".to_owned());
         };
 
         reason(format!("controller {}", self.config.node_id), local)

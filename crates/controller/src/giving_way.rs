@@ -99,11 +99,12 @@ impl Controller {
         if proposal.partition_epoch != partition.partition_epoch {
             return Err(Refusal::new(
                 ErrorCode::INVALID_UPDATE_VERSION,
-                "the partition has changed meanwhile",
+                "the partition's state has changed since the request was sent",
             ));
         }
         if !partition.isr.contains(&broker_id) || self.successors(partition, broker_id) == 0 {
-            let message = "only one of several in-sync replicas can leave";
+            let message =
+                "the replica is not in the ISR, or no other in-sync replica can take over";
             return Err(Refusal::new(ErrorCode::OPERATION_NOT_ATTEMPTED, message));
         }
 

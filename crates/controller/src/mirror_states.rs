@@ -58,7 +58,7 @@ impl Controller {
         let Some(text) = text else {
             return match present.filter(|state| state.role.is_mirrored()) {
                 Some(state) if state.is_being_restored() => Err(format!(
-                    "topic {topic} is being restored: repeat its `klamm restore`, or delete it"
+                    "topic {topic} is being restored: run its `klamm restore` again, or delete the topic"
                 )),
                 Some(_) => Err(format!(
                     "topic {topic} is a copy: make it writable with `klamm mirror promote`"

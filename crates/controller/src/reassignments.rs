@@ -48,7 +48,7 @@ impl Controller {
                 } else {
                     Err(Refusal::new(
                         ErrorCode::INVALID_REQUEST,
-                        "The partition is named twice.",
+                        "The partition appears more than once in the request.",
                     ))
                 };
 
@@ -152,7 +152,8 @@ impl Controller {
             match replicas.first() {
                 Some(&first) if unclean_enabled => isr.push(first),
                 _ => {
-                    let message = "going back would need an unclean leader election";
+                    let message =
+                        "cancelling the reassignment would require an unclean leader election";
                     return Err(Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
                 }
             }

@@ -89,7 +89,7 @@ impl Controller {
             })
             .is_none()
         {
-            let message = "the user has no credential of this mechanism";
+            let message = "the user has no credential for this mechanism";
             return Err(Refusal::new(ErrorCode::RESOURCE_NOT_FOUND, message));
         }
 
@@ -137,11 +137,11 @@ fn check(user: &str, mechanism: i8) -> Result<(), Refusal> {
     if user.is_empty() {
         return Err(Refusal::new(
             ErrorCode::UNACCEPTABLE_CREDENTIAL,
-            "the user's name is empty",
+            "the user name is empty",
         ));
     }
     if !MECHANISMS.contains(&mechanism) {
-        let message = format!("there is no SCRAM mechanism {mechanism}");
+        let message = format!("unknown SCRAM mechanism {mechanism}");
         return Err(Refusal::new(ErrorCode::UNSUPPORTED_SASL_MECHANISM, message));
     }
     Ok(())

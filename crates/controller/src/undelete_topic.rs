@@ -43,11 +43,18 @@ impl Controller {
         let topic_id = request.topic_id;
         match self.image.topics.by_id(topic_id) {
             Some(topic) if *topic.name == *name => return Ok(Vec::new()),
-            Some(topic) => return Err(invalid(format!("topic '{}' has that id", topic.name))),
+            Some(topic) => {
+                return Err(invalid(format!(
+                    "topic '{}' already has that topic id",
+                    topic.name
+                )));
+            }
             None => {}
         }
         if name == CLUSTER_METADATA || topic_id.is_zero() || request.partitions.is_empty() {
-            return Err(invalid("the request describes no topic".to_owned()));
+            return Err(invalid(
+                "the request does not contain a valid topic description".to_owned(),
+            ));
         }
         let other_new_names = BTreeMap::new();
         self.check_name(name, &other_new_names)?;
@@ -112,13 +119,17 @@ impl Controller {
         let epochs = next_epoch(former.leader_epoch).zip(next_epoch(former.partition_epoch));
         let (leader_epoch, partition_epoch) = match epochs {
             Some(epochs) if lists.iter().all(is_subset) => epochs,
-            _ => return Err(invalid(format!("partition {index} contradicts itself"))),
+            _ => {
+                return Err(invalid(format!(
+                    "the saved state of partition {index} is inconsistent"
+                )));
+            }
         };
 
         let may_lead = |id: &i32| holders.contains(id) && self.is_active(*id);
         let isr: Box<[i32]> = former.isr.iter().copied().filter(may_lead).collect();
         let Some(&leader) = isr.first() else {
-            let message = format!("no broker with the records of partition {index} is active");
+            let message = format!("no active broker has the records of partition {index}");
             return Err(Refusal::new(ErrorCode::BROKER_NOT_AVAILABLE, message));
         };
 

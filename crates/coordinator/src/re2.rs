@@ -45,7 +45,7 @@ const POSIX_CLASSES: &[(&str, &str)] = &[
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     /// An unmatched parenthesis.
-    #[error("a parenthesis is not closed or not opened")]
+    #[error("unbalanced parenthesis")]
     Parenthesis,
     /// A group that begins with `(?` and then something that RE2 does not know, as look-around.
     #[error("unknown kind of group")]

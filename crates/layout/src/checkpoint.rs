@@ -19,10 +19,10 @@ pub enum CheckpointError {
     #[error("line 1: version {VERSION} expected, found {0:?}")]
     Version(Option<String>),
     /// The second line is no number.
-    #[error("line 2: the number of entries expected")]
+    #[error("line 2: expected the number of entries")]
     NoCount,
     /// A line is no entry.
-    #[error("line {number}: no valid entry: {line:?}")]
+    #[error("line {number}: invalid entry: {line:?}")]
     Entry {
         /// The line's number, from 1.
         number: usize,
@@ -30,7 +30,7 @@ pub enum CheckpointError {
         line: String,
     },
     /// The file has more or fewer entries than its second line says.
-    #[error("{announced} entries announced, {found} found")]
+    #[error("expected {announced} entries, found {found}")]
     WrongCount {
         /// The number in the second line.
         announced: usize,

@@ -39,7 +39,11 @@ impl LeaderEpochs {
             pair[0].epoch < pair[1].epoch && pair[0].start_offset <= pair[1].start_offset
         };
         if !entries.windows(2).all(ascending) {
-            return Err(StorageError::damaged("read", path, "epochs do not ascend"));
+            return Err(StorageError::damaged(
+                "read",
+                path,
+                "the leader epochs are not in ascending order",
+            ));
         }
 
         Ok(Some(Self {

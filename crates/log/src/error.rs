@@ -26,22 +26,22 @@ pub struct StorageError {
 pub(crate) const SYNC: &str = "sync";
 
 /// The operation of errors that a truncation meets before it changes the log.
-pub(crate) const COPY_FOR_TRUNCATION: &str = "copy what a truncation keeps of";
+pub(crate) const COPY_FOR_TRUNCATION: &str = "copy the records that remain after truncating";
 
 /// The operation of errors that a tiered log meets when it tries whether a truncation could store its leader epochs.
-pub(crate) const STORE_EPOCHS: &str = "store the epochs of a truncation in";
+pub(crate) const STORE_EPOCHS: &str = "store the truncated leader epochs in";
 
 /// The operation of errors after which a log that was to start behind its remote segments is empty at its old start.
-pub(crate) const START_FROM_TIER: &str = "start behind the remote segments with";
+pub(crate) const START_FROM_TIER: &str = "start the local log after the remote segments, using";
 
 /// The operation of errors that a log meets when it leaves the journal, before anything is changed.
-pub(crate) const LEAVE_JOURNAL: &str = "void the journal's entries with";
+pub(crate) const LEAVE_JOURNAL: &str = "invalidate the journal entries using";
 
 /// The operation of errors that a truncation meets when it reads, before it changes the log.
-const READ_FOR_TRUNCATION: &str = "prepare a truncation with";
+const READ_FOR_TRUNCATION: &str = "prepare the truncation of";
 
 /// The operation of errors that a truncation meets when it keeps committed records, before it changes the log.
-pub(crate) const KEEP_IN_TRASH: &str = "keep segments in";
+pub(crate) const KEEP_IN_TRASH: &str = "keep truncated segments in";
 
 impl StorageError {
     pub(crate) fn new(operation: &'static str, path: &Path, source: io::Error) -> Self {

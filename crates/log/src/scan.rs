@@ -157,13 +157,13 @@ pub enum BatchDamage {
     #[error("the file ends within a message")]
     CutMessage,
     /// No format has this magic byte.
-    #[error("magic {0} is no known format")]
+    #[error("unknown record format (magic {0})")]
     Magic(i8),
     /// The header cannot be read, or the CRC is wrong.
     #[error(transparent)]
     Batch(#[from] BatchError),
     /// The offsets are negative, or descend.
-    #[error("a batch from offset {base_offset} to {last_offset} is impossible")]
+    #[error("a batch has the invalid offset range {base_offset} to {last_offset}")]
     Offsets {
         /// The offset of its first record.
         base_offset: i64,
@@ -171,7 +171,7 @@ pub enum BatchDamage {
         last_offset: i64,
     },
     /// A message of magic 0 or 1 has a negative offset, or is too short.
-    #[error("a message at offset {offset} of length {length} is impossible")]
+    #[error("a message at offset {offset} has the invalid length {length}")]
     Message {
         /// Its offset.
         offset: i64,
@@ -179,7 +179,7 @@ pub enum BatchDamage {
         length: i32,
     },
     /// The batch claims more bytes than it can have.
-    #[error("the batch has {size} bytes, but only {left} are there")]
+    #[error("the batch has {size} bytes, but only {left} remain in the file")]
     Size {
         /// The bytes that it claims.
         size: u64,

@@ -140,7 +140,7 @@ impl Verifier<'_> {
         for batch in &batches {
             if batch.base_offset < next_offset {
                 let what = format!(
-                    "byte {}: offset {} behind {}",
+                    "byte {}: out-of-order offset {} after {}",
                     batch.position,
                     batch.base_offset,
                     next_offset - 1
@@ -161,7 +161,10 @@ impl Verifier<'_> {
         for (base, batches) in &self.batches {
             let file = klamm_layout::names::file_name(*base, FileKind::Log);
             if *base < next_offset {
-                let what = format!("the segment before holds offset {}", next_offset - 1);
+                let what = format!(
+                    "the previous segment already contains offset {}",
+                    next_offset - 1
+                );
                 findings.push(Finding {
                     file: file.clone(),
                     what,
@@ -175,7 +178,7 @@ impl Verifier<'_> {
                     .map_or(-1, |header| header.partition_leader_epoch);
                 if epoch < latest_epoch {
                     let what = format!(
-                        "byte {}: leader epoch {epoch} behind {latest_epoch}",
+                        "byte {}: out-of-order leader epoch {epoch} after {latest_epoch}",
                         batch.position
                     );
                     findings.push(Finding {
@@ -200,7 +203,7 @@ impl Verifier<'_> {
             .windows(2)
             .any(|pair| pair[0].offset >= pair[1].offset || pair[0].position >= pair[1].position)
         {
-            self.report(name, "entries do not ascend");
+            self.report(name, "entries are not in ascending order");
         }
 
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
@@ -226,7 +229,7 @@ impl Verifier<'_> {
             .windows(2)
             .any(|pair| pair[0].offset > pair[1].offset || pair[0].timestamp >= pair[1].timestamp)
         {
-            self.report(name, "entries do not ascend");
+            self.report(name, "entries are not in ascending order");
         }
 
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
@@ -257,7 +260,7 @@ impl Verifier<'_> {
             .windows(2)
             .any(|pair| pair[0].last_offset >= pair[1].last_offset)
         {
-            self.report(name, "entries do not ascend");
+            self.report(name, "entries are not in ascending order");
         }
 
         let batches = self.batches.get(&base).cloned().unwrap_or_default();
@@ -274,7 +277,7 @@ impl Verifier<'_> {
             };
             if batches.iter().find(is_marker).is_none() {
                 let what = format!(
-                    "no marker of producer {} at {}",
+                    "no transaction marker for producer {} at offset {}",
                     entry.producer_id, entry.last_offset
                 );
                 self.report(name, what);
@@ -307,7 +310,7 @@ impl Verifier<'_> {
         if epochs.windows(2).any(|pair| {
             pair[0].epoch >= pair[1].epoch || pair[0].start_offset > pair[1].start_offset
         }) {
-            self.report(name, "epochs do not ascend");
+            self.report(name, "leader epochs are not in ascending order");
         }
 
         let entry_for = |offset: i64| {
@@ -326,7 +329,7 @@ impl Verifier<'_> {
                 && epochs.last().is_some_and(|last| epoch <= last.epoch))
             .then(|| {
                 format!(
-                    "offset {} is of epoch {epoch}, not {}",
+                    "offset {} has leader epoch {epoch}, not {}",
                     batch.base_offset, known.epoch
                 )
             })

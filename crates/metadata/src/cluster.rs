@@ -265,7 +265,7 @@ pub enum RegistrationError {
         broker_id: i32,
     },
     /// The record is meant for another incarnation.
-    #[error("broker {broker_id} has epoch {current}, the record is for epoch {given}")]
+    #[error("broker {broker_id} has epoch {current}, but the record is for epoch {given}")]
     BrokerEpoch {
         /// The broker named.
         broker_id: i32,
@@ -275,7 +275,7 @@ pub enum RegistrationError {
         given: i64,
     },
     /// Neither fence (1), unfence (-1) nor unchanged (0).
-    #[error("fencing change {value} of broker {broker_id}")]
+    #[error("invalid fencing change {value} for broker {broker_id}")]
     Fencing {
         /// The broker named.
         broker_id: i32,
@@ -283,7 +283,7 @@ pub enum RegistrationError {
         value: i8,
     },
     /// Neither in controlled shutdown (1) nor unchanged (0).
-    #[error("controlled shutdown change {value} of broker {broker_id}")]
+    #[error("invalid controlled shutdown change {value} for broker {broker_id}")]
     ControlledShutdown {
         /// The broker named.
         broker_id: i32,

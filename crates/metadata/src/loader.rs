@@ -79,20 +79,20 @@ impl MetadataLoader {
         match run[0] {
             MetadataRecord::BeginTransaction(_) if self.in_transaction() => {
                 return Err(ApplyError::Transaction(
-                    "a transaction begins inside another",
+                    "a metadata transaction begins inside another one",
                 ));
             }
             MetadataRecord::BeginTransaction(_) => self.transaction = Some(self.base.clone()),
             MetadataRecord::EndTransaction(_) => {
                 let ended = self.transaction.take();
                 self.base = ended.ok_or(ApplyError::Transaction(
-                    "a transaction ends that has not begun",
+                    "found the end of a metadata transaction that was never started",
                 ))?;
             }
             MetadataRecord::AbortTransaction(_) => {
                 let aborted = self.transaction.take();
                 aborted.ok_or(ApplyError::Transaction(
-                    "a transaction is aborted that has not begun",
+                    "found the abort of a metadata transaction that was never started",
                 ))?;
             }
             _ => {

@@ -15,10 +15,12 @@ pub struct MetadataVersion(i16);
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum UnknownMetadataVersion {
     /// The level is outside the table.
-    #[error("no metadata.version has level {0}: levels are {MIN} to {MAX}", MIN = MetadataVersion::MINIMUM.0, MAX = MetadataVersion::LATEST.0)]
+    #[error("unknown metadata.version level {0}: the supported versions are \
+        {MIN} to {MAX}", MIN = MetadataVersion::MINIMUM.0, MAX = MetadataVersion::LATEST.0)]
     Level(i16),
     /// The name is not in the table.
-    #[error("unknown metadata.version '{0}': supported are {MIN} to {MAX}", MIN = MetadataVersion::MINIMUM, MAX = MetadataVersion::LATEST)]
+    #[error("unknown metadata.version '{0}': the supported versions are \
+        {MIN} to {MAX}", MIN = MetadataVersion::MINIMUM, MAX = MetadataVersion::LATEST)]
     Name(String),
 }
 

@@ -87,7 +87,7 @@ pub struct MirrorState {
 /// A text that is no [`MirrorState`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{MIRROR_STATE} must be `role,epoch,topic id,cluster id,alias`; leave it to `klamm mirror`"
+    "{MIRROR_STATE} must be `role,epoch,topic id,cluster id,alias`; use `klamm mirror` to change it"
 )]
 pub struct InvalidMirrorState;
 

@@ -53,7 +53,7 @@ impl LeaderRecoveryState {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PartitionError {
     /// There must be as many directories as replicas.
-    #[error("{directories} directories for {replicas} replicas")]
+    #[error("the partition lists {directories} directories for {replicas} replicas")]
     DirectoryCount {
         /// Directories given.
         directories: usize,

@@ -31,7 +31,7 @@ pub enum DecodeErrorKind {
     #[error("a string is not valid UTF-8")]
     InvalidUtf8,
     /// A null where none may be.
-    #[error("null where none is allowed")]
+    #[error("a non-nullable field is null")]
     UnexpectedNull,
     /// More elements than an array may have.
     #[error("an array has {0} elements; the limit is 1000000")]
@@ -53,10 +53,10 @@ pub enum DecodeErrorKind {
     #[error("{0} tagged fields")]
     TooManyTaggedFields(u32),
     /// The decoded message would be out of proportion to its bytes.
-    #[error("decoding needs more memory than a message of this size may take")]
+    #[error("decoding would need more memory than is allowed for a message of this size")]
     TooMuchMemory,
     /// A version that the message does not have.
-    #[error("unknown version {version}, supported are {supported}")]
+    #[error("unknown version {version}; the supported versions are {supported}")]
     UnknownVersion {
         /// The version asked for.
         version: i16,
@@ -139,7 +139,7 @@ pub enum EncodeError {
         supported: VersionRange,
     },
     /// A field is set that the version cannot carry, and that must not get lost.
-    #[error("{message} version {version} cannot carry {field}")]
+    #[error("{message} version {version} does not support the field {field}")]
     UnsupportedVersion {
         /// The message.
         message: &'static str,

@@ -7,7 +7,7 @@ pub const PREFIX_LEN: usize = 4;
 
 /// A size prefix that is negative or too large.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a frame of {size} bytes, 0 to {max} are allowed")]
+#[error("invalid frame size of {size} bytes; the allowed range is 0 to {max}")]
 pub struct FrameSizeError {
     /// What the prefix says.
     pub size: i32,

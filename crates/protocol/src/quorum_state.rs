@@ -16,7 +16,7 @@ const DATA_VERSION: &str = "data_version";
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumStateError {
     /// The text is no JSON.
-    #[error("quorum-state is no JSON: {0}")]
+    #[error("quorum-state is not valid JSON: {0}")]
     Json(#[from] serde_json::Error),
     /// A field is missing, or holds something else than it should.
     #[error("quorum-state: no valid {0}")]

@@ -11,7 +11,7 @@ pub struct Uuid(pub [u8; 16]);
 
 /// The text is no id: it is not 22 letters of the URL-safe base64 alphabet that hold 128 bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not an id of 22 base64 letters")]
+#[error("not a valid id: expected 22 base64 characters")]
 pub struct ParseUuidError;
 
 impl Uuid {

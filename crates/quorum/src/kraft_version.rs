@@ -20,7 +20,7 @@ use crate::voters::{VoterNode, VoterSet};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum KRaftVersionError {
     /// Only the leader raises it.
-    #[error("this node does not lead the metadata quorum")]
+    #[error("this node is not the metadata quorum leader")]
     NotLeader,
     /// The level is never lowered.
     #[error("the quorum is at level {0}, which cannot be lowered")]

@@ -73,7 +73,7 @@ pub struct AppendSlot {
 
 /// Only a leader appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("this node does not lead the metadata quorum")]
+#[error("this node is not the metadata quorum leader")]
 pub struct NotLeader;
 
 /// Why no request may be sent to a node now. Each node has at most one request in flight.

@@ -16,16 +16,18 @@ const CAUGHT_UP_WITHIN_MS: i64 = 3_600_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum VoterChangeError {
     /// Only the leader changes the voters.
-    #[error("this node does not lead the metadata quorum")]
+    #[error("this node is not the metadata quorum leader")]
     NotLeader,
     /// The voters are those of the settings.
-    #[error("kraft.version 0 has its voters in the settings")]
+    #[error(
+        "the voters cannot be changed with kraft.version 0, which takes them from controller.quorum.voters"
+    )]
     StaticVoters,
     /// The leader has not committed a record of its own epoch yet, or an earlier change of the voters.
-    #[error("an earlier change is not committed yet")]
+    #[error("a previous voter change is not committed yet")]
     Pending,
     /// A voter has this node id.
-    #[error("node {0} is a voter already")]
+    #[error("node {0} is already a voter")]
     AlreadyVoter(i32),
     /// No such voter.
     #[error("replica {0} with that directory id is not a voter")]

@@ -35,7 +35,7 @@ pub enum ControlError {
     #[error("control record has the invalid version {0}")]
     Version(i16),
     /// The record is no end of a transaction, or its value is too short for one.
-    #[error("control record is no end of a transaction")]
+    #[error("control record is not a transaction marker")]
     NoMarker,
 }
 

@@ -19,7 +19,7 @@ pub enum BatchError {
         minimum: i32,
     },
     /// The bytes end before the batch does.
-    #[error("batch needs {needed} bytes, but only {available} are here")]
+    #[error("batch needs {needed} bytes, but only {available} are available")]
     Truncated {
         /// Size of the batch, or of its header while that is incomplete.
         needed: usize,

@@ -237,8 +237,9 @@ impl WrappedSet {
             .ok_or(structure("a compressed message set is empty"))??;
         let append_time = wrapper.attributes.timestamp_type() == TimestampType::LogAppendTime;
         Ok(Self {
-            base_offset: base_offset(wrapper, last.offset)
-                .ok_or(structure("offsets exceed the wrapper's"))?,
+            base_offset: base_offset(wrapper, last.offset).ok_or(structure(
+                "the inner offsets exceed the wrapper message's offset",
+            ))?,
             append_time: append_time.then_some(wrapper.timestamp),
             position: 0,
             index: 0,

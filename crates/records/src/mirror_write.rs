@@ -59,7 +59,7 @@ pub enum MirrorAction<'a> {
 
 /// Bytes that are no [`MirrorWrite`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("invalid write of an exact mirror: {0}")]
+#[error("invalid write from an exact mirror: {0}")]
 pub struct MirrorWriteError(String);
 
 impl<'a> MirrorWrite<'a> {
@@ -133,7 +133,7 @@ impl<'a> MirrorWrite<'a> {
 fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], MirrorWriteError> {
     let (field, rest) = bytes
         .split_first_chunk()
-        .ok_or_else(|| MirrorWriteError("it is cut short".into()))?;
+        .ok_or_else(|| MirrorWriteError("it is truncated".into()))?;
     *bytes = rest;
     Ok(*field)
 }
@@ -150,7 +150,7 @@ fn inflate(codec: u8, bytes: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, S
     while inflater.fill(&mut batches)? {
         if batches.len() > bytes_max {
             return Err(format!(
-                "its batches inflate to more than {bytes_max} bytes"
+                "its batches decompress to more than {bytes_max} bytes"
             ));
         }
     }

@@ -75,7 +75,7 @@ pub enum ProduceError {
     Records(RecordError),
     /// Some records break the topic's rules (INVALID_TIMESTAMP if any does so by its timestamp, else
     /// INVALID_RECORD). Of very many, the first thousand are listed.
-    #[error("{} records of the batch are refused, the first: {}", .0.len(), .0[0])]
+    #[error("{} records in the batch were rejected; the first error: {}", .0.len(), .0[0])]
     Refused(Vec<RefusedRecord>),
 }
 
@@ -240,7 +240,7 @@ fn check_header(batch: &Batch<'_>, rules: &ProduceRules) -> Result<(), ProduceEr
     }
     if header.has_producer_id() && header.base_sequence < 0 {
         return Err(ProduceError::Header(
-            "a producer id comes without a sequence number",
+            "the batch has a producer id but no sequence number",
         ));
     }
     Ok(())

@@ -68,9 +68,14 @@ impl<'a> Record<'a> {
     #[inline]
     pub(crate) fn parse(bytes: &'a [u8], origin: &Origin) -> Result<Self, &'static str> {
         let mut cursor = Cursor::new(bytes);
-        let prelude = Prelude::parse(&mut cursor).ok_or("its deltas do not fit")?;
-        let key = cursor.nullable_bytes().ok_or("its key does not fit")?;
-        let value = cursor.nullable_bytes().ok_or("its value does not fit")?;
+        let prelude = Prelude::parse(&mut cursor)
+            .ok_or("its timestamp or offset delta is truncated or invalid")?;
+        let key = cursor
+            .nullable_bytes()
+            .ok_or("its key extends past the end of the record")?;
+        let value = cursor
+            .nullable_bytes()
+            .ok_or("its value extends past the end of the record")?;
         let headers = Headers::parse(&mut cursor)?;
         Ok(Self {
             offset: origin
@@ -183,16 +188,18 @@ impl<'a> Headers<'a> {
 
     #[inline]
     fn parse(cursor: &mut Cursor<'a>) -> Result<Self, &'static str> {
-        let count = cursor.varint().ok_or("its header count does not fit")?;
+        let count = cursor
+            .varint()
+            .ok_or("its header count is truncated or invalid")?;
         let remaining = usize::try_from(count).map_err(|_| "its header count is negative")?;
         let bytes = cursor.bytes;
         for _ in 0..remaining {
-            Header::parse(cursor).ok_or("a header does not fit")?;
+            Header::parse(cursor).ok_or("a header extends past the end of the record")?;
         }
         if cursor.bytes.is_empty() {
             Ok(Self { remaining, bytes })
         } else {
-            Err("bytes remain at its end")
+            Err("it has trailing bytes")
         }
     }
 }
@@ -237,7 +244,10 @@ impl<'a> RecordIter<'a> {
 
     #[inline]
     fn read(&mut self) -> Result<Record<'a>, &'static str> {
-        let length = self.cursor.varint().ok_or("its length does not fit")?;
+        let length = self
+            .cursor
+            .varint()
+            .ok_or("its length is truncated or invalid")?;
         let length = usize::try_from(length).map_err(|_| "its length is negative")?;
         let bytes = self
             .cursor

@@ -218,7 +218,7 @@ impl<'a> Scan<'a> {
             return Ok(None);
         }
         let length = self.stream.field(usize::MAX, |cursor| cursor.varint())?;
-        let length = length.ok_or_else(|| self.structure("its length does not fit"))?;
+        let length = length.ok_or_else(|| self.structure("its length is truncated or invalid"))?;
         let size =
             usize::try_from(length.value).map_err(|_| self.structure("its length is negative"))?;
 
@@ -261,13 +261,13 @@ impl<'a> Scan<'a> {
         }
         for _ in 0..headers {
             if !self.skim_bytes(&mut left)? {
-                return Err(self.structure("a header does not fit"));
+                return Err(self.structure("a header extends past the end of the record"));
             }
             self.skim_bytes(&mut left)?;
         }
 
         if left != 0 {
-            return Err(self.structure("bytes remain at its end"));
+            return Err(self.structure("it has trailing bytes"));
         }
         self.end(0)?;
         Ok(Summary {
@@ -286,7 +286,8 @@ impl<'a> Scan<'a> {
         read: impl FnOnce(&mut Cursor<'_>) -> Option<T>,
     ) -> Result<T, RecordError> {
         let field = self.stream.field(*left, read)?;
-        let field = field.ok_or_else(|| self.structure("a field does not fit"))?;
+        let field =
+            field.ok_or_else(|| self.structure("a field extends past the end of the record"))?;
         *left -= field.size;
         Ok(field.value)
     }
@@ -298,7 +299,7 @@ impl<'a> Scan<'a> {
         };
         *left = left
             .checked_sub(size)
-            .ok_or_else(|| self.structure("a field does not fit"))?;
+            .ok_or_else(|| self.structure("a field extends past the end of the record"))?;
         self.stream.skip(size)?;
         Ok(true)
     }
@@ -341,7 +342,7 @@ impl<'a> LegacyBatch<'a> {
             _ => {
                 let id = self.attributes.compression_id();
                 Err(RecordError::Decompress(format!(
-                    "codec {id} is not one of magic {}",
+                    "codec {id} is not supported with magic {}",
                     self.magic
                 )))
             }

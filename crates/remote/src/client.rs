@@ -86,7 +86,9 @@ impl HttpService for Patient {
             if !status.is_success()
                 && let Some(wait) = klamm_http::retry_after(response.headers())
             {
-                tracing::warn!("the object store answered {status} and asks to wait for {wait:?}");
+                tracing::warn!(
+                    "the object store returned {status} and asked to retry after {wait:?}"
+                );
                 tokio::time::sleep(wait.min(RETRY_AFTER_MAX)).await;
             }
             Ok(response)

@@ -74,7 +74,7 @@ pub(crate) fn s3_through(
 fn proxy(Proxy { url, login }: &Proxy) -> Result<reqwest::Proxy, OpenError> {
     let proxy = match reqwest::Proxy::all(url) {
         Ok(proxy) if url.starts_with("http://") || url.starts_with("https://") => proxy,
-        _ => return Err(failed("the proxy", "give an http:// or https:// URL")),
+        _ => return Err(failed("the proxy", "expected an http:// or https:// URL")),
     };
     Ok(match login {
         Some((user, password)) => proxy.basic_auth(user, password),
@@ -219,7 +219,7 @@ pub(crate) fn bucket(config: &RemoteConfig) -> Result<&str, OpenError> {
     } else {
         Err(failed(
             "klamm.remote.bucket",
-            "give only the name; a path goes into klamm.remote.prefix",
+            "specify only the name; put a path in klamm.remote.prefix",
         ))
     }
 }
@@ -235,7 +235,7 @@ fn endpoint(config: &RemoteConfig) -> Result<Option<&str>, OpenError> {
     } else {
         Err(failed(
             "klamm.remote.endpoint",
-            "give an http:// or https:// URL without a password",
+            "expected an http:// or https:// URL without a password",
         ))
     }
 }
@@ -269,7 +269,8 @@ fn check_profile(profile: Option<&str>, has_credentials: bool) -> Result<(), Ope
     if has_credentials || profile.is_none_or(str::is_empty) {
         return Ok(());
     }
-    let advice = "profiles are not read; give the keys or a file of credentials, or unset it to use the machine's role";
+    let advice = "profiles are not supported; specify the keys or a credentials file, or unset it to use the \
+        machine's role";
     Err(failed("AWS_PROFILE", advice))
 }
 

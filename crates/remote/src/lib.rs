@@ -82,7 +82,7 @@ fn folder(config: &RemoteConfig, urgency: Urgency) -> Result<Arc<dyn RemoteStore
         Ok(files) if Path::new(path).is_dir() => files,
         _ => {
             return Err(OpenError(format!(
-                "klamm.remote.folder: {path} is no folder; create or mount it"
+                "klamm.remote.folder: {path} is not a directory; create or mount it"
             )));
         }
     };

@@ -84,9 +84,7 @@ impl StoreLocation {
                 .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
         {
             // The URL is not quoted: it may hold a password.
-            return Err(OpenError(format!(
-                "a bucket's name must follow {scheme}://"
-            )));
+            return Err(OpenError(format!("a bucket name must follow {scheme}://")));
         }
 
         let path = object_store::path::Path::parse(prefix).map_err(|error| failed(url, error))?;
@@ -99,7 +97,7 @@ impl StoreLocation {
             _ => {
                 return Err(failed(
                     url,
-                    "give s3://, gs:// or az:// with a bucket, or a folder's path",
+                    "expected s3://, gs:// or az:// with a bucket name, or a directory path",
                 ));
             }
         };
@@ -146,7 +144,7 @@ impl StoreLocation {
     pub fn open_folder(folder: &Path) -> Result<Self, OpenError> {
         let missing = || {
             OpenError(format!(
-                "{} is no folder; create or mount it",
+                "{} is not a directory; create or mount it",
                 folder.display()
             ))
         };

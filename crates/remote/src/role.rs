@@ -44,7 +44,7 @@ pub(crate) struct AssumedRole {
 
 /// The token service's refusal to give the role's credentials.
 #[derive(Debug, thiserror::Error)]
-#[error("the role cannot be assumed, since the token service answered {status}: {reason:.500}")]
+#[error("cannot assume the role: the token service returned {status}: {reason:.500}")]
 pub(crate) struct RoleRefused {
     pub(crate) status: StatusCode,
     reason: String,
@@ -63,7 +63,7 @@ impl AssumedRole {
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"));
         let mut url =
-            url.ok_or_else(|| failed("the token service", "give an http:// or https:// URL"))?;
+            url.ok_or_else(|| failed("the token service", "expected an http:// or https:// URL"))?;
 
         url.query_pairs_mut()
             .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15")])
@@ -120,7 +120,7 @@ impl AssumedRole {
                 .filter(|text| text.bytes().all(|byte| byte.is_ascii_graphic()));
             value
                 .map(str::to_owned)
-                .ok_or_else(|| format!("the token service's answer has no valid {name}"))
+                .ok_or_else(|| format!("the token service's response has no valid {name}"))
         };
         let token = Some(value("SessionToken")?);
         Ok(AwsCredential {

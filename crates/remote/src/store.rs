@@ -123,7 +123,7 @@ impl Store {
                     return Err(StoreError::Missing(key));
                 }
                 Ok(Ok(Err(error))) => describe(&error),
-                Ok(Err(_)) => format!("no answer within {} s", patience.as_secs()),
+                Ok(Err(_)) => format!("no response within {} s", patience.as_secs()),
                 Err(error) => error.to_string(),
             };
             Err(StoreError::Failed(format!(
@@ -189,7 +189,12 @@ impl RemoteStore for Store {
     fn prompt(&self) -> Option<Arc<dyn RemoteStore>> {
         let opened = crate::open_for(&self.config, Urgency::Prompt);
         opened
-            .inspect_err(|error| tracing::warn!("the relay shares the client of the tier: {error}"))
+            .inspect_err(|error| {
+                tracing::warn!(
+                    "cannot create a separate object store client for relay \
+                replication; sharing the tiered storage client: {error}"
+                )
+            })
             .ok()
     }
 }

@@ -81,7 +81,7 @@ pub enum FetchRefused {
     #[error("broker {0} is not a known replica of the partition")]
     NoReplica(i32),
     /// The fetch comes from an earlier incarnation than the registered one.
-    #[error("broker {0} fetches with a stale broker epoch")]
+    #[error("broker {0} fetched with a stale broker epoch")]
     StaleBroker(i32),
 }
 

@@ -31,7 +31,8 @@ pub enum InvalidUser {
     Shape,
     /// The field at this position, counted from 1, is unknown or repeated.
     #[error(
-        "field {0} is unknown or repeated; there are {fields}, and a value with a comma needs double quotes",
+        "field {0} is unknown or repeated; the valid fields are {fields}, and a value with a comma needs \
+         double quotes",
         fields = FIELDS.join(", ")
     )]
     Field(usize),
@@ -39,7 +40,7 @@ pub enum InvalidUser {
     #[error("the name is missing")]
     Name,
     /// The user has no password.
-    #[error("give a password that is not empty, or both salt and saltedpassword")]
+    #[error("specify a non-empty password, or both salt and saltedpassword")]
     Password,
     /// The number of iterations is out of range.
     #[error("iterations must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}")]

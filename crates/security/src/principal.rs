@@ -17,7 +17,7 @@ pub struct Principal {
 
 /// The text is not of the form `Type:name`.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("'{0}' is no principal: write the type, a colon and the name, as in User:alice")]
+#[error("'{0}' is not a valid principal: use TYPE:NAME, as in User:alice")]
 pub struct InvalidPrincipal(pub String);
 
 impl Principal {

@@ -48,7 +48,7 @@ pub enum MappingError {
     NoRule(String),
     /// The matching rule's replacement names a group that its pattern does not have.
     #[error(
-        "the replacement '{0}' in ssl.principal.mapping.rules names a group that does not exist"
+        "the replacement '{0}' in ssl.principal.mapping.rules refers to a capture group that does not exist"
     )]
     Replacement(String),
     /// It is unknown whether a rule matches, so no later rule may name the user.
@@ -125,7 +125,7 @@ impl Rule {
             .filter(|parts| parts[0].len() == text.len())
         else {
             return Err(invalid(
-                "write DEFAULT or RULE:pattern/replacement/[LU]".to_owned(),
+                "expected DEFAULT or RULE:pattern/replacement/[LU]".to_owned(),
             ));
         };
 

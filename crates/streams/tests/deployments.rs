@@ -271,7 +271,7 @@ async fn a_version_that_cannot_roll_out_leaves_the_running_one_alone() -> Outcom
         .join_table(&narrow, |click, _| click.clone())
         .to("joined");
     let refusal = stage.refusal(builder.build()?).await;
-    assert!(refusal.contains("differ in partitions"), "{refusal}");
+    assert!(refusal.contains("different partition counts"), "{refusal}");
     assert_eq!(running.state(), State::Running);
     stage.count_round().await?;
 

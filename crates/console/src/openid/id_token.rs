@@ -137,8 +137,8 @@ mod tests {
             (json!({"aud": "api", "azp": "console"}), "another client"),
             (json!({"azp": "api"}), "another client"),
             (json!({"exp": 1000}), "has expired"),
-            (json!({"exp": null}), "has no end"),
-            (json!({"sub": null}), "names no principal"),
+            (json!({"exp": null}), "has no expiration time"),
+            (json!({"sub": null}), "contains no principal"),
         ] {
             let verdict = log_in(&token("EdDSA", 1, &changes));
             assert!(verdict.contains(reason), "{changes}: {verdict}");

@@ -148,7 +148,7 @@ impl ClassicGroup {
                 let why = if has_changed {
                     "changed its subscription"
                 } else {
-                    "asked for it"
+                    "requested a rebalance"
                 };
                 let reason = format!("member {} {why}", join.member_id);
                 self.resubscribe_and_rebalance(turn, join, reason);

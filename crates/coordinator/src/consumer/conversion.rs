@@ -37,7 +37,7 @@ impl<'g> Draft<'g> {
         let settings = &surroundings.settings.consumer;
         if !settings.migration_policy.allows_upgrade() {
             return Err(Refusal::NotConvertible(
-                "the migration policy does not allow it",
+                "group.consumer.migration.policy does not allow it",
             ));
         }
         // This asks for the protocol type `consumer`, as opposed to that of Connect, for example.
@@ -46,7 +46,7 @@ impl<'g> Draft<'g> {
         }
         if classic.size() > settings.max_size {
             return Err(Refusal::NotConvertible(
-                "it has more members than a consumer group may",
+                "it exceeds the maximum size of a consumer group",
             ));
         }
 
@@ -243,7 +243,7 @@ fn assigned(assignment: &[u8], cluster: &ClusterView) -> Option<Result<Partition
         .is_some_and(|data| !data.is_empty())
     {
         return Some(Err(Refusal::NotConvertible(
-            "its assignor is not one of the coordinator's",
+            "its assignor is not supported by the coordinator",
         )));
     }
 

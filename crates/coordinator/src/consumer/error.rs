@@ -15,29 +15,31 @@ pub(crate) enum Refusal {
     UnsupportedAssignor(Box<str>),
     #[error("SubscribedTopicRegex is not a valid regular expression: {0}")]
     InvalidRegex(#[from] PatternError),
-    #[error("there is no such group of this type")]
+    #[error("no group of this type exists with this id")]
     NoSuchGroup,
-    #[error("the classic group cannot be taken over: {0}")]
+    #[error("the classic group cannot be converted to a consumer group: {0}")]
     NotConvertible(&'static str),
     #[error("the group has reached its maximum size of {0} members")]
     Full(usize),
     #[error("member {0} is not in the group")]
     UnknownMember(Box<str>),
-    #[error("nobody in the group has instance id {0}")]
+    #[error("no member of the group has instance id {0}")]
     UnknownInstance(Box<str>),
     #[error("the instance id is owned by member {0}, which has not left")]
     UnreleasedInstance(Arc<str>),
     #[error("the instance id is owned by member {0}")]
     FencedInstance(Arc<str>),
     #[error(
-        "the member's epoch is {known}, not {given}: it must give up all partitions and join again"
+        "the member epoch is {known}, not {given}: the member must give up all its partitions and rejoin"
     )]
     FencedEpoch { known: i32, given: i32 },
-    #[error("members of the classic protocol are not admitted, or not with these assignors")]
+    #[error(
+        "the group does not accept classic protocol members, or does not support this member's assignors"
+    )]
     InconsistentProtocol,
     #[error("the member's generation is {known}, not {given}")]
     IllegalGeneration { known: i32, given: i32 },
-    #[error("the group rebalances: the member has to join again")]
+    #[error("the group is rebalancing: the member must rejoin")]
     RebalanceInProgress,
 }
 

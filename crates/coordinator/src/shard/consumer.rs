@@ -504,7 +504,7 @@ impl Shard {
         if rebalances {
             group.prepare_rebalance(
                 &mut turn,
-                "its last member of the consumer protocol left".to_owned(),
+                "the last member that used the consumer protocol left".to_owned(),
             );
         }
 

@@ -23,14 +23,14 @@ pub(crate) enum ShareRefusal {
     Invalid(&'static str),
     #[error("there is no such share group")]
     NoSuchGroup,
-    #[error("the group has members")]
+    #[error("the group still has members")]
     NotEmpty,
     #[error("the group has reached its maximum size of {0} members")]
     Full(usize),
     #[error("member {0} is not in the group")]
     UnknownMember(Box<str>),
     #[error(
-        "the member's epoch is {known}, not {given}: it must give up all partitions and join again"
+        "the member epoch is {known}, not {given}: the member must give up all its partitions and rejoin"
     )]
     FencedEpoch { known: i32, given: i32 },
 }

@@ -146,7 +146,7 @@ impl Draft<'_> {
                 None => answers.push(DeleteShareGroupOffsetsResponseTopic {
                     topic_name: (*name).to_owned().into(),
                     error_code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-                    error_message: Some("the group has no offsets of this topic".into()),
+                    error_message: Some("the group has no offsets for this topic".into()),
                     ..DeleteShareGroupOffsetsResponseTopic::default()
                 }),
             }

@@ -17,21 +17,23 @@ pub(crate) enum Refusal {
     #[error("{0}")]
     InvalidTopology(String),
     /// Kafka refuses such a topology without a message, and clients recognise it by that.
-    #[error("the topology contradicts itself")]
+    #[error("the topology is inconsistent")]
     BrokenTopology,
-    #[error("there is no streams group of this id")]
+    #[error("there is no streams group with this id")]
     NoSuchGroup,
     #[error("the group has reached its maximum size of {0} members")]
     Full(usize),
     #[error("member {0} is not in the group")]
     UnknownMember(Box<str>),
-    #[error("nobody in the group has instance id {0}")]
+    #[error("no member of the group has instance id {0}")]
     UnknownInstance(Box<str>),
     #[error("the instance id is owned by member {0}, which has not left")]
     UnreleasedInstance(Arc<str>),
     #[error("the instance id is owned by member {0}")]
     FencedInstance(Arc<str>),
-    #[error("the member's epoch is {known}, not {given}: it must give up all tasks and join again")]
+    #[error(
+        "the member epoch is {known}, not {given}: the member must give up all its tasks and rejoin"
+    )]
     FencedEpoch { known: i32, given: i32 },
 }
 

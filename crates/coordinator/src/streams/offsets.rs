@@ -146,7 +146,9 @@ fn read(listed: &[TaskOffset<'_>]) -> Result<BTreeMap<TaskId, i64>, Refusal> {
     for task in listed {
         let id = (Arc::from(task.subtopology_id.as_ref()), task.partition);
         if offsets.insert(id, task.offset).is_some() {
-            return Err(Refusal::Invalid("Task offsets name a task twice"));
+            return Err(Refusal::Invalid(
+                "The task offsets list a task more than once",
+            ));
         }
     }
     Ok(offsets)

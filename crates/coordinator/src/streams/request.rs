@@ -62,7 +62,7 @@ pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(),
     if is_consistent {
         Ok(())
     } else {
-        refuse("Tasks of all kinds must be given, or none")
+        refuse("Active, standby and warm-up tasks must be given together, or not at all")
     }
 }
 
@@ -97,7 +97,7 @@ fn validate_join(request: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), Refus
     // A changelog gets one partition for each task. The count 0 leaves the number to the coordinator.
     if let Some(topic) = changelogs.find(|topic| topic.partitions != 0) {
         let reason = format!(
-            "changelog topic {} cannot ask for a number of partitions",
+            "changelog topic {} must not specify a number of partitions",
             topic.name
         );
         return Err(Refusal::InvalidTopology(reason));

@@ -64,7 +64,8 @@ impl Draft<'_> {
         }
         if !self.state.all_ask_for_help() {
             return Err(Refusal::Invalid(
-                "the topology cannot change while the group has members of Java's library or of an earlier release",
+                "the topology cannot change while the group has members that use the Java library or an older \
+                 Klamm release",
             ));
         }
 
@@ -73,8 +74,8 @@ impl Draft<'_> {
         match (keeps_all, adds_nothing) {
             (true, true) => Ok(Some(Version::Adjusted(Arc::new(given)))),
             (true, false) if may_swap_generated_names(known, &given) => Err(Refusal::Invalid(
-                "the topology adds an unnamed store or repartition topic beside another of its kind, so their \
-                 numbers may have shifted; give the new one a name",
+                "the topology adds an unnamed store or repartition topic alongside another unnamed one, so their \
+                 generated names may have shifted; give the new one a name",
             )),
             (true, false) => Ok(Some(Version::Newer(Arc::new(given)))),
             (false, true) if self.admits_older_version(request) => Ok(Some(Version::Older)),
@@ -83,7 +84,7 @@ impl Draft<'_> {
                  run, set klamm.allow.older.topology=true",
             )),
             (false, false) => Err(Refusal::Invalid(
-                "the topology removes, renames or moves topics, and only one that adds can be rolled out",
+                "the topology removes, renames or moves topics; a rolling deployment can only add topics",
             )),
         }
     }

@@ -16,7 +16,7 @@ impl Status {
     pub(super) fn stale_topology(member: i32, group: i32) -> Self {
         Self {
             code: 0,
-            detail: format!("The member's topology epoch is {member}, the group's {group}."),
+            detail: format!("The member's topology epoch is {member}, but the group's is {group}."),
         }
     }
 
@@ -46,7 +46,9 @@ impl Status {
     pub(super) fn delayed() -> Self {
         Self {
             code: 5,
-            detail: "The assignment waits for more members, or for its interval.".to_owned(),
+            detail: "The assignment is delayed until more members join or the assignment \
+                interval has passed."
+                .to_owned(),
         }
     }
 
@@ -60,7 +62,7 @@ impl Status {
 
     pub(super) fn missing_client_tags(tags: &[&str]) -> Self {
         let detail = format!(
-            "Client tags that standby tasks are assigned by are missing: {}.",
+            "Client tags required for standby task assignment are missing: {}.",
             tags.join(", ")
         );
         Self { code: 6, detail }
@@ -70,22 +72,24 @@ impl Status {
     pub(super) fn helps() -> Self {
         Self {
             code: 100,
-            detail: "The coordinator helps with deployments.".to_owned(),
+            detail: "The coordinator supports rolling deployments.".to_owned(),
         }
     }
 
     pub(super) fn tasks_pending() -> Self {
         Self {
             code: 101,
-            detail: "Tasks are being warmed up here, or others have yet to release them."
-                .to_owned(),
+            detail:
+                "Tasks are warming up on this member, or other members have not released them yet."
+                    .to_owned(),
         }
     }
 
     pub(super) fn handed_over() -> Self {
         Self {
             code: 102,
-            detail: "The member has no task left that another could take.".to_owned(),
+            detail: "The member has no remaining tasks that another member could take over."
+                .to_owned(),
         }
     }
 

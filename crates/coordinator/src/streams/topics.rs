@@ -255,14 +255,15 @@ impl<'t> Planner<'t> {
             // A pass that finds no new count would repeat for ever.
             if counts.len() == before {
                 return Err(invalid(
-                    "the partitions of repartition topics depend on themselves".to_owned(),
+                    "the partition counts of the repartition topics have a circular dependency"
+                        .to_owned(),
                 ));
             }
         }
 
         match repartitioned().find(|topic| !counts.contains_key(&*topic.name)) {
             Some(unwritten) => Err(invalid(format!(
-                "nothing writes to repartition topic {}",
+                "no subtopology writes to repartition topic {}",
                 unwritten.name
             ))),
             None => Ok(counts),
@@ -312,7 +313,7 @@ impl<'t> Planner<'t> {
         for topic in topics.iter().copied().filter(|topic| is_internal(topic)) {
             if repartition.is_fixed[topic] && self.count(topic) != Some(wanted) {
                 let reason = format!(
-                    "Repartition topic {topic} must have {wanted} partitions like its sources."
+                    "Repartition topic {topic} must have {wanted} partitions to match its source topics."
                 );
                 return Err(Obstacle::Status(Status::incorrectly_partitioned(reason)));
             }
@@ -327,7 +328,7 @@ impl<'t> Planner<'t> {
             Some(Some(count)) if counts.len() == 1 => Ok(*count),
             _ => {
                 let reason = format!(
-                    "Topics {} are read together and differ in partitions.",
+                    "Topics {} must be co-partitioned, but have different partition counts.",
                     topics.join(", ")
                 );
                 Err(Obstacle::Status(Status::incorrectly_partitioned(reason)))

@@ -60,7 +60,7 @@ fn what_has_cost_no_record_is_named_and_repaired() {
         let [warning] = &broker.warnings_of_start()[..] else {
             panic!("{:?}", broker.warnings_of_start())
         };
-        assert!(warning.contains("repaired without a loss"), "{warning}");
+        assert!(warning.contains("repaired without data loss"), "{warning}");
         assert!(warning.contains(path.to_str().unwrap()), "{warning}");
         assert_eq!(broker.consume("kept"), ["0 a", "1 b"]);
     }
@@ -143,7 +143,7 @@ fn a_torn_end_of_the_metadata_log_is_cut_off_and_said() {
         "{warnings:?}"
     );
     assert!(
-        warnings[0].contains("bytes cut off at offset"),
+        warnings[0].contains("bytes truncated at offset"),
         "{warnings:?}"
     );
     assert_eq!(broker.consume("kept"), ["0 a", "1 b"]);

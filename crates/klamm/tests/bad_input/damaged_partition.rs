@@ -95,7 +95,7 @@ const TABLE: [(&str, Damage, Intact, &[&str]); 13] = [
         "the last index is garbage",
         |data| overwrite(files(data, ".index").last().unwrap()),
         Intact::All,
-        &["t-0 was recovered", ".index", "the segment is verified"],
+        &["t-0 was recovered", ".index", "verifying the segment"],
     ),
     (
         "all indexes are garbage, after a crash",
@@ -116,7 +116,7 @@ const TABLE: [(&str, Damage, Intact, &[&str]); 13] = [
         "leader-epoch-checkpoint is garbage",
         |data| overwrite(&data.join("t-0/leader-epoch-checkpoint")),
         Intact::All,
-        &["leader-epoch-checkpoint", "taken from the batches"],
+        &["leader-epoch-checkpoint", "rebuilding the leader epochs"],
     ),
     (
         "recovery-point-offset-checkpoint is garbage",
@@ -137,7 +137,11 @@ const TABLE: [(&str, Damage, Intact, &[&str]); 13] = [
         "the producer snapshot is garbage",
         |data| overwrite(files(data, ".snapshot").last().unwrap()),
         Intact::All,
-        &["t-0 was recovered", ".snapshot", "taken from the batches"],
+        &[
+            "t-0 was recovered",
+            ".snapshot",
+            "rebuilding the producer state",
+        ],
     ),
     (
         "the end is damaged, after a crash",
@@ -146,7 +150,7 @@ const TABLE: [(&str, Damage, Intact, &[&str]); 13] = [
             unclean(data);
         },
         Intact::Before(RECORDS * 9 / 10),
-        &["t-0 was recovered", "bytes cut off at offset", "CRC"],
+        &["t-0 was recovered", "bytes truncated at offset", "CRC"],
     ),
     (
         "the end is torn, after a crash",
@@ -162,7 +166,7 @@ const TABLE: [(&str, Damage, Intact, &[&str]); 13] = [
             unclean(data);
         },
         Intact::Before(RECORDS * 9 / 10),
-        &["t-0 was recovered", "bytes cut off at offset"],
+        &["t-0 was recovered", "bytes truncated at offset"],
     ),
     (
         "a byte in the middle is changed, in what was flushed",

@@ -294,7 +294,7 @@ fn choosing_a_dead_letter_topic_requires_write_on_it() {
     });
     let refused = choose("shop", "dlq.pay");
     assert_eq!(refused.code, 1);
-    let reason = "requires WRITE on the topic that it names\n";
+    let reason = "requires WRITE on the topic that it specifies\n";
     assert!(refused.err.ends_with(reason), "{}", refused.err);
 
     assert_eq!(choose("shop", "dlq.shop").code, 0);

@@ -49,7 +49,7 @@ impl MetaProperties {
 
         match need("version")? {
             "0" | "1" => {}
-            other => return Err(format!("version {other} is not known")),
+            other => return Err(format!("unknown version {other}")),
         }
 
         // Version 0 is that of ZooKeeper brokers, which called the node a broker.
@@ -59,7 +59,7 @@ impl MetaProperties {
         let directory_id = match get("directory.id") {
             Some(id) => Some(
                 id.parse()
-                    .map_err(|_| format!("directory.id {id} is no uuid"))?,
+                    .map_err(|_| format!("directory.id {id} is not a valid UUID"))?,
             ),
             None => None,
         };
@@ -68,7 +68,7 @@ impl MetaProperties {
             cluster_id: need("cluster.id")?.to_owned(),
             node_id: node_id
                 .parse()
-                .map_err(|_| format!("node.id {node_id} is no number"))?,
+                .map_err(|_| format!("node.id {node_id} is not a number"))?,
             directory_id,
         })
     }

@@ -55,7 +55,11 @@ fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StorageErro
     match disk::read_file(disk, path, CHECKPOINT_BYTES_MAX) {
         Ok(bytes) => match String::from_utf8(bytes) {
             Ok(text) => Ok(Some(text)),
-            Err(_) => Err(StorageError::damaged("read", path, "the file is no text")),
+            Err(_) => Err(StorageError::damaged(
+                "read",
+                path,
+                "the file is not valid text",
+            )),
         },
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(StorageError::new("read", path, e)),

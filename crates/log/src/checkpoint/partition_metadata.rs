@@ -66,7 +66,7 @@ impl PartitionMetadata {
         let topic_id = property(text, "topic_id", ':').ok_or("topic_id is missing")?;
         let topic_id = topic_id
             .parse()
-            .map_err(|_| format!("topic_id {topic_id} is no uuid"))?;
+            .map_err(|_| format!("topic_id {topic_id} is not a valid UUID"))?;
         Ok(Self { topic_id })
     }
 }

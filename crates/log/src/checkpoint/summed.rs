@@ -39,7 +39,7 @@ pub(crate) fn lines(text: &str) -> Result<Lines<'_>, &'static str> {
 
     let mut lines = body.lines();
     if lines.next() != Some(VERSION) {
-        return Err("it is of a later release");
+        return Err("it was written by a newer release");
     }
     Ok(lines)
 }

@@ -144,7 +144,10 @@ impl Checkpointer {
             .high_watermarks
             .lower(&*self.disk, &name, offset);
         if let Err(error) = self.directories.on(directory, lowered) {
-            tracing::warn!("{name}: after a crash, its cut records may be named as lost: {error}");
+            tracing::warn!(
+                "{name}: cannot lower the high watermark checkpoint, so truncated records may be reported as lost \
+                 after a crash: {error}"
+            );
         }
     }
 

@@ -158,7 +158,7 @@ impl ClaimResolver<'_> {
         }
 
         self.dirs.set_namesakes_aside(partition, now_ms);
-        let reason = "it belongs to another topic of that name";
+        let reason = "it belongs to another topic with the same name";
         self.dirs
             .set_aside(partition, |id| !claim.owns(id), reason, now_ms)?;
         Ok(())
@@ -193,7 +193,8 @@ impl ClaimResolver<'_> {
         // The copy has diverged, or lies in the replica's own directory. It goes to the trash, as a stray if it has
         // records that the replica lacks. A move to another directory starts over.
         self.dirs.catalog.remove_future(partition);
-        let reason = "it is the copy of a move, and has records that the replica lacks";
+        let reason = "it is the future replica of a log directory move, and has records that the current \
+            replica lacks";
         self.dirs
             .trash
             .dismiss(partition, &future, Some(&current), reason, now_ms)?;
@@ -201,7 +202,7 @@ impl ClaimResolver<'_> {
             && is_elsewhere
             && let Err(error) = self.dirs.moves.start_move(partition, target, now_ms)
         {
-            tracing::warn!("the move of {partition} cannot begin again: {error}");
+            tracing::warn!("cannot restart the log directory move of {partition}: {error}");
         }
         Ok(current)
     }
@@ -225,7 +226,8 @@ impl ClaimResolver<'_> {
         }
 
         self.dirs.catalog.remove_future(partition);
-        let reason = "it is the unfinished copy of a move whose original is gone";
+        let reason = "it is the incomplete future replica of a log directory move, and the original \
+            replica is missing";
         self.dirs
             .trash
             .dismiss(partition, &future, None, reason, now_ms)?;
@@ -250,7 +252,8 @@ impl ClaimResolver<'_> {
             .on(directory, log.lifecycle().sync_names())?;
 
         tracing::warn!(
-            "{partition}: its replica is gone, and the copy of a move in {} takes its place; that ends at offset {}",
+            "{partition}: the replica is missing, so the future replica of a log directory move in {} replaces it; \
+             its log ends at offset {}",
             directory.path().display(),
             log.log_end_offset()
         );
@@ -271,7 +274,7 @@ impl ClaimResolver<'_> {
 
         match attempt() {
             Err(CreateError::NotEmpty { path }) => {
-                let reason = "it had the name of a new replica, and the broker had not made it";
+                let reason = "it had the name of a new replica, but was not created by the broker";
                 self.dirs
                     .trash
                     .make_stray(&claim.partition, &path, reason, now_ms)?;

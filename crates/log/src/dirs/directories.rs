@@ -266,7 +266,7 @@ fn check_same_node<'d>(
                 let theirs = format!("node {} of cluster {}", other.node_id, other.cluster_id);
                 return mismatch(
                     path,
-                    format!("{ours}, but {} to {theirs}", other_path.display()),
+                    format!("{ours}, but {} belongs to {theirs}", other_path.display()),
                 );
             }
             if meta.directory_id.is_some() && meta.directory_id == other.directory_id {

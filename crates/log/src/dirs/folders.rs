@@ -20,7 +20,7 @@ use crate::log::{LastWriter, Log, LogOpening};
 #[derive(Clone, Debug, Error)]
 pub enum CreateError {
     /// The partition is here already, in this directory.
-    #[error("there is a log of {partition} in {}", path.display())]
+    #[error("a log for {partition} already exists in {}", path.display())]
     Exists {
         /// The partition.
         partition: TopicPartition,
@@ -28,7 +28,7 @@ pub enum CreateError {
         path: PathBuf,
     },
     /// The name is that of a log which is opened separately.
-    #[error("{0} is not for partitions: the name is that of the metadata log")]
+    #[error("{0} cannot be used for a partition: the name is reserved for the metadata log")]
     Reserved(TopicPartition),
     /// The partition is here, but its folder could not be loaded.
     #[error("{} could not be loaded; refusing to create an empty log in its place", path.display())]
@@ -37,7 +37,7 @@ pub enum CreateError {
         path: PathBuf,
     },
     /// A folder of this name exists, and has unknown files.
-    #[error("{} is there already and is not empty", path.display())]
+    #[error("{} already exists and is not empty", path.display())]
     NotEmpty {
         /// The folder.
         path: PathBuf,

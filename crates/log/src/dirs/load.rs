@@ -318,7 +318,8 @@ impl Loader<'_> {
         match checkpoints.forget_deleted(&*self.dirs.disk) {
             // The entries are still removed before a new log takes one of the names.
             Err(error) if error.is_full() => {
-                tracing::warn!(%error, "the disk is full: checkpoints keep entries of deleted partitions")
+                tracing::warn!(%error, "the disk is full, so entries of deleted partitions remain in the \
+                    checkpoint files")
             }
             forgotten => forgotten?,
         }
@@ -436,7 +437,7 @@ impl Loader<'_> {
         report.loaded -= 1;
         let dir = surplus.log.dir();
         let reason = format!(
-            "it is a second copy, and has records that {} lacks",
+            "it is a duplicate of the partition, and has records that {} lacks",
             kept.log.dir().display()
         );
 
@@ -455,7 +456,10 @@ impl Loader<'_> {
         }
         match outcome {
             Ok(()) => {
-                let repair = format!("{} is a second copy, and goes to the trash", dir.display());
+                let repair = format!(
+                    "{} is a duplicate of the partition; moving it to the trash",
+                    dir.display()
+                );
                 let recovery = RecoveryReport {
                     repairs: vec![repair],
                     ..RecoveryReport::default()

@@ -27,7 +27,7 @@ pub enum MoveError {
     #[error("there is no usable log directory with this id")]
     NoDirectory,
     /// The current log awaits a repair. The move can go on after that.
-    #[error("the log awaits a repair")]
+    #[error("the log is waiting for a repair")]
     Suspect,
     /// The new folder could not be made.
     #[error(transparent)]
@@ -294,7 +294,7 @@ impl Moves {
             .into_iter()
             .filter_map(Result::err)
         {
-            tracing::error!(%partition, %error, "cannot delete the old folder of a moved replica");
+            tracing::error!(%partition, %error, "cannot delete the old directory of a moved replica");
         }
     }
 

@@ -170,7 +170,7 @@ impl LogDirs {
                 continue;
             }
 
-            let reason = "it belongs to another topic of that name";
+            let reason = "it belongs to another topic with the same name";
             let outcome = self
                 .trash
                 .keep_as_stray(partition, &other, reason, now_ms)

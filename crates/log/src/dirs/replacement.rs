@@ -31,7 +31,7 @@ const UNFINISHED_MARK: u128 = 0xffff << 112;
 #[derive(Clone, Debug, Error)]
 pub enum ReplacementError {
     /// The source lacks records that the old log may have.
-    #[error("the source lacks offset {0}")]
+    #[error("the source replica lacks offset {0}")]
     Incomplete(i64),
     /// The source, or the old log after a truncation, has other records at the same offsets.
     #[error("the two logs have diverged")]

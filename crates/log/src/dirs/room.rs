@@ -29,7 +29,7 @@ impl Directories {
             let folders = self.remove_expiring_folders(directory);
             if folders > 0 {
                 tracing::warn!(
-                    "the disk of {path} is full: {folders} deleted or moved replicas have left the trash early"
+                    "the disk of {path} is full: removed {folders} deleted or moved replicas from the trash early"
                 );
             }
             if has_room(&*self.disk, directory.path()) {
@@ -41,8 +41,8 @@ impl Directories {
                     tracing::warn!("the disk of {path} is full, and there are no indexes to remove")
                 }
                 Ok(count) => tracing::warn!(
-                    "the disk of {path} is full: {count} indexes are removed so that the node can start. Reading is slower until a start \
-                     finds room for them"
+                    "the disk of {path} is full: removed {count} indexes so that the node can start. Reads are \
+                     slower until a restart finds enough space to rebuild them"
                 ),
                 Err(error) => {
                     tracing::warn!("cannot free space on the full disk of {path}: {error}")

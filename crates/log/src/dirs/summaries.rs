@@ -102,7 +102,7 @@ impl SummaryStore {
             && let Err(error) = disk::replace_file(&*self.disk, &path, bytes, sync)
         {
             tracing::warn!(
-                "cannot write {}: {error}; the next start is slower",
+                "cannot write {}: {error}; the next startup will be slower",
                 path.display()
             );
         }

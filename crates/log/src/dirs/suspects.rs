@@ -96,7 +96,9 @@ impl Suspects {
 
         if !(error.is_of_broken_disk() || error.is_full() || error.is_shortage()) {
             if log.damage().first_suspect_offset().is_none() {
-                tracing::error!("{error}; this replica takes no records until the broker restarts");
+                tracing::error!(
+                    "{error}; this replica accepts no records until the broker restarts"
+                );
                 self.doubt(log, log.log_end_offset() - 1, &error.to_string());
             }
             return;

@@ -328,7 +328,7 @@ pub fn read_file(disk: &dyn Disk, path: &Path, size_max: u64) -> io::Result<Vec<
     let file = disk.open(path, Access::Read)?;
     let size = file.size()?;
     if size > size_max {
-        let message = format!("the file has {size} bytes, more than the {size_max} it may have");
+        let message = format!("the file has {size} bytes, more than the limit of {size_max}");
         return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
 

@@ -133,8 +133,8 @@ impl OpenFiles {
             if file.retire() && !self.has_warned.swap(true, Ordering::Relaxed) {
                 let limit = self.limit;
                 tracing::warn!(
-                    "more log files are written to than the {limit} that may stay open: appends reopen files, and \
-                     flushes take longer. Raise the limit of open files (ulimit -n)"
+                    "more log files are being written than the {limit} that may stay open, so appends must reopen \
+                     files and flushes take longer. Raise the open file limit (ulimit -n)"
                 );
             }
         }

@@ -398,7 +398,7 @@ pub fn read_transaction_index(file: &dyn File) -> io::Result<Vec<AbortedTransact
 fn parse_entries(bytes: &[u8], first: usize) -> io::Result<Vec<AbortedTransaction>> {
     let entry = |(number, bytes)| {
         AbortedTransaction::from_bytes(bytes).ok_or_else(|| {
-            let what = format!("entry {number} is no aborted transaction");
+            let what = format!("entry {number} is not a valid aborted transaction");
             io::Error::new(io::ErrorKind::InvalidData, what)
         })
     };

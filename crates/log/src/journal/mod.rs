@@ -141,7 +141,7 @@ impl Journal {
         }
         let created = Files::create(disk, &self.directory, self.file_bytes);
         if let Err(error) = &created {
-            tracing::warn!("{error}; each log is flushed by itself for now");
+            tracing::warn!("{error}; flushing each log separately for now");
             // Files without entries do no harm if they stay.
             let _ = files::remove(disk, &self.directory, 0);
         }

@@ -27,7 +27,8 @@ const LENGTH_END: usize = 12;
 
 /// The operation of a replay's errors. It warns an operator who frees space not to remove the
 /// journal.
-const RESTORE: &str = "restore acknowledged records from .klamm-journal-*, which must be kept, to";
+const RESTORE: &str =
+    "restore acknowledged records from .klamm-journal-* (do not delete these files) to";
 
 /// The outcome of one entry.
 enum RestoreOutcome {
@@ -91,8 +92,8 @@ pub(crate) fn run(
     // Klamm's clean stop removes the journal, so another broker has stopped here since, and may have changed the logs.
     if was_clean && !by_folder.is_empty() {
         tracing::warn!(
-            "the journal of {} is dropped, since Apache Kafka or an older Klamm has used that directory without it; \
-             after a power loss, that has lost the records which only the journal had",
+            "the journal of {} is dropped, because Apache Kafka or an older Klamm has used that directory without \
+             replaying it; if the machine had lost power, records that were only in the journal are lost",
             directory.display()
         );
     }
@@ -133,7 +134,7 @@ fn keep_damaged(disk: &dyn Disk, path: &Path, position: usize) -> Result<String,
         .and_then(|()| disk.sync_dir(path.parent().unwrap_or(path)))
         .map_err(|e| StorageError::new("set aside", path, e))?;
     Ok(format!(
-        "{} is damaged at byte {position}, so the logs beside it may lack acknowledged records",
+        "{} is damaged at byte {position}, so the logs in that log directory may lack acknowledged records",
         kept.display()
     ))
 }
@@ -177,7 +178,7 @@ fn parse<'a>(path: &Path, bytes: &'a [u8]) -> Result<Content<'a>, StorageError> 
         StorageError::damaged(
             "read",
             path,
-            "it has an entry of a later release; start that release",
+            "it contains an entry from a newer release; start the node with that release",
         )
     })
 }
@@ -278,8 +279,8 @@ fn restore_log(
             .map_err(|e| StorageError::new(SYNC, &path, e))?;
         if let Some(position) = conflict {
             return Ok(Some(format!(
-                "{} does not fit the journal at byte {position}, so another program has changed it; the journal's \
-                 records from there on are dropped",
+                "{} does not match the journal at byte {position}, so another program has changed it; the journal's \
+                 records from that position onward are dropped",
                 path.display()
             )));
         }

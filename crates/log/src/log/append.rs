@@ -96,7 +96,7 @@ pub enum AppendError {
     #[error(transparent)]
     Producer(#[from] ProducerError),
     /// The batches together are larger than a segment may be (RECORD_LIST_TOO_LARGE).
-    #[error("{size} bytes of batches are more than the {segment_bytes} of a segment")]
+    #[error("the batches have {size} bytes, more than the segment size of {segment_bytes}")]
     TooLarge {
         /// Bytes of the batches.
         size: u64,
@@ -113,7 +113,7 @@ pub enum AppendError {
     },
     /// A follower got batches of two histories.
     #[error(
-        "the batch at offset {offset} has leader epoch {epoch}, behind records of epoch {last_epoch}"
+        "the batch at offset {offset} has leader epoch {epoch}, but follows records of epoch {last_epoch}"
     )]
     EpochGoesDown {
         /// The batch's first offset.
@@ -138,7 +138,7 @@ pub enum AppendError {
     #[error("no batch to append")]
     Empty,
     /// The log is closed, or a disk error put an end to changes.
-    #[error("the log takes no more appends")]
+    #[error("the log no longer accepts appends")]
     Closed,
 }
 

@@ -99,7 +99,7 @@ impl LogRepair<'_> {
                 now_ms,
             );
             if let Err(error) = kept {
-                tracing::warn!("{error}; only the intact batches of the segment stay");
+                tracing::warn!("{error}; keeping only the segment's intact batches");
             }
             self.replace_segments(
                 std::slice::from_ref(&segment),

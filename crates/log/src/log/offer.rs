@@ -81,7 +81,7 @@ impl LogRepair<'_> {
             if intact_to == offsets.start {
                 return Err(ReadError::Storage(StorageError::awaiting_repair(
                     &self.log.dir(),
-                    "a repair is under way".to_owned(),
+                    "a repair is in progress".to_owned(),
                 )));
             }
             // No batch lies in the range, as far as this log reaches and is intact.

@@ -115,10 +115,10 @@ impl fmt::Display for RecoveryReport {
             reason,
         }) = &self.truncation
         {
-            write!(f, "; {bytes} bytes cut off at offset {offset} ({reason})")?;
+            write!(f, "; {bytes} bytes truncated at offset {offset} ({reason})")?;
         }
         if let Some(gap) = self.gap {
-            write!(f, "; records from offset {gap} on are missing")?;
+            write!(f, "; records from offset {gap} onward are missing")?;
         }
         self.repairs
             .iter()

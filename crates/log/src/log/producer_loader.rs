@@ -69,7 +69,9 @@ impl ProducerLoader<'_> {
                     break;
                 }
                 Err(e) if e.unreadable_file().is_some() => {
-                    repairs.push(format!("{e}: producer state is taken from the batches"));
+                    repairs.push(format!(
+                        "{e}: rebuilding the producer state from the batches"
+                    ));
                     snapshots.remove(self.home, at)?;
                 }
                 Err(e) => return Err(e),

@@ -70,7 +70,7 @@ pub struct ReadHint {
 #[derive(Clone, Debug, Error)]
 pub enum ReadError {
     /// The offset is not in the log (OFFSET_OUT_OF_RANGE).
-    #[error("offset {offset} is not within {log_start_offset} to {log_end_offset}")]
+    #[error("offset {offset} is outside the log's range of {log_start_offset} to {log_end_offset}")]
     OffsetOutOfRange {
         /// The requested offset.
         offset: i64,
@@ -275,7 +275,7 @@ impl LogReader<'_> {
         if !self.is_current(slice.history) {
             let cause = io::Error::new(
                 io::ErrorKind::Interrupted,
-                "the log was truncated meanwhile",
+                "the log was truncated during the read",
             );
             return Err(StorageError::new(
                 "list the aborted transactions of",

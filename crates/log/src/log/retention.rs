@@ -135,8 +135,8 @@ impl LogRetention<'_> {
         let warned = &self.log.retention.warned_segment;
         if ahead_ms > 0 && warned.lock().replace(base_offset) != Some(base_offset) {
             tracing::warn!(
-                "{} has records with times up to {} s in the future: it is not deleted before retention.ms has passed since then, \
-                 nor is anything behind it",
+                "{} has records with timestamps up to {} s in the future: neither it nor any later segment is \
+                 deleted until retention.ms has passed since that time",
                 segment.file().path().display(),
                 ahead_ms / 1000,
             );

@@ -205,7 +205,7 @@ impl Scrubber<'_> {
         // `save` writes only if something is unsaved.
         epochs.note_unsaved();
         match epochs.save(self.log.home.disk(), &path, /* sync */ true) {
-            Ok(()) => tracing::warn!("{} was damaged, and is written again", path.display()),
+            Ok(()) => tracing::warn!("{} was damaged, and has been rewritten", path.display()),
             Err(error) => tracing::warn!("{} is damaged, and {error}", path.display()),
         }
     }
@@ -231,7 +231,7 @@ impl Scrubber<'_> {
                 continue;
             }
             match state.snapshots.remove(&self.log.home, offset) {
-                Ok(()) => tracing::warn!("{damage}: the snapshot is removed"),
+                Ok(()) => tracing::warn!("{damage}: removed the snapshot"),
                 Err(error) => tracing::warn!("{damage}, and {error}"),
             }
         }

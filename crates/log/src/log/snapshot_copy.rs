@@ -92,15 +92,18 @@ impl Log {
             Ok(None) => {}
             // A log of an earlier release has no copy yet, so this may be no news.
             Ok(Some(written)) if written == path(&self.home, offset) => {
-                tracing::info!("{} is written from its snapshot", written.display())
-            }
-            Ok(Some(written)) => {
-                tracing::warn!(
-                    "{} was damaged or gone, and is written again from its copy",
+                tracing::info!(
+                    "created {} as a copy of the producer snapshot",
                     written.display()
                 )
             }
-            Err(error) => tracing::warn!("a producer snapshot may have no second copy: {error}"),
+            Ok(Some(written)) => {
+                tracing::warn!(
+                    "{} was damaged or missing, and has been restored from its copy",
+                    written.display()
+                )
+            }
+            Err(error) => tracing::warn!("a producer snapshot may have no backup copy: {error}"),
         }
     }
 }

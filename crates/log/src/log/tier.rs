@@ -379,7 +379,7 @@ impl LocalTier<'_> {
             match self.log.reconcile_snapshot(next) {
                 // Eviction is what frees a full disk. The next scrub or start makes the copy.
                 Err(error) if error.is_full() => {
-                    tracing::warn!("a producer snapshot has no second copy: {error}")
+                    tracing::warn!("a producer snapshot has no backup copy: {error}")
                 }
                 written => drop(written?),
             }

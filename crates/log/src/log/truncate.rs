@@ -271,7 +271,7 @@ impl<'a> Truncator<'a> {
         if cut.base_offsets.is_empty() {
             return Ok(());
         }
-        let reason = "a truncation has cut them below the high watermark";
+        let reason = "they were truncated below the high watermark";
         self.log.home.keep_in_trash(cut, reason, now_ms)
     }
 

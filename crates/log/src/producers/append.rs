@@ -27,7 +27,7 @@ pub enum AppendOrigin {
 pub enum ProducerError {
     /// A newer instance of the producer wrote here (INVALID_PRODUCER_EPOCH).
     #[error(
-        "producer {producer_id} has epoch {producer_epoch}, but epoch {current_epoch} was seen"
+        "producer {producer_id} has epoch {producer_epoch}, but its current epoch is {current_epoch}"
     )]
     InvalidEpoch {
         /// The producer.
@@ -38,7 +38,9 @@ pub enum ProducerError {
         current_epoch: i16,
     },
     /// A batch is missing in between (OUT_OF_ORDER_SEQUENCE_NUMBER).
-    #[error("producer {producer_id} sent sequence {sequence} after {last_sequence}")]
+    #[error(
+        "producer {producer_id} sent out-of-order sequence number {sequence} after {last_sequence}"
+    )]
     OutOfOrderSequence {
         /// The producer.
         producer_id: i64,
@@ -57,7 +59,8 @@ pub enum ProducerError {
     },
     /// A marker of a coordinator that was replaced (TRANSACTION_COORDINATOR_FENCED).
     #[error(
-        "marker for producer {producer_id} has coordinator epoch {coordinator_epoch}, but {current_epoch} was seen"
+        "the transaction marker for producer {producer_id} has coordinator epoch {coordinator_epoch}, but the \
+         current coordinator epoch is {current_epoch}"
     )]
     CoordinatorFenced {
         /// The producer.
@@ -217,7 +220,8 @@ impl ProducerStates {
                 if let Some(state) = self.get(producer_id) {
                     check_epoch(state, header, rules, /* is_marker */ false)?;
                 }
-                let what = "the batch is not part of a transaction that the coordinator knows";
+                let what =
+                    "the batch is not part of a transaction that the coordinator has verified";
                 Err(ProducerError::InvalidTransactionState { producer_id, what })
             }
             _ => Ok(()),
@@ -252,7 +256,7 @@ impl ProducerStates {
         producer.is_transactional |= is_transactional;
         match producer.state.current_transaction_start {
             Some(_) if !is_transactional && rules.origin != AppendOrigin::Replication => {
-                let what = "a batch outside of the transaction that is open";
+                let what = "received a non-transactional batch while a transaction is open";
                 return Err(ProducerError::InvalidTransactionState {
                     producer_id: header.producer_id,
                     what,

@@ -229,7 +229,8 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
 
         for at in (first..self.objects.size(file) / size).map(|number| number * size) {
             let entry = AbortedTransaction::from_bytes(&self.read(file, at..at + size).await?);
-            let entry = entry.ok_or_else(|| self.damaged(file, at, "no aborted transaction"))?;
+            let entry =
+                entry.ok_or_else(|| self.damaged(file, at, "invalid aborted transaction entry"))?;
             if entry.last_offset >= markers.end {
                 break;
             }
@@ -285,7 +286,11 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             let checked = AnyBatch::parse(&bytes).and_then(|batch| batch.check_crc());
             checked.map_err(|error| self.damaged(RemoteFile::Log, position, error))?;
             if batch.base_offset < next_offset {
-                return Err(self.damaged(RemoteFile::Log, position, "offsets do not ascend"));
+                return Err(self.damaged(
+                    RemoteFile::Log,
+                    position,
+                    "offsets are not in ascending order",
+                ));
             }
 
             max_timestamp = max_timestamp.max(batch.max_timestamp);
@@ -306,7 +311,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             (RemoteFile::TimeIndex, times),
         ] {
             if !left.is_empty() {
-                let what = "an entry matches no batch".to_owned();
+                let what = "an index entry matches no batch".to_owned();
                 return Err(StoreError::Damaged {
                     key: self.objects.key(file, 0),
                     what,
@@ -370,7 +375,11 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
             {
                 Ok(Some(batch))
             }
-            Ok(_) => Err(self.damaged(file, position, "the batch does not fit into its segment")),
+            Ok(_) => Err(self.damaged(
+                file,
+                position,
+                "the batch extends past the end of its segment",
+            )),
             Err(what) => Err(self.damaged(file, position, what)),
         }
     }
@@ -441,7 +450,7 @@ impl<'a, S: BlockSource + ?Sized> SegmentReader<'a, S> {
 
         let block = blocks(self.objects, file, position).next();
         let (start, block) =
-            block.ok_or_else(|| self.damaged(file, position, "the file ends before"))?;
+            block.ok_or_else(|| self.damaged(file, position, "unexpected end of file"))?;
         let bytes = self.source.block(block).await?;
         self.held.truncate(REMOTE_BLOCKS_HELD_MAX - 1);
         self.held.push_front((file, start, bytes.clone()));

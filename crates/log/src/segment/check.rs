@@ -159,7 +159,7 @@ impl Segment {
 
         let out_of_order = |batch: &BatchEntry| {
             let what = format!(
-                "the batch at byte {} has the offset {} out of order",
+                "the batch at byte {} has out-of-order offset {}",
                 batch.position, batch.base_offset
             );
             Err(StorageError::damaged("read", &self.log.path(), what))
@@ -200,7 +200,7 @@ impl Segment {
     ) -> Result<(), StorageError> {
         let offset_min = previous.map_or(self.base_offset, BatchEntry::next_offset);
         if batch.base_offset < offset_min || batch.next_offset() > end.next_offset {
-            let what = format!("has the offset {} out of order", batch.base_offset);
+            let what = format!("has out-of-order offset {}", batch.base_offset);
             return Err(self.damaged_batch(batch, &what));
         }
 
@@ -221,7 +221,7 @@ impl Segment {
         if self.checked.has_odd_epochs.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let what = format!("has the leader epoch {epoch} out of order");
+        let what = format!("has out-of-order leader epoch {epoch}");
         Err(self.damaged_batch(batch, &what))
     }
 

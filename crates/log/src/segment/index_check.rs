@@ -93,7 +93,7 @@ impl IndexCheck {
         Err(StorageError::damaged(
             "read",
             &wrong.path(),
-            "its entries do not fit the batches",
+            "its entries do not match the batches",
         ))
     }
 

@@ -150,7 +150,7 @@ impl Segment {
             let position = batch.position;
             let offset = batch.base_offset;
             format!(
-                "byte {position}: offset {offset} behind {}",
+                "byte {position}: out-of-order offset {offset} after {}",
                 kept.next_offset - 1
             )
         })

@@ -441,7 +441,7 @@ fn may_share_damage(batch: &BatchEntry, expected: i64) -> bool {
 
 fn out_of_order(batch: &BatchEntry) -> String {
     format!(
-        "the batch at byte {} of its segment has the offset {} out of order",
+        "the batch at byte {} of its segment has out-of-order offset {}",
         batch.position, batch.base_offset
     )
 }

@@ -195,7 +195,10 @@ fn a_refused_swap_leaves_no_new_index_beside_the_old_log_file() {
             ..config()
         }));
     });
-    assert!(!repairs.contains("follows its log file"), "{repairs}");
+    assert!(
+        !repairs.contains("is renamed to match its log file"),
+        "{repairs}"
+    );
 }
 
 /// The log file takes its place first, its indexes follow; a stop in between leaves them with the name they
@@ -232,7 +235,7 @@ fn indexes_that_a_stop_left_behind_follow_their_log_file() {
     let (log, report) = reopen();
     let repairs = report.repairs.join("\n");
     assert!(
-        repairs.contains("00000000000000000000.timeindex.swap follows its log file"),
+        repairs.contains("00000000000000000000.timeindex.swap is renamed to match its log file"),
         "{repairs}"
     );
     assert!(

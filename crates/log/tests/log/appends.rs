@@ -47,7 +47,7 @@ fn batches_larger_than_a_segment_are_refused() {
     let error = append(&log, batch(0, &[&"x".repeat(100)])).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "170 bytes of batches are more than the 100 of a segment"
+        "the batches have 170 bytes, more than the segment size of 100"
     );
     assert_eq!(log.log_end_offset(), 0);
 }

@@ -289,7 +289,7 @@ fn a_segment_that_begins_within_the_one_before_is_cut_off() {
     );
     assert_eq!(
         report.truncation.unwrap().reason,
-        "offsets 2 to 2 are there already"
+        "offsets 2 to 2 overlap the previous segment"
     );
     assert_eq!(
         (log.segment_base_offsets(), log.log_end_offset()),

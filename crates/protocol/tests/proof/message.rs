@@ -36,7 +36,8 @@ fn code_can_be_generic_over_requests() {
 #[test]
 fn unknown_versions_are_refused_both_ways() {
     let error = HeartbeatRequest::decode(&mut Reader::new(&[]), 5).expect_err("version 5");
-    let text = "HeartbeatRequest version 5, byte 0: unknown version 5, supported are 0-4";
+    let text =
+        "HeartbeatRequest version 5, byte 0: unknown version 5; the supported versions are 0-4";
     assert_eq!(error.to_string(), text);
     let error = HeartbeatRequest::default()
         .encode(&mut Writer::new(), -1)

@@ -30,7 +30,7 @@ fn what_is_wrong_is_named() {
     let cases = [
         (
             "{",
-            "quorum-state is no JSON: EOF while parsing an object at line 1 column 1",
+            "quorum-state is not valid JSON: EOF while parsing an object at line 1 column 1",
         ),
         ("{}", "quorum-state: no valid data_version"),
         (

@@ -67,7 +67,7 @@ impl<'a> Inflate<'a> {
             if status == Status::StreamEnd {
                 self.next_member();
             } else if out.len() == before && consumed == 0 {
-                return Err("gzip: the stream ends early".to_owned());
+                return Err("gzip: unexpected end of stream".to_owned());
             }
             if out.len() > before {
                 break;

@@ -95,7 +95,7 @@ impl<'a> Inflate<'a> {
 
     fn read_header(&mut self, check: bool) -> Result<(), InflateError> {
         if self.take(4)? != MAGIC {
-            return Err("lz4: not a frame".to_owned());
+            return Err("lz4: not a valid frame".to_owned());
         }
 
         let descriptor = self.input;
@@ -174,7 +174,7 @@ impl<'a> Inflate<'a> {
         let (taken, rest) = self
             .input
             .split_at_checked(len)
-            .ok_or("lz4: the stream ends early")?;
+            .ok_or("lz4: unexpected end of stream")?;
         self.input = rest;
         Ok(taken)
     }

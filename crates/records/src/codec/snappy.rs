@@ -73,7 +73,7 @@ impl<'a> Inflate<'a> {
         let (taken, rest) = self
             .input
             .split_at_checked(len)
-            .ok_or("snappy: the stream ends early")?;
+            .ok_or("snappy: unexpected end of stream")?;
         self.input = rest;
         Ok(taken)
     }
@@ -86,7 +86,7 @@ fn append_block(block: &[u8], out: &mut Vec<u8>) -> Result<(), InflateError> {
     let size = snap::raw::decompress_len(block).map_err(|error| format!("snappy: {error}"))?;
     if size > block.len().saturating_mul(EXPANSION_MAX) {
         return Err(format!(
-            "snappy: a block of {} bytes cannot hold {size}",
+            "snappy: a block of {} bytes cannot decompress to {size} bytes",
             block.len()
         ));
     }

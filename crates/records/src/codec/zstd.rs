@@ -68,7 +68,7 @@ impl<'a> Inflate<'a> {
                 .map_err(describe)?;
             self.within_frame = hint != 0;
             if self.within_frame && step.pos() == before && self.input.pos() == consumed {
-                return Err("zstd: the stream ends early".to_owned());
+                return Err("zstd: unexpected end of stream".to_owned());
             }
         }
         Ok(())

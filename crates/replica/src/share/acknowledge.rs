@@ -33,7 +33,7 @@ pub enum AcknowledgeError {
     #[error("offset {0} is not acquired by this member")]
     NotAcquired(i64),
     /// A record was never delivered.
-    #[error("offset {0} lies behind the last record that was delivered")]
+    #[error("offset {0} is beyond the last delivered record")]
     NeverDelivered(i64),
     /// The group's members may not renew locks.
     #[error("share.renew.acknowledge.enable is false for this group")]

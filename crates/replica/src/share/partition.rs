@@ -47,7 +47,7 @@ pub struct ShareRecordSettings {
 
 /// The state that the share coordinator stored contradicts itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the stored state of offsets {first_offset} to {last_offset} makes no sense")]
+#[error("the stored state of offsets {first_offset} to {last_offset} is invalid")]
 pub struct CorruptState {
     /// First offset of the state that makes no sense.
     pub first_offset: i64,

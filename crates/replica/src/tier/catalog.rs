@@ -33,7 +33,7 @@ pub enum ReplayError {
     #[error(transparent)]
     Malformed(#[from] DecodeError),
     /// It announces a segment that cannot exist.
-    #[error("the segment's topic name, offsets or epochs are impossible")]
+    #[error("the remote segment has an invalid topic name, offsets or leader epochs")]
     Impossible,
 }
 

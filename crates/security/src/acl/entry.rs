@@ -31,7 +31,7 @@ pub struct Acl {
 
 /// An entry that this software cannot interpret. Ignoring it might let a denied client in.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{field} of an ACL is {value}, which this version does not know")]
+#[error("{field} of an ACL is {value}, which this version does not support")]
 pub struct InvalidAcl {
     /// The field's name.
     pub field: &'static str,

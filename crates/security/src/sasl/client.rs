@@ -52,7 +52,7 @@ impl fmt::Debug for Login {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ClientError {
     /// The server did not follow the protocol.
-    #[error("the server's answer is not a valid message of the login: {0}")]
+    #[error("the server sent an invalid SASL message: {0}")]
     Invalid(&'static str),
     /// The server does not know the credential, so it may be an impostor.
     #[error("the server could not prove that it knows the credential")]
@@ -114,7 +114,7 @@ impl Client {
     pub fn respond(&mut self, challenge: &[u8]) -> Result<Option<Vec<u8>>, ClientError> {
         match self {
             Self::Single if challenge.is_empty() => Ok(None),
-            Self::Single => Err(ClientError::Invalid("PLAIN has no second step")),
+            Self::Single => Err(ClientError::Invalid("unexpected second SASL/PLAIN message")),
             Self::Scram(client) => client.respond(challenge),
             Self::OauthBearer(client) => client.respond(challenge),
         }

@@ -82,7 +82,7 @@ fn a_scrub_finds_damage_and_has_it_repaired() {
     assert_has(
         &events,
         &[
-            "this copy is suspect",
+            "this replica is suspect",
             "offsets 15 to 15 are repaired from broker 1",
         ],
     );

@@ -138,7 +138,7 @@ fn settings_that_would_let_the_wrong_clients_in_stop_the_start() {
         ),
         (
             "sasl.enabled.mechanisms=PLAIN\ninter.broker.listener.name=SECURED",
-            "nodes cannot log in by GSSAPI",
+            "nodes cannot authenticate with GSSAPI",
         ),
     ];
     for (settings, reason) in cases {

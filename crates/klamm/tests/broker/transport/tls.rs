@@ -83,7 +83,7 @@ fn a_key_store_is_replaced_by_a_setting_and_by_its_file() {
     old.assert_fails(&set("certs/alice.pem"), "is for CN=alice, not CN=node");
 
     site.write("certs/node.pem", &site.read("next/node.pem")[..400]);
-    node.wait_for("keeping the certificates and credentials from before");
+    node.wait_for("keeping the previous certificates and credentials");
     old.out("topic list");
     site.write("certs/node.pem", &site.read("next/node.pem"));
     node.wait_for("listener SECURED has reloaded");

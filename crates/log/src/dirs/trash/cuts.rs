@@ -105,7 +105,7 @@ impl CutFolders {
         } = entry;
         let Some(log) = self.log_of(folder) else {
             if *is_expired && progress.removing.count_sweep() {
-                self.remove(folder, "its topic is deleted")?;
+                self.remove(folder, "its topic was deleted")?;
             }
             return Ok(());
         };
@@ -173,7 +173,7 @@ impl CutFolders {
 
         let mut outcome = Ok(());
         for folder in expired {
-            outcome = outcome.and(self.remove(&folder, "its topic is deleted"));
+            outcome = outcome.and(self.remove(&folder, "its topic was deleted"));
         }
         outcome
     }
@@ -217,7 +217,9 @@ impl CutFolders {
                     }
                     Ok(None) => {}
                     Err(error) if error.is_shortage() => volume.note_stray(path),
-                    Err(error) => tracing::warn!("{error}; only `klamm trash remove` removes it"),
+                    Err(error) => tracing::warn!(
+                        "{error}; it stays until you remove it with `klamm trash remove`"
+                    ),
                 }
             }
         }

@@ -68,9 +68,9 @@ impl KeptTopic {
 /// Returns a topic and its description.
 fn read_topic(disk: &dyn Disk, path: &Path) -> Result<(DeletedTopic, Vec<u8>), StorageError> {
     let lines = summed::read(disk, path, |line| Some(line.to_owned()))?;
-    lines
-        .and_then(|lines| parse_topic(&lines))
-        .ok_or_else(|| StorageError::damaged("read", path, "it describes no topic"))
+    lines.and_then(|lines| parse_topic(&lines)).ok_or_else(|| {
+        StorageError::damaged("read", path, "it does not contain a topic description")
+    })
 }
 
 fn parse_topic(lines: &[String]) -> Option<(DeletedTopic, Vec<u8>)> {

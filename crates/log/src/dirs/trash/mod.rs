@@ -339,7 +339,7 @@ impl Trash {
 
         // The folder goes back into the list for another attempt. Only its first failure is logged.
         if folder.error.replace(error.clone()).is_none() {
-            tracing::warn!("{error}; it is tried again each minute, and `klamm trash list` has it");
+            tracing::warn!("{error}; retrying every minute. `klamm trash list` shows the entry");
         }
         folder.expiry = Expiry::after(REMOVAL_RETRY_MS, now_ms);
         folder.correction = ClockCorrection::default();

@@ -120,7 +120,9 @@ impl Trash {
             }
             match self.reopen(&key, &folder, config, now_ms) {
                 Ok(log) => held.push(self.describe_held(index, &log)),
-                Err(error) => tracing::warn!("a deleted replica cannot come back: {error}"),
+                Err(error) => {
+                    tracing::warn!("cannot restore a deleted replica from the trash: {error}")
+                }
             }
         }
         held
@@ -271,7 +273,7 @@ impl Trash {
         self.suspects
             .remember_copy(partition, offsets.high_watermark, cause);
 
-        let reason = format!("its topic was undeleted, and it cannot be loaded: {error}");
+        let reason = format!("its topic was undeleted, but it cannot be loaded: {error}");
         self.make_stray(partition, &key.path, &reason, now_ms)?;
         self.contents.lock().folders.remove(key);
         Ok(())

@@ -67,7 +67,7 @@ pub struct Compacted {
 #[derive(Debug, Error)]
 pub enum CompactionError {
     /// The segments changed meanwhile, or the log is closed: a later round goes on.
-    #[error("the log changed meanwhile")]
+    #[error("the log changed during compaction")]
     Interrupted,
     /// The disk refused, or a batch is damaged.
     #[error(transparent)]

@@ -177,13 +177,13 @@ impl<'a> PlanExecutor<'a> {
             };
             if !is_rebuilt {
                 self.report.repairs.push(format!(
-                    "{} has no index, and no room for one",
+                    "{} has no index, and there is no disk space to build one",
                     path.display()
                 ));
                 segments[number] = self.sealed(segment.without_indexes(self.home)?);
             } else if is_missing {
                 self.report.repairs.push(format!(
-                    "{} had no index and was read to make it",
+                    "{} had no index and was scanned to rebuild it",
                     path.display()
                 ));
             }
@@ -271,7 +271,7 @@ impl<'a> PlanExecutor<'a> {
             Err(error) if error.is_damage() && !self.opening.is_contiguous => {
                 self.report
                     .repairs
-                    .push(format!("{error}: the segment is verified"));
+                    .push(format!("{error}: verifying the segment"));
                 self.verify_from(segments, last, /* trusted_to */ 0)
             }
             Err(error) => Err(error),
@@ -302,7 +302,8 @@ impl<'a> PlanExecutor<'a> {
             && next_offset != stopped_at
             && last.size() > 0
         {
-            let what = format!("it ends at offset {next_offset}, and has ended at {stopped_at}");
+            let what =
+                format!("it ends at offset {next_offset}, but previously ended at {stopped_at}");
             return Err(StorageError::damaged("read", &last.file().path(), what));
         }
         Ok(next_offset)
@@ -413,7 +414,7 @@ impl<'a> PlanExecutor<'a> {
         let base_offset = segment.base_offset();
         if base_offset < expected {
             return Some(format!(
-                "offsets {base_offset} to {} are there already",
+                "offsets {base_offset} to {} overlap the previous segment",
                 expected - 1
             ));
         }
@@ -577,7 +578,7 @@ impl<'a> PlanExecutor<'a> {
     ) -> Result<ProducerStates, StorageError> {
         let start = self.opening.log_start_offset;
         self.report.repairs.push(format!(
-            "the log ended at {end_offset}, before its start {start}: it is empty now"
+            "the log ended at offset {end_offset}, before its log start offset {start}, so it is now empty"
         ));
         self.remove(&std::mem::take(segments))?;
         self.snapshots.retain(self.home, |_| false)?;

@@ -53,9 +53,9 @@ pub(super) fn load(
         // Kafka creates the file empty, and leaves it so in a follower that has no records.
         Err(e) if e.is_damage() && survey.segments.iter().all(|files| files.size == 0) => None,
         Err(e) if e.is_damage() || e.operation == "read" && !e.is_shortage() => {
-            report
-                .repairs
-                .push(format!("{e}: leader epochs are taken from the batches"));
+            report.repairs.push(format!(
+                "{e}: rebuilding the leader epochs from the batches"
+            ));
             None
         }
         other => other?,
@@ -81,7 +81,8 @@ pub(super) fn complete(
             rebuild(epochs, segments, first.start_offset)
         }
         Some(_) if is_outdated(epochs, segments) => {
-            let repair = "leader-epoch-checkpoint lacks the latest epoch: leader epochs are taken from the batches";
+            let repair = "leader-epoch-checkpoint lacks the latest epoch: rebuilding the leader epochs \
+                from the batches";
             report.repairs.push(repair.to_owned());
             epochs.clear();
             rebuild(epochs, segments, i64::MAX)

@@ -148,7 +148,7 @@ fn finish_swaps(
         return finish_renames(home, &parsed, unfinished_from, report);
     };
     report.repairs.push(format!(
-        "an interrupted compaction of offsets {from} to {to} is finished"
+        "completed an interrupted compaction of offsets {from} to {to}"
     ));
 
     // The old segments are removed before the new ones are renamed. After a crash in between, the
@@ -194,9 +194,9 @@ fn finish_renames(
             .any(|(_, file)| *file == (*offset, FileKind::Log, ""));
         // Compaction makes no snapshots.
         if has_log && *kind != FileKind::Snapshot {
-            report
-                .repairs
-                .push(format!("{name} follows its log file as {in_use}"));
+            report.repairs.push(format!(
+                "{name} is renamed to match its log file, as {in_use}"
+            ));
             let old = home.join(name);
             let new = home.join(&in_use);
             home.on("rename", &old, |disk| disk.rename(&old, &new))?;

@@ -88,7 +88,7 @@ impl<'a> Token<'a> {
             header: object(header)?,
             claims: Claims(object(claims)?),
             signature: signature
-                .map_err(|_| TokenRefusal::invalid("the signature is not base64"))?,
+                .map_err(|_| TokenRefusal::invalid("the token's signature is not valid base64"))?,
             signed: &text[..header.len() + 1 + claims.len()],
         })
     }
@@ -105,8 +105,9 @@ impl<'a> Token<'a> {
 fn object(part: &str) -> Result<Map<String, Value>, TokenRefusal> {
     let bytes = BASE64
         .decode(part)
-        .map_err(|_| TokenRefusal::invalid("a part is not base64"))?;
-    serde_json::from_slice(&bytes).map_err(|_| TokenRefusal::invalid("a part is not a JSON object"))
+        .map_err(|_| TokenRefusal::invalid("a part of the token is not valid base64"))?;
+    serde_json::from_slice(&bytes)
+        .map_err(|_| TokenRefusal::invalid("a part of the token is not a JSON object"))
 }
 
 impl Claims {
@@ -118,7 +119,7 @@ impl Claims {
                 Ok(Some(text.as_str()).filter(|text| !text.trim().is_empty()))
             }
             Some(_) => Err(TokenRefusal::InvalidToken(format!(
-                "claim {name} is not a text"
+                "claim {name} is not a string"
             ))),
         }
     }
@@ -207,7 +208,7 @@ pub fn groups(token: &str, claim: &str) -> Result<Groups, TokenRefusal> {
     }
 
     let names: Option<Vec<_>> = names.iter().map(Value::as_str).collect();
-    let names = names.ok_or_else(|| refused("is neither a text nor a list of texts"))?;
+    let names = names.ok_or_else(|| refused("is neither a string nor a list of strings"))?;
     Ok(names.into_iter().filter(|name| !name.is_empty()).collect())
 }
 

@@ -49,7 +49,7 @@ pub enum JwksError {
     #[error("this is not a JSON object with a list named 'keys'")]
     Malformed,
     /// No key in it can check a signature.
-    #[error("none of the keys is an RSA, P-256, P-384, P-521 or Ed25519 key for signatures")]
+    #[error("the key set has no RSA, P-256, P-384, P-521 or Ed25519 signing key")]
     Empty,
 }
 

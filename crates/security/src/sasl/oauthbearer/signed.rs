@@ -48,7 +48,7 @@ impl SignedPolicy {
         let token = Token::parse(token)?;
         if token.header.contains_key("crit") {
             return Err(TokenRefusal::invalid(
-                "the token demands extensions that do not exist here",
+                "the token requires unsupported extensions (crit header)",
             ));
         }
 
@@ -60,7 +60,7 @@ impl SignedPolicy {
             &token.signature,
         ) {
             Some(true) => {}
-            Some(false) => return Err(TokenRefusal::invalid("the signature is wrong")),
+            Some(false) => return Err(TokenRefusal::invalid("the token's signature is invalid")),
             None => return Err(TokenRefusal::UnknownKey),
         }
 
@@ -68,7 +68,7 @@ impl SignedPolicy {
         let claims = &token.claims;
         let principal = claims.text(&self.sub_claim)?;
         let principal = principal
-            .ok_or(TokenRefusal::invalid("the token names no principal"))?
+            .ok_or(TokenRefusal::invalid("the token contains no principal"))?
             .to_owned();
         let (expires, issued) = self.check_times(claims, now_ms)?;
 
@@ -113,7 +113,7 @@ impl SignedPolicy {
         let skew = f64::from(self.clock_skew_seconds);
         let expires = claims
             .seconds("exp")?
-            .ok_or(TokenRefusal::invalid("the token has no end"))?;
+            .ok_or(TokenRefusal::invalid("the token has no expiration time"))?;
         if now - skew >= expires {
             return Err(TokenRefusal::invalid("the token has expired"));
         }

@@ -48,7 +48,7 @@ impl UnsecuredPolicy {
         let clock_skew_ms = clock_skew_ms.ok_or_else(|| InvalidOption {
             name: "AllowableClockSkewMs",
             value: skew.to_owned(),
-            expected: "write a number of milliseconds that is not negative",
+            expected: "expected a non-negative number of milliseconds",
         })?;
 
         let scope = option("RequiredScope").unwrap_or_default();
@@ -56,7 +56,7 @@ impl UnsecuredPolicy {
             .split(' ')
             .find(|item| !item.bytes().all(is_scope_byte))
         {
-            let expected = "write scopes with a space between them, without quotes and backslashes";
+            let expected = "expected space-separated scopes, without quotes or backslashes";
             return Err(InvalidOption {
                 name: "RequiredScope",
                 value: invalid.to_owned(),
@@ -84,11 +84,11 @@ impl UnsecuredPolicy {
         let claims = &token.claims;
         let principal = claims.text(&self.principal_claim)?;
         let principal = principal
-            .ok_or(TokenRefusal::invalid("the token names no principal"))?
+            .ok_or(TokenRefusal::invalid("the token contains no principal"))?
             .to_owned();
         let expires = claims
             .seconds("exp")?
-            .ok_or(TokenRefusal::invalid("the token has no end"))?;
+            .ok_or(TokenRefusal::invalid("the token has no expiration time"))?;
         let issued = claims.seconds("iat")?;
         self.check_times(expires, issued, now_ms)?;
 
@@ -125,7 +125,9 @@ impl UnsecuredPolicy {
             return Err(TokenRefusal::invalid("the token was issued in the future"));
         }
         if issued.is_some_and(|issued| expires <= issued) {
-            return Err(TokenRefusal::invalid("the token ends before it was issued"));
+            return Err(TokenRefusal::invalid(
+                "the token expires before it was issued",
+            ));
         }
         Ok(())
     }

@@ -79,7 +79,9 @@ impl Client {
                 bare,
             } => self.prove(text, &password, &nonce, &bare).map(Some),
             ClientStage::Proved { signature } => check_server(text, &signature).map(|()| None),
-            ClientStage::Over => Err(ClientError::Invalid("the exchange is over")),
+            ClientStage::Over => Err(ClientError::Invalid(
+                "the SCRAM exchange is already complete",
+            )),
         }
     }
 
@@ -96,7 +98,9 @@ impl Client {
             ServerFirst::parse(text).ok_or(ClientError::Invalid("salt or nonce is missing"))?;
         // The server must append a part of its own to the client's nonce.
         if !first.nonce.starts_with(nonce) || first.nonce.len() == nonce.len() {
-            return Err(ClientError::Invalid("the nonce is not the client's"));
+            return Err(ClientError::Invalid(
+                "the server's nonce does not match the client's",
+            ));
         }
         if !(ITERATIONS_MIN..=ITERATIONS_ACCEPTED_MAX).contains(&first.iterations) {
             return Err(ClientError::Invalid(

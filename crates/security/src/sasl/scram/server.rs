@@ -55,7 +55,7 @@ impl Server {
         match std::mem::replace(&mut self.state, ServerStage::Over) {
             ServerStage::Start { nonce } => self.challenge(message, &nonce, credentials),
             ServerStage::Challenged(challenged) => self.verify(message, challenged),
-            ServerStage::Over => Err(Refusal::Untold("the exchange is over")),
+            ServerStage::Over => Err(Refusal::Untold("the SCRAM exchange is already complete")),
         }
     }
 
@@ -65,8 +65,8 @@ impl Server {
         server_nonce: &str,
         credentials: &dyn Credentials,
     ) -> Result<Step, Refusal> {
-        let first =
-            ClientFirst::parse(message).ok_or(Refusal::Untold("the first message is invalid"))?;
+        let first = ClientFirst::parse(message)
+            .ok_or(Refusal::Untold("the first SCRAM message is invalid"))?;
         let user = unescape_name(first.name).ok_or(Refusal::Untold("the user name is invalid"))?;
         let (identity, credential) = self.look_up(&user, first.is_token, credentials)?;
 
@@ -121,7 +121,7 @@ impl Server {
 
         let credential = credentials.scram(self.hash, user);
         let credential = credential.ok_or(Refusal::Untold(
-            "the user has no credential of this mechanism",
+            "the user has no credential for this mechanism",
         ))?;
         Ok((Identity::user(user), credential))
     }
@@ -134,11 +134,13 @@ impl Server {
             nonce,
             messages,
         } = challenged;
-        let last =
-            ClientFinal::parse(message).ok_or(Refusal::Untold("the final message is invalid"))?;
+        let last = ClientFinal::parse(message)
+            .ok_or(Refusal::Untold("the final SCRAM message is invalid"))?;
         // librdkafka before 2.6.1 puts its own nonce before the whole one. The proof still covers the server's.
         if last.nonce != nonce && last.nonce.strip_prefix(&client_nonce) != Some(nonce.as_str()) {
-            return Err(Refusal::Untold("the final message has another nonce"));
+            return Err(Refusal::Untold(
+                "the final SCRAM message has the wrong nonce",
+            ));
         }
 
         let auth_message = format!("{messages},{}", last.without_proof);
